@@ -108,7 +108,10 @@ impl Log {
         if let Some(missing) = needed.find(|it| numbers.binary_search(it).is_err()) {
             return Err(LogError::Missing(segment(directory, missing)));
         }
-        let next = numbers.last().map_or(first, |last| last + 1);
+        // A process may have ended while it began a segment, or while it removed old ones.
+        segments.pop_if(|(_, bytes)| *bytes == 0);
+        let next = segments.last().map_or(first, |(last, _)| last + 1);
+        let first = first.max(needed.start);
         let (file, bytes) = begin(directory, next, first).map_err(of(directory))?;
         segments.push((next, bytes));
         Ok(Self {

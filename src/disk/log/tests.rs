@@ -80,6 +80,18 @@ fn a_log_that_ends_anywhere_in_a_record_has_all_before_it() {
 }
 
 #[test]
+fn a_log_that_ends_while_a_segment_is_begun_opens_at_every_later_start() {
+    for length in [0, HEAD] {
+        let place = Place::new();
+        let (bytes, _) = log_of(&place, 2, 2);
+        fs::write(segment(&place.0, 2), &bytes[..length]).unwrap();
+        for _ in 0..3 {
+            assert_eq!(place.read().unwrap(), [1, 2]);
+        }
+    }
+}
+
+#[test]
 fn a_flipped_bit_is_damage_if_it_had_reached_the_disk_and_else_the_end() {
     let place = Place::new();
     let (bytes, begins) = log_of(&place, 4, 2);
@@ -137,10 +149,14 @@ fn a_log_opens_again_after_segments_have_gone_that_nobody_needs() {
         log.write(&Known::default().record(save), sync).unwrap();
     };
     (0..5).for_each(|_| save(Slots::none()));
+    let first = fs::read(segment(&place.0, 1)).unwrap();
     save(Slots::all());
     save(Slots::none());
     assert!(!segment(&place.0, 1).exists());
     drop(log);
+    // A power cut may undo one removal and keep a later one.
+    assert!(!segment(&place.0, 2).exists());
+    fs::write(segment(&place.0, 1), first).unwrap();
     for _ in 0..2 {
         Log::open(&place.0, |_, _| ()).unwrap();
     }
