@@ -189,6 +189,8 @@ impl Default for Membership {
 pub struct Storage {
     /// In this directory; `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
+    /// The cluster that the directory has to belong to, in lower case.
+    pub cluster_name: Option<String>,
     /// What an answer to a write means.
     pub sync: SyncMode,
     /// How often it is made sure that what was saved outlives a power cut, unless each answer waits for that.
@@ -199,6 +201,7 @@ impl Default for Storage {
     fn default() -> Self {
         Self {
             data_dir: None,
+            cluster_name: None,
             sync: SyncMode::Interval,
             sync_interval_ms: 100,
         }

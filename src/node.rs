@@ -380,7 +380,8 @@ async fn open_disk(
     let Some(path) = &settings.storage.data_dir else {
         return Ok(None);
     };
-    let kept = disk::open(path, SystemClock.now_ms(), rand::random(), failed)?;
+    let cluster = settings.storage.cluster_name.as_deref();
+    let kept = disk::open(path, cluster, SystemClock.now_ms(), rand::random(), failed)?;
     let before = kept.memory.as_ref().map(|memory| memory.member);
     let elsewhere = before.filter(|before| before.address() != settings.address);
     if let Some(before) = elsewhere

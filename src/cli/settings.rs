@@ -93,6 +93,7 @@ fn value_name(kind: &Kind) -> &'static str {
         Kind::Origins => "ORIGIN,…",
         Kind::Log => "FILTER",
         Kind::Directory => "DIR",
+        Kind::ClusterName => "NAME",
         Kind::Sync => "always|interval|never",
         Kind::ShardCount => "SHARDS",
         Kind::Number(_) => "NUMBER",

@@ -141,6 +141,7 @@ fn apply(settings: &mut Settings, setting: &Setting, given: &Given) -> Result<()
         Kind::Origins => settings.allowed_origins = parse_origins(given)?,
         Kind::Log => settings.log = parse_log(given)?,
         Kind::Directory => settings.storage.data_dir = Some(directory(given)?),
+        Kind::ClusterName => settings.storage.cluster_name = Some(cluster_name(given)?),
         Kind::Sync => settings.storage.sync = sync_mode(given)?,
         Kind::Number(number) => number.set(settings, given.number(number.unit, &number.range)?),
     }
@@ -198,6 +199,14 @@ fn directory(given: &Given) -> Result<PathBuf, SettingsError> {
         return Err(given.bad(text, "is no path", "that of a directory"));
     }
     Ok(PathBuf::from(text))
+}
+
+fn cluster_name(given: &Given) -> Result<String, SettingsError> {
+    let text = &given.text;
+    if text.is_empty() || text.chars().any(char::is_control) {
+        return Err(given.bad(text, "is no name", "one line of text, such as staging"));
+    }
+    Ok(text.to_lowercase())
 }
 
 fn sync_mode(given: &Given) -> Result<SyncMode, SettingsError> {

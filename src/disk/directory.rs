@@ -1,6 +1,6 @@
-//! A data directory: whose it is, which format it has, and the thread that writes into it.
+//! A data directory that is open, and the thread that writes into it.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -10,16 +10,14 @@ use std::thread;
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
-use super::log::{Log, LogError, is_there as segments_in};
+use super::error::system;
+use super::label::Label;
+use super::log::{Log, LogError};
 use super::record::{Known, Record, Told};
 use super::{Disk, DiskError, Kept, Outcome, Save};
 use crate::core::name::Life;
 use crate::core::store::Snapshot;
 
-/// The format that is written here. Every earlier one is read, too.
-const FORMAT: u32 = 1;
-/// Tells what the directory is, to people and to later versions.
-const LABEL: &str = "causet-format";
 /// So much is left free, for deletes and for what is written again.
 const ROOM_BYTES: u64 = 64 << 20;
 /// How often it is looked at what is left.
@@ -27,8 +25,6 @@ const LOOK_EVERY_BYTES: u64 = 8 << 20;
 /// Written at once.
 const LINES_BYTES: usize = 1 << 20;
 const LOCK: &str = "lock";
-/// A file system of its own has this at its top.
-const NOBODYS: &str = "lost+found";
 
 /// What to save; nothing but to sync.
 type Order = (Option<Save>, oneshot::Sender<Outcome>);
@@ -83,11 +79,12 @@ impl Disk for Directory {
 /// [`DiskError`] says why it cannot be used. Nothing was changed then.
 pub fn open(
     path: &Path,
+    cluster: Option<&str>,
     wall_ms: u64,
     random: u64,
     failed: oneshot::Sender<DiskError>,
 ) -> Result<Kept, DiskError> {
-    let id = claim(path, random)?;
+    let label = Label::claim(path, cluster, random)?;
     let lock = lock(path)?;
     let mut told = Told::nothing();
     let damaged = |problem| DiskError::Damaged {
@@ -102,6 +99,7 @@ pub fn open(
     })?;
     let told = told.finish();
     let (last, memory, mut winners) = told.map_err(|error| damaged(error.to_string()))?;
+    let id = label.named(path, cluster)?.id;
     let life = last.succeeding(wall_ms, random);
     log.write(&Record::Life(life), true)
         .map_err(|error| system(path, "write into", error))?;
@@ -190,86 +188,5 @@ fn lock(path: &Path) -> Result<File, DiskError> {
             path: path.to_owned(),
         }),
         Err(TryLockError::Error(error)) => Err(system(&file, "lock", error)),
-    }
-}
-
-/// It is there after a power cut, too.
-fn make(path: &Path) -> io::Result<()> {
-    let missing = path.ancestors().take_while(|path| !path.exists());
-    let missing: Vec<&Path> = missing.collect();
-    fs::create_dir_all(path)?;
-    for made in missing {
-        let parent = made
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
-    }
-    Ok(())
-}
-
-/// Makes sure that the directory is one of causet's, of a format that is understood here. Returns what tells it from all others but its copies.
-fn claim(path: &Path, random: u64) -> Result<String, DiskError> {
-    make(path).map_err(|error| system(path, "make the directory", error))?;
-    let label = path.join(LABEL);
-    match fs::read_to_string(&label) {
-        Ok(text) => {
-            let (format, id) = text.split_once('\n').unwrap_or((&text, ""));
-            check_format(path, format.trim())?;
-            Ok(id.trim().to_owned())
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let entries =
-                fs::read_dir(path).map_err(|error| system(path, "read the directory", error))?;
-            let names = entries.flatten().map(|entry| entry.file_name());
-            let mut names = names.map(|name| name.to_string_lossy().into_owned());
-            if let Some(found) = names.find(|name| name != NOBODYS && !name.starts_with(LABEL)) {
-                let path = path.to_owned();
-                let is_ours = segments_in(&path);
-                return Err(if is_ours.is_ok_and(|is_ours| is_ours) {
-                    let problem = format!("{LABEL} is missing");
-                    DiskError::Damaged { path, problem }
-                } else {
-                    DiskError::Foreign { path, found }
-                });
-            }
-            let id = format!("{random:016x}");
-            let written = write_label(path, &label, &id);
-            written.map_err(|error| system(path, "write into", error))?;
-            Ok(id)
-        }
-        Err(error) => Err(system(&label, "read", error)),
-    }
-}
-
-fn check_format(path: &Path, format: &str) -> Result<(), DiskError> {
-    match format.parse::<u32>() {
-        Ok(found) if (1..=FORMAT).contains(&found) => Ok(()),
-        Ok(found) if found > FORMAT => Err(DiskError::Newer {
-            path: path.to_owned(),
-            found: found.to_string(),
-            known: FORMAT,
-        }),
-        _ => Err(DiskError::Damaged {
-            path: path.to_owned(),
-            problem: format!("{LABEL} does not name a format"),
-        }),
-    }
-}
-
-/// It is there as a whole, or not at all.
-fn write_label(path: &Path, label: &Path, id: &str) -> io::Result<()> {
-    let draft = label.with_extension("new");
-    let mut file = fs::File::create(&draft)?;
-    writeln!(file, "{FORMAT}\n{id}")?;
-    file.sync_all()?;
-    fs::rename(&draft, label)?;
-    fs::File::open(path)?.sync_all()
-}
-
-fn system(path: &Path, what: &'static str, error: io::Error) -> DiskError {
-    DiskError::System {
-        path: path.to_owned(),
-        what,
-        error,
     }
 }

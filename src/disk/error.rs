@@ -1,12 +1,12 @@
 //! What can be wrong with a data directory, with the way out.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// A data directory that cannot be used, or not any more.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
     /// The system refuses something.
-    #[error("cannot {what} {}: {error}", path.display())]
+    #[error("cannot {what} {}: {error}; it has to be on a disk with room, where this user may read and write", path.display())]
     System {
         /// Which.
         path: PathBuf,
@@ -37,6 +37,19 @@ pub enum DiskError {
         /// The latest format that is understood here.
         known: u32,
     },
+    /// It has the name of another cluster than this replica's.
+    #[error(
+        "{} belongs to the cluster {found:?}, and this replica to {}; give it its own directory or an empty one, or set --cluster-name to that name", path.display(),
+        given.as_ref().map_or_else(|| "one without a name".to_owned(), |name| format!("{name:?}"))
+    )]
+    OtherCluster {
+        /// Which.
+        path: PathBuf,
+        /// The name in it.
+        found: String,
+        /// The name in the settings.
+        given: Option<String>,
+    },
     /// Another process works with it.
     #[error("{} is in use by another process; give each replica a directory of its own", path.display())]
     InUse {
@@ -63,4 +76,12 @@ pub enum DiskError {
         /// Why.
         error: std::io::Error,
     },
+}
+
+pub(super) fn system(path: &Path, what: &'static str, error: std::io::Error) -> DiskError {
+    DiskError::System {
+        path: path.to_owned(),
+        what,
+        error,
+    }
 }

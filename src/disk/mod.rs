@@ -4,6 +4,7 @@
 
 mod directory;
 mod error;
+mod label;
 mod log;
 mod reading;
 mod record;

@@ -251,6 +251,28 @@ fn a_directory_of_a_later_version_is_refused_and_left_alone() {
 }
 
 #[test]
+fn a_directory_of_another_cluster_is_refused_and_left_alone() {
+    let folder = Folder::new();
+    let directory = folder.text("data");
+    let mut replica = keeping(&directory).start();
+    let v = replica.put("k", "1", &V::none()).expect(201).v();
+    for name in ["Staging", " 'staging'\r"] {
+        replica.kill();
+        replica.restart_with(&[("cluster-name", name)]);
+        replica.await_ready();
+        assert_found(&replica, "k", "1", &v);
+    }
+    replica.kill();
+    let before = files(Path::new(&directory));
+    replica.restart_with(&[("cluster-name", "live")]);
+    assert_eq!(replica.await_exit(PATIENCE).code(), Some(1));
+    let said = r#"belongs to the cluster "staging", and this replica to "live""#;
+    assert!(replica.log().contains(said));
+    assert_refused(&directory, &["staging", "without a name", "--cluster-name"]);
+    assert!(before == files(Path::new(&directory)));
+}
+
+#[test]
 fn a_directory_that_another_replica_uses_is_refused_and_that_one_goes_on() {
     let folder = Folder::new();
     let directory = folder.text("data");
