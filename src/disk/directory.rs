@@ -26,46 +26,58 @@ const LOOK_EVERY_BYTES: u64 = 8 << 20;
 const LINES_BYTES: usize = 1 << 20;
 const LOCK: &str = "lock";
 
-/// What to save; nothing but to sync.
-type Order = (Option<Save>, oneshot::Sender<Outcome>);
+/// What the thread does, in the order in which it is asked.
+#[derive(Debug)]
+enum Order {
+    Save(Save),
+    SetAside(Snapshot),
+    Finish,
+}
 
 /// Saves in a thread of its own.
 #[derive(Debug)]
 pub struct Directory {
-    path: PathBuf,
-    /// The life that was begun with it.
-    life: Life,
-    orders: mpsc::Sender<Order>,
+    orders: mpsc::Sender<(Order, oneshot::Sender<Outcome>)>,
 }
 
 impl Directory {
-    fn order(&self, save: Option<Save>) -> impl Future<Output = Outcome> + 'static {
-        let (reply, answer) = oneshot::channel();
-        let ordered = self.orders.send((save, reply)).is_ok();
-        async move {
-            match answer.await {
-                Ok(outcome) if ordered => outcome,
-                _ => Outcome::Failed,
+    /// Starts the thread, which holds `lock` for as long as it runs.
+    pub(super) fn start(
+        mut log: Log,
+        (path, life): (PathBuf, Life),
+        lock: File,
+        failed: oneshot::Sender<DiskError>,
+    ) -> io::Result<Self> {
+        let (orders, received) = mpsc::channel();
+        let thread = thread::Builder::new().name("disk".to_owned());
+        thread.spawn(move || {
+            let _lock = lock;
+            if let Err(error) = work(&mut log, (&path, life), &received) {
+                let _ = failed.send(DiskError::Save { path, error });
             }
-        }
+        })?;
+        Ok(Self { orders })
+    }
+
+    fn order(&self, order: Order) -> impl Future<Output = Outcome> + 'static {
+        let (reply, answer) = oneshot::channel();
+        let _ = self.orders.send((order, reply));
+        async move { answer.await.unwrap_or(Outcome::Failed) }
     }
 }
 
 impl Disk for Directory {
     fn save(&self, save: Save) -> LocalBoxFuture<'static, Outcome> {
-        Box::pin(self.order(Some(save)))
+        Box::pin(self.order(Order::Save(save)))
     }
 
     fn set_aside(&self, given_up: Snapshot) {
-        let file = self.path.join(format!("given-up-{}.jsonl", self.life));
-        thread::spawn(move || match write_lines(&file, &given_up) {
-            Ok(()) => log::warn!("all of them are in {}", file.display()),
-            Err(error) => log::error!("they cannot be written to {}: {error}", file.display()),
-        });
+        // The save that empties the log waits behind it.
+        drop(self.order(Order::SetAside(given_up)));
     }
 
     fn finish(&self) -> LocalBoxFuture<'static, ()> {
-        let synced = self.order(None);
+        let synced = self.order(Order::Finish);
         Box::pin(async move {
             synced.await;
         })
@@ -104,22 +116,10 @@ pub fn open(
     log.write(&Record::Life(life), true)
         .map_err(|error| system(path, "write into", error))?;
     winners.note_changes(log.oldest());
-    let (orders, received) = mpsc::channel::<Order>();
-    let (directory, thread) = (path.to_owned(), thread::Builder::new());
-    let started = thread.name("disk".to_owned()).spawn(move || {
-        let _lock = lock;
-        if let Err(error) = work(&mut log, (&directory, life), &received) {
-            let path = directory;
-            let _ = failed.send(DiskError::Save { path, error });
-        }
-    });
-    started.map_err(|error| system(path, "start a thread for", error))?;
+    let started = Directory::start(log, (path.to_owned(), life), lock, failed);
+    let directory = started.map_err(|error| system(path, "start a thread for", error))?;
     Ok(Kept {
-        disk: Rc::new(Directory {
-            path: path.to_owned(),
-            life,
-            orders,
-        }),
+        disk: Rc::new(directory),
         id,
         life,
         memory,
@@ -127,35 +127,44 @@ pub fn open(
     })
 }
 
-fn write_lines(file: &Path, all: &Snapshot) -> io::Result<()> {
-    let mut file = File::create(file)?;
+/// Adds to what this process has given up before.
+fn set_aside(path: &Path, life: Life, all: &Snapshot) -> io::Result<()> {
+    let name = path.join(format!("given-up-{life}.jsonl"));
+    let mut file = File::options().create(true).append(true).open(&name)?;
     let mut next = 0;
     while let Some((lines, after)) = all.lines(next, LINES_BYTES) {
         file.write_all(lines.as_bytes())?;
         next = after;
     }
-    file.sync_all()
+    file.sync_all()?;
+    File::open(path)?.sync_all()?;
+    log::warn!("all of them are in {}", name.display());
+    Ok(())
 }
 
 /// Saves until nobody orders it any more. After a failure nothing is tried again: what the system says then is not to be relied on.
 fn work(
     log: &mut Log,
     (path, life): (&Path, Life),
-    orders: &mpsc::Receiver<Order>,
+    orders: &mpsc::Receiver<(Order, oneshot::Sender<Outcome>)>,
 ) -> io::Result<()> {
     let (mut known, mut segment) = (Known::default(), log.segment());
     let (mut written, mut full) = (0, is_full(path));
-    for (save, reply) in orders {
-        if let Some(save) = save {
-            if log.segment() != segment {
-                (known, segment) = (Known::default(), log.segment());
+    for (order, reply) in orders {
+        match order {
+            Order::Save(save) => {
+                if log.segment() != segment {
+                    (known, segment) = (Known::default(), log.segment());
+                }
+                let sync = save.sync;
+                written += log.write(&known.record(save), sync)?;
             }
-            let sync = save.sync;
-            written += log.write(&known.record(save), sync)?;
-        } else {
-            log.sync()?;
-            // Says that all before it was synced, so that damage is told from an end by force.
-            log.write(&Record::Life(life), true)?;
+            Order::SetAside(given_up) => set_aside(path, life, &given_up)?,
+            Order::Finish => {
+                log.sync()?;
+                // Says that all before it was synced, so that damage is told from an end by force.
+                log.write(&Record::Life(life), true)?;
+            }
         }
         if written > LOOK_EVERY_BYTES || full {
             let was_full = std::mem::replace(&mut full, is_full(path));

@@ -100,6 +100,21 @@ fn a_disk_that_is_nearly_full_holds_up_new_values_and_costs_nothing() {
 }
 
 #[test]
+fn a_directory_that_is_read_only_ends_the_start_with_what_to_do() {
+    let options = ["--read-only", "--env", "CAUSET_DATA_DIR=/data"];
+    let Some(container) = Container::run("read-only", &options, &[]) else {
+        return;
+    };
+    within(now(), HEALTHY, || {
+        container.is("{{.State.Status}} {{.State.ExitCode}}", "exited 1")
+    });
+    let log = docker::logs(&container.0);
+    for words in ["/data: Read-only file system", "may read and write"] {
+        assert!(log.contains(words), "{log}");
+    }
+}
+
+#[test]
 fn a_replica_is_healthy_at_whatever_port_it_was_given_also_below_an_init() {
     let arguments = ["replica", "--socket-address", "127.0.0.1:9000"];
     let Some(container) = Container::run("port", &["--init"], &arguments) else {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::shards::{chain, key_count, members, shard_of_node};
 use crate::support::folder::{Folder, files};
-use crate::support::replica::{program, run_to_its_end};
+use crate::support::replica::{program, put, run_to_its_end};
 use crate::support::waiting::PATIENCE;
 use crate::support::{Answer, Cluster, Launch, Replica, Request, V, eventually, until};
 
@@ -362,6 +362,29 @@ fn a_log_that_ends_in_the_middle_of_its_last_record_has_all_before_it() {
         let written = replica.put(&format!("round{round}"), "1", &V::none());
         written.expect_result(201, "created");
         replica.kill();
+    }
+}
+
+#[test]
+fn a_replica_whose_disk_refuses_a_write_ends_and_comes_back_with_all_that_was_acknowledged() {
+    let folder = Folder::new();
+    let mut replica = keeping(&folder.text("data")).start();
+    replica.kill();
+    replica.restart_with_small_files();
+    replica.await_ready();
+    let value = json!("x".repeat(5_000)).to_string();
+    let written = (0..100).map_while(|n| {
+        let answer = replica.try_ask(&put(&format!("k{n}"), &value, &V::none()));
+        Some(answer.ok()?.having(201).ok()?.v())
+    });
+    let written: Vec<V> = written.collect();
+    assert!((1..100).contains(&written.len()), "{}", written.len());
+    assert_eq!(replica.await_exit(PATIENCE).code(), Some(1));
+    assert!(replica.log().contains("mend that and start again"));
+    replica.restart();
+    replica.await_ready();
+    for (n, v) in written.iter().enumerate() {
+        assert_found(&replica, &format!("k{n}"), &value, v);
     }
 }
 

@@ -156,10 +156,13 @@ impl Replica {
     }
 
     fn spawn(&mut self) {
+        self.run(self.launch.command());
+    }
+
+    fn run(&mut self, mut command: Command) {
         assert!(self.child.is_none(), "{} already runs", self.name());
         let log = File::options().append(true).open(&self.log);
         let log = log.expect("the replica's log file");
-        let mut command = self.launch.command();
         command.stdout(log.try_clone().expect("a second handle"));
         command.stderr(log);
         self.child = Some(command.spawn().expect("the replica starts"));
@@ -175,6 +178,17 @@ impl Replica {
     /// Starts it again where it was, without waiting.
     pub(crate) fn restart(&mut self) {
         self.spawn();
+    }
+
+    /// The same, and the system refuses to let any file grow beyond some 100 KB.
+    pub(crate) fn restart_with_small_files(&mut self) {
+        let (replica, mut shell) = (self.launch.command(), Command::new("/bin/sh"));
+        let variables = replica.get_envs();
+        shell.env_clear().stdin(Stdio::null());
+        shell.envs(variables.filter_map(|(name, value)| Some((name, value?))));
+        shell.args(["-c", r#"trap '' XFSZ; ulimit -f 200; exec "$0" "$@""#]);
+        shell.arg(replica.get_program()).args(replica.get_args());
+        self.run(shell);
     }
 
     /// The same with other values for these settings.

@@ -3,9 +3,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
+use tokio::sync::oneshot;
 
-use super::super::Save;
 use super::super::record::{Known, Told};
+use super::super::{Directory, Disk, Outcome, Save};
 use super::*;
 use crate::core::clock::Floor;
 use crate::core::cluster::Cluster;
@@ -235,4 +236,47 @@ fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
         let found = contents(&told.finish().unwrap().2);
         assert!(saved[synced..].contains(&found), "seed {seed}: {found:?}");
     }
+}
+
+fn empty_save(sync: bool) -> Save {
+    Save {
+        changes: Changes::default(),
+        memory: memory(Life::starting(1_000, 0)),
+        sync,
+    }
+}
+
+#[tokio::test]
+async fn after_a_sync_has_failed_nothing_is_saved_and_the_replica_is_told_to_end() {
+    let place = Place::new();
+    let mut log = Log::open(&place.0, |_, _| ()).unwrap();
+    // A pipe takes writes and refuses syncs.
+    let (_reader, writer) = io::pipe().unwrap();
+    let segment = std::mem::replace(&mut log.file, std::os::fd::OwnedFd::from(writer).into());
+    let (failed, failure) = oneshot::channel();
+    let disk = Directory::start(log, (place.0.clone(), Life::UNKNOWN), segment, failed).unwrap();
+    assert_ne!(disk.save(empty_save(false)).await, Outcome::Failed);
+    assert_eq!(disk.save(empty_save(true)).await, Outcome::Failed);
+    assert_eq!(disk.save(empty_save(false)).await, Outcome::Failed);
+    let said = failure.await.unwrap().to_string();
+    assert!(said.contains("mend that and start again"), "{said}");
+}
+
+#[tokio::test]
+async fn all_that_is_given_up_is_in_a_file_before_the_next_save_is_done() {
+    let place = Place::new();
+    let kept = crate::disk::open(&place.0, None, 1_000, 0, oneshot::channel().0).unwrap();
+    for key in ["first", "second"] {
+        let (mut store, mut write) = (Store::default(), write_after(1, 1, &[]));
+        write.key = Key::new(key).unwrap();
+        store.apply(write);
+        kept.disk.set_aside(store.snapshot());
+    }
+    kept.disk.save(empty_save(false)).await;
+    let file = place.0.join(format!("given-up-{}.jsonl", kept.life));
+    let lines = fs::read_to_string(file).unwrap();
+    assert!(
+        lines.contains("first") && lines.contains("second"),
+        "{lines}"
+    );
 }
