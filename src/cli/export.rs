@@ -20,6 +20,9 @@ use crate::verify::Node;
 const READY_WITHIN: Duration = Duration::from_secs(10);
 const ASKED_EVERY: Duration = Duration::from_millis(250);
 
+const RESHARDED: &str =
+    "the shards have changed during the export, so keys may be missing; export again";
+
 /// Write all keys of a running cluster to standard output, as lines of JSON.
 ///
 /// Each line is {"key": KEY, "value": VALUE}, and {…, "expires": SECONDS SINCE 1970} if that is not for ever. What a line depends on, of the keys of its shard, is there, too: each shard is written as
@@ -70,9 +73,12 @@ async fn export(node: &Node) -> Result<u64, String> {
         members: Vec<String>,
     }
     let client = client();
+    let mut written = Written {
+        map: map_of(node).await?,
+        ..Written::default()
+    };
     let Ids { ids } = read(node, "/shard/ids").await?;
     let Own { id: own } = read(node, "/shard/node-shard-id").await?;
-    let mut written = Written::default();
     for id in ids {
         if own.as_ref() == Some(&id) {
             written.take(&client, node).await?;
@@ -89,7 +95,7 @@ async fn export(node: &Node) -> Result<u64, String> {
                     break;
                 }
                 // Lines that were written cannot be taken back.
-                Err(error) if written.keys > before => return Err(error),
+                Err(error) if written.keys > before || error == RESHARDED => return Err(error),
                 Err(error) => {
                     failed = format!(
                         "shard {id} is missing: {error}. Run this where the replicas reach each other, such as in one of their containers"
@@ -102,6 +108,16 @@ async fn export(node: &Node) -> Result<u64, String> {
         }
     }
     Ok(written.keys)
+}
+
+/// The shard map that this node goes by.
+async fn map_of(node: &Node) -> Result<String, String> {
+    #[derive(Deserialize)]
+    struct Status {
+        map: String,
+    }
+    let Status { map } = read(node, "/shard/status").await?;
+    Ok(map)
 }
 
 pub(super) fn client() -> awc::Client {
@@ -119,13 +135,21 @@ struct End {
 /// What was written so far.
 #[derive(Debug, Default)]
 struct Written {
+    /// Shards add up to all keys only if all are of this one map.
+    map: String,
     keys: u64,
     told: Option<Instant>,
 }
 
 impl Written {
+    async fn check_map(&self, node: &Node) -> Result<(), String> {
+        let is_same = map_of(node).await? == self.map;
+        is_same.then_some(()).ok_or_else(|| RESHARDED.to_owned())
+    }
+
     /// Writes all keys that this node keeps.
     async fn take(&mut self, client: &awc::Client, node: &Node) -> Result<(), String> {
+        self.check_map(node).await?;
         let began = tokio::time::Instant::now();
         let answer = loop {
             let asked = client.get(format!("http://{node}/internal/v1/export"));
@@ -139,6 +163,8 @@ impl Written {
                 status => return Err(format!("{node} answers {status}")),
             }
         };
+        // Its keys are those of a moment between the two checks.
+        self.check_map(node).await?;
         let broken = |error: &dyn std::fmt::Display| format!("{node} has broken off: {error}");
         let (mut answer, mut line, mut keys) = (answer, Vec::new(), 0);
         while let Some(bytes) = answer.next().await {

@@ -10,7 +10,7 @@ use std::process::Stdio;
 
 use causet::time::{SystemClock, WallClock};
 use serde_json::{Value, json};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
 use self::folder::Folder;
@@ -273,6 +273,25 @@ async fn an_export_has_the_keys_of_all_shards_whichever_node_is_asked() {
         .await;
         assert_same(&entries(&export(port).await), &many());
     }
+}
+
+#[actix_rt::test]
+async fn an_export_that_a_reshard_overtakes_does_not_pass_for_whole() {
+    let ports = free_ports(6);
+    let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone()).await;
+    let large = many()
+        .into_keys()
+        .map(|key| (key, json!("x".repeat(20_000))));
+    assert_eq!(import(ports.start, &lines(large)).await.code, Some(0));
+    let node = format!("http://127.0.0.1:{}", ports.start);
+    let mut export = causet(&["export", "--node", &node]).spawn().unwrap();
+    // The first shard is more than a pipe holds: the export stands still in it.
+    export.stdout.as_mut().unwrap().read_u8().await.unwrap();
+    let dealt = run(causet(&["reshard", "3", "--node", &node])).await;
+    assert_eq!(dealt.code, Some(0), "{dealt:?}");
+    let ended = end_of(export).await;
+    assert_eq!(ended.code, Some(1), "{}", ended.stderr);
+    assert!(ended.stderr.contains("export again"), "{}", ended.stderr);
 }
 
 #[actix_rt::test]
