@@ -48,6 +48,9 @@ const SHARDS_MUST_HAPPEN: [&str; 5] = [
 /// The same for a batch in which keys are dealt anew.
 const DEALS_MUST_HAPPEN: [&str; 1] = ["shards dealt anew"];
 
+/// The same for a batch with disks.
+const DISKS_MUST_HAPPEN: [&str; 1] = ["requests_refused reason=\"store_full\""];
+
 /// The sum of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Batch {
@@ -119,7 +122,8 @@ impl Batch {
             .into_iter()
             .chain(ends)
             .chain(shards)
-            .chain(deals);
+            .chain(deals)
+            .chain(DISKS_MUST_HAPPEN.into_iter().filter(|_| disks));
         let events = events.filter(|name| count(name) == 0);
         let kinds = kinds
             .into_iter()

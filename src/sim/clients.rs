@@ -111,7 +111,7 @@ impl Told {
         let text = String::from_utf8_lossy(&answer.body);
         let wrong = |why: &str| format!("{} {text}: {why}", answer.status);
         let body: Value = serde_json::from_str(&text).map_err(|e| wrong(&e.to_string()))?;
-        let is_refused = answer.status == 503;
+        let is_refused = [503, 507].contains(&answer.status);
         if !is_refused && ![200, 201, 404, 409].contains(&answer.status) {
             return Err(wrong("unexpected"));
         }
@@ -283,7 +283,7 @@ impl Clients {
 
     fn outcome(&self, sent: &Sent, told: &Told, answer: &KvsAnswer) -> Outcome {
         match (told.status, &told.value) {
-            (503, _) => {
+            (503 | 507, _) => {
                 // It went to another node, which may have done it.
                 let is_unknown =
                     String::from_utf8_lossy(&answer.body).contains("may have been done");

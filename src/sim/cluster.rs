@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::clock::SkewedClock;
 use super::disk::Machine;
 use super::network::Network;
-use super::plan::{self, Shape};
+use super::plan::{self, DiskState, Shape};
 use crate::core::holding::Holding;
 use crate::core::id::Address;
 use crate::core::name::Member;
@@ -108,6 +108,10 @@ impl Cluster {
     /// The entrance of a node that runs.
     pub fn gateway(&self, at: usize) -> Option<Gateway> {
         self.nodes[at].as_ref().map(|node| node.gateway().clone())
+    }
+
+    pub(super) fn set_disk(&self, at: usize, state: DiskState) {
+        self.machines[at].set(state);
     }
 
     /// What the node would have if it started now.

@@ -1,4 +1,4 @@
-//! Disks that take their time, and lose what was not synced when the power goes.
+//! Disks that take their time, fill up, fail, and lose what was not synced when the power goes.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -9,6 +9,7 @@ use futures::future::LocalBoxFuture;
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
 
+use super::plan::DiskState;
 use crate::core::holding::Holding;
 use crate::core::name::Life;
 use crate::core::replica::Memory;
@@ -27,7 +28,10 @@ struct Image {
     memory: Option<Memory>,
     life: Life,
     unsynced: VecDeque<Save>,
-    /// How often a process has begun with it: what an ended one had under way is not written.
+    /// The save that is under way, or has failed.
+    writing: Option<Save>,
+    state: DiskState,
+    /// How often a process has begun with it: an ended one writes nothing more.
     starts: u64,
     rng: ChaCha8Rng,
 }
@@ -58,6 +62,8 @@ impl Machine {
             memory: None,
             life: Life::UNKNOWN,
             unsynced: VecDeque::new(),
+            writing: None,
+            state: DiskState::Sound,
             starts: 0,
             rng: ChaCha8Rng::seed_from_u64(seed ^ 0xD15C),
         })))
@@ -68,6 +74,7 @@ impl Machine {
         let mut image = self.0.borrow_mut();
         image.sync();
         image.starts += 1;
+        image.state = DiskState::Sound;
         let random = image.rng.next_u64();
         image.life = image.life.succeeding(wall_ms, random);
         let mut winners = Store::default();
@@ -91,12 +98,22 @@ impl Machine {
     pub(super) fn end(&self, power_cut: bool) {
         let mut image = self.0.borrow_mut();
         image.starts += 1;
+        // It is whole, or torn: then the log ends before it.
+        if let Some(save) = image.writing.take()
+            && image.rng.random_bool(0.5)
+        {
+            image.unsynced.push_back(save);
+        }
         if power_cut {
             let unsynced = image.unsynced.len();
             let kept = image.rng.random_range(0..=unsynced);
             image.unsynced.truncate(kept);
         }
         image.sync();
+    }
+
+    pub(super) fn set(&self, state: DiskState) {
+        self.0.borrow_mut().state = state;
     }
 
     /// What a process would have that starts here now.
@@ -116,6 +133,10 @@ struct SimulatedDisk {
 impl Disk for SimulatedDisk {
     fn save(&self, save: Save) -> LocalBoxFuture<'static, Outcome> {
         let (image, start) = (self.image.clone(), self.start);
+        let sync = save.sync;
+        if image.borrow().starts == start {
+            image.borrow_mut().writing = Some(save);
+        }
         let takes = {
             let rng = &mut image.borrow_mut().rng;
             // Now and then a disk is busy with something else.
@@ -129,15 +150,16 @@ impl Disk for SimulatedDisk {
         Box::pin(async move {
             tokio::time::sleep(takes).await;
             let mut image = image.borrow_mut();
-            if image.starts != start {
+            if image.starts != start || image.state == DiskState::Failing {
                 return Outcome::Failed;
             }
-            let sync = save.sync;
-            image.unsynced.push_back(save);
+            let written = image.writing.take();
+            image.unsynced.extend(written);
             if sync {
                 image.sync();
             }
-            Outcome::Saved { full: false }
+            let full = image.state == DiskState::Full;
+            Outcome::Saved { full }
         })
     }
 

@@ -75,6 +75,17 @@ pub enum OnDisk {
     Interval,
 }
 
+/// How a disk is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum DiskState {
+    /// As it should be.
+    Sound,
+    /// With hardly any room left.
+    Full,
+    /// It refuses every save.
+    Failing,
+}
+
 /// How a sharded cluster begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Shards {
@@ -230,6 +241,8 @@ pub enum Kind {
     PowerCut,
     /// All nodes are down at once.
     Blackout,
+    /// A disk is nearly full for a while; then it gets room, or fails and ends its node.
+    FullDisk,
 }
 
 impl Kind {
@@ -275,7 +288,7 @@ impl Kind {
     ];
 
     /// Those about disks; all plans with disks have the first one.
-    pub const OF_DISKS: [Self; 2] = [Self::PowerCut, Self::Blackout];
+    pub const OF_DISKS: [Self; 3] = [Self::PowerCut, Self::Blackout, Self::FullDisk];
 }
 
 /// One thing that goes wrong, or is put right. Nodes are named by their places.
@@ -293,6 +306,8 @@ pub enum Fault {
     Crash(usize),
     /// Its machine ends, with what its disk has not written.
     PowerCut(usize),
+    /// Its disk is so from now on, until the node starts again.
+    Disk(usize, DiskState),
     /// It starts, if it does not run.
     Start(usize),
     /// It is stopped in order.

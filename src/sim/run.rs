@@ -194,6 +194,7 @@ impl Run {
             Fault::Heal => self.network.heal(),
             Fault::Crash(node) => self.crash(node, false).await,
             Fault::PowerCut(node) => self.crash(node, true).await,
+            Fault::Disk(node, state) => self.cluster.set_disk(node, state),
             Fault::Start(node) => self.cluster.start(node),
             Fault::Stop(node) => self.stop(node).await,
             Fault::Pause(node, ms) => {

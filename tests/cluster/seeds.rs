@@ -45,6 +45,11 @@ fn pinned_seeds_with_reshards_break_no_promise() {
 }
 
 #[test]
+fn pinned_seeds_with_disks_break_no_promise() {
+    run_all(1..13, |seed| Plan::from_seed(seed).on_disks());
+}
+
+#[test]
 fn fresh_seeds_break_no_promise() {
     let (began, mut batch) = (Instant::now(), Batch::default());
     let mut seed = fresh_seed();

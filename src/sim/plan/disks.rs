@@ -1,10 +1,10 @@
-//! Plans for nodes that keep what they have: whole machines lose their power, one by one or all at once.
+//! Plans for nodes that keep what they have: disks fill up, and whole machines lose their power, one by one or all at once.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::draft::Draft;
-use super::{Fault, Kind, OnDisk, Plan};
+use super::{DiskState, Fault, Kind, OnDisk, Plan};
 
 /// The same plan for nodes with disks. Some of the crashes become power cuts; drawn from a source of its own: all the rest stays as it is.
 pub(super) fn on_disks(mut plan: Plan) -> Plan {
@@ -28,11 +28,29 @@ pub(super) fn on_disks(mut plan: Plan) -> Plan {
     for _ in 0..blackouts {
         draft.add_blackout();
     }
+    if draft.rng.random_bool(0.5) {
+        draft.add_full_disk();
+    }
     draft.sort();
     draft.plan
 }
 
 impl Draft {
+    fn add_full_disk(&mut self) {
+        self.plan.kinds.insert(Kind::FullDisk);
+        let (node, at) = (self.node(), self.time(15_000));
+        self.fault(at, Fault::Disk(node, DiskState::Full));
+        let later = at + self.rng.random_range(1_000..9_000);
+        if self.rng.random_bool(0.5) {
+            return self.fault(later, Fault::Disk(node, DiskState::Sound));
+        }
+        let ended = later + self.rng.random_range(1..1_000);
+        let back = ended + self.rng.random_range(50..5_000);
+        self.fault(later, Fault::Disk(node, DiskState::Failing));
+        self.fault(ended, Fault::Crash(node));
+        self.fault(back, Fault::Start(node));
+    }
+
     fn add_blackout(&mut self) {
         self.plan.kinds.insert(Kind::Blackout);
         let at = self.time(10_000);

@@ -210,6 +210,7 @@ impl Draft {
             | Kind::TombstonesMax
             | Kind::PowerCut
             | Kind::Blackout
+            | Kind::FullDisk
             | Kind::Burst => {}
             Kind::Forget => self.add_forgetting(),
             Kind::IsolatedRestart => self.add_isolated_restart(),
