@@ -1,0 +1,33 @@
+-- One kind of request for wrk, run by scripts/ratios. Arguments: the kind, the number of keys, the value.
+
+local HEADERS = { ["Content-Type"] = "application/json" }
+
+function init(args)
+  kind, keys, value = args[1], tonumber(args[2]), args[3]
+  metadata = "null"
+end
+
+function request()
+  local number = math.random(keys) - 1
+  local key = string.format("key-%016d", number)
+  if kind == "put" then
+    return wrk.format("PUT", "/kvs/" .. key, HEADERS, '{"value":"' .. value .. '","causal-metadata":' .. metadata .. "}")
+  elseif kind == "get" then
+    return wrk.format("GET", "/kvs/" .. key, HEADERS, '{"causal-metadata":' .. metadata .. "}")
+  elseif kind == "list" then
+    return wrk.format("GET", "/kvs?limit=100&after=" .. key)
+  end
+  -- etcd reads both as base64, of which digits and letters are a part.
+  return wrk.format("POST", "/v3/kv/put", HEADERS, string.format('{"key":"%020d","value":"%s"}', number, value))
+end
+
+-- The newest metadata is passed on, as a client does.
+function response(status, headers, body)
+  metadata = string.match(body, '"causal%-metadata":(%b{})') or metadata
+end
+
+function done(summary)
+  local errors = summary.errors
+  io.write(string.format('RESULT {"requests":%d,"seconds":%.3f,"errors":%d}\n', summary.requests, summary.duration / 1e6,
+    errors.connect + errors.read + errors.write + errors.timeout + errors.status))
+end
