@@ -71,11 +71,14 @@ impl Metadata {
 
     /// The JSON form, on one line.
     pub fn to_json(&self) -> String {
-        let base = Some(self.past.base).filter(|base| *base > Stamp::ZERO);
-        let base = base.map_or_else(String::new, |base| format!(r#","base":{base}"#));
-        let read = Some(self.read).filter(|read| *read != 0);
-        let read = read.map_or_else(String::new, |read| format!(r#","read":{read}"#));
-        let mut json = format!(r#"{{"stamp":{}{base}{read},"clocks":"#, self.stamp);
+        let (mut json, mut digits) = (String::with_capacity(160), itoa::Buffer::new());
+        json.extend([r#"{"stamp":"#, digits.format(self.stamp.number())]);
+        for (name, number) in [("base", self.past.base.number()), ("read", self.read)] {
+            if number != 0 {
+                json.extend([",\"", name, "\":", digits.format(number)]);
+            }
+        }
+        json.push_str(r#","clocks":"#);
         push_clock(&mut json, &self.past.clock);
         json.push('}');
         json

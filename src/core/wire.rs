@@ -51,7 +51,7 @@ pub enum WireError {
 /// # Panics
 /// Never for the messages of this module: they are plain data of known lengths.
 pub fn encode<M: Serialize>(message: &M) -> Vec<u8> {
-    postcard::to_extend(message, vec![PROTOCOL])
+    postcard::to_io(message, vec![PROTOCOL])
         .expect("plain data of known lengths always encodes")
 }
 

@@ -254,7 +254,7 @@ fn framed(record: &Record, synced: u64, mut buffer: Vec<u8>) -> io::Result<Vec<u
     buffer.clear();
     buffer.extend(MARK);
     buffer.extend([0; HEAD - MARK.len()]);
-    let mut buffer = postcard::to_extend(record, buffer).map_err(io::Error::other)?;
+    let mut buffer = postcard::to_io(record, buffer).map_err(io::Error::other)?;
     let length = u32::try_from(buffer.len() - HEAD).map_err(io::Error::other)?;
     buffer[4..8].copy_from_slice(&length.to_le_bytes());
     buffer[8..16].copy_from_slice(&synced.to_le_bytes());

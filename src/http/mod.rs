@@ -167,8 +167,7 @@ async fn answer_request(
     let gateway = forwarder.gateway();
     let timer = tokio::time::Instant::now();
     let progress = request.conn_data::<Progress>();
-    let path = request.uri().path().to_owned();
-    let route = Route::of(&path);
+    let route = Route::of(request.uri().path());
     let answered = if progress.is_none_or(Progress::is_announced) {
         dispatch(route, &request, payload, &forwarder).await
     } else {

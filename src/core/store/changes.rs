@@ -94,7 +94,7 @@ impl Changes {
         const PLAIN: &str = "plain data far below 4 GiB always encodes";
         let (start, mut bytes) = (self.bytes.len(), std::mem::take(&mut self.bytes));
         bytes.extend([0; LENGTH]);
-        bytes = postcard::to_extend(change, bytes).expect(PLAIN);
+        bytes = postcard::to_io(change, bytes).expect(PLAIN);
         let length = u32::try_from(bytes.len() - start - LENGTH).expect(PLAIN);
         bytes[start..start + LENGTH].copy_from_slice(&length.to_le_bytes());
         self.bytes = bytes;
