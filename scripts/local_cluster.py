@@ -179,6 +179,7 @@ class Cluster:
 
     def __init__(self, program, size=3, shards=None, sync=None):
         self.directory = tempfile.TemporaryDirectory(prefix="causet-")
+        self.sync = sync
         ports = []
         for _ in range(size):
             ports.append(free_port(ports))
@@ -213,7 +214,7 @@ class Cluster:
         """Starts one more replica, which the others learn of from itself; its address."""
         address = f"127.0.0.1:{free_port([int(known.rsplit(':', 1)[1]) for known in self.addresses])}"
         view = [*self.addresses, address]
-        self.replicas.append(Replica(program, address, view, self.directory.name))
+        self.replicas.append(Replica(program, address, view, self.directory.name, sync=self.sync))
         self.replicas[-1].start()
         self.addresses = sorted(view)
         self.await_full_views(10)

@@ -51,8 +51,7 @@ pub enum WireError {
 /// # Panics
 /// Never for the messages of this module: they are plain data of known lengths.
 pub fn encode<M: Serialize>(message: &M) -> Vec<u8> {
-    postcard::to_io(message, vec![PROTOCOL])
-        .expect("plain data of known lengths always encodes")
+    postcard::to_io(message, vec![PROTOCOL]).expect("plain data of known lengths always encodes")
 }
 
 /// The message in these bytes.

@@ -107,10 +107,10 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::id::Key;
+    use crate::core::id::{Key, ShardId};
     use crate::core::metadata::Metadata;
     use crate::core::replica::Subject;
-    use crate::core::sharding::map::ShardMap;
+    use crate::core::sharding::map::{Made, ShardMap};
     use crate::core::testing::{RULES, member};
     use crate::core::write::Content;
 
@@ -141,6 +141,23 @@ mod tests {
         write(&mut replica);
         replica.has_saved(memory.report.clone());
         assert_eq!(said(&replica).holdings, memory.report.holdings);
+    }
+
+    #[test]
+    fn who_gains_slots_is_not_ready_by_what_it_saved_before() {
+        let (own, life, members) = (member(1), Life::starting(1_000, 0), [member(2), member(3)]);
+        let map = ShardMap::first(members, 1).unwrap();
+        let mut cluster = Cluster::new(own, life, &members, map.clone());
+        let mut replica = Replica::new(own, life, Arc::new(cluster.clone()), RULES, 0);
+        replica.has_saved(replica.memory(Status::Serving, 20).report);
+        assert!(replica.heartbeat(Status::Serving, 20).report.ready);
+        let made = Made {
+            by: own,
+            wall_ms: 30,
+        };
+        cluster.take_map(&map.with_member(own, ShardId(0), made).unwrap());
+        replica.set_cluster(Arc::new(cluster), [own].into(), 30);
+        assert!(!replica.heartbeat(Status::Serving, 30).report.ready);
     }
 
     #[test]

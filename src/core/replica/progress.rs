@@ -166,6 +166,8 @@ impl Replica {
             Some(saved) => Report {
                 status,
                 wall_ms,
+                // What was saved may speak of an earlier map.
+                ready: self.is_ready(),
                 ..Report::clone(saved)
             },
             None => self.report(status, wall_ms),
