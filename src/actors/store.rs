@@ -243,7 +243,8 @@ impl Handler<Mail<ReadAll>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReadAll>, _: &mut Context<Self>) {
-        let _ = mail.open().reply.send(self.winners.snapshot());
+        let ReadAll { slots, reply } = mail.open();
+        let _ = reply.send(self.winners.snapshot_of(&slots));
     }
 }
 

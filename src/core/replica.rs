@@ -188,9 +188,13 @@ impl Replica {
 
     /// Whether it has what there is of all that it keeps by the map that holds, and may write.
     pub fn has_joined(&self) -> bool {
-        let kept = || self.cluster.map().slots_of(self.own);
         let mut unjoined = self.holdings.iter().filter(|it| !it.joined);
-        self.is_named && unjoined.all(|it| !it.slots.meets(&kept()))
+        self.is_named && unjoined.all(|it| !it.slots.meets(&self.kept()))
+    }
+
+    /// The slots that it keeps by the map that holds.
+    pub fn kept(&self) -> Slots {
+        self.cluster.map().slots_of(self.own)
     }
 
     /// Another group, another stream: who covers its last write covers all before it.

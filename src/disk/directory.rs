@@ -128,13 +128,11 @@ pub fn open(
 }
 
 /// Adds to what this process has given up before.
-fn set_aside(path: &Path, life: Life, all: &Snapshot) -> io::Result<()> {
+fn set_aside(path: &Path, life: Life, all: Snapshot) -> io::Result<()> {
     let name = path.join(format!("given-up-{life}.jsonl"));
     let mut file = File::options().create(true).append(true).open(&name)?;
-    let mut next = 0;
-    while let Some((lines, after)) = all.lines(next, LINES_BYTES) {
+    for lines in all.lines(LINES_BYTES) {
         file.write_all(lines.as_bytes())?;
-        next = after;
     }
     file.sync_all()?;
     File::open(path)?.sync_all()?;
@@ -159,7 +157,7 @@ fn work(
                 let sync = save.sync;
                 written += log.write(&known.record(save), sync)?;
             }
-            Order::SetAside(given_up) => set_aside(path, life, &given_up)?,
+            Order::SetAside(given_up) => set_aside(path, life, given_up)?,
             Order::Finish => {
                 log.sync()?;
                 // Says that all before it was synced, so that damage is told from an end by force.

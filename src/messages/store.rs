@@ -105,6 +105,8 @@ pub struct ReadPage {
 /// Give out all that is here at this point of the mailbox.
 #[derive(Debug)]
 pub struct ReadAll {
+    /// Of these slots.
+    pub slots: Slots,
     /// Gets it.
     pub reply: Reply<Snapshot>,
 }

@@ -295,6 +295,22 @@ async fn an_export_that_a_reshard_overtakes_does_not_pass_for_whole() {
 }
 
 #[actix_rt::test]
+async fn an_export_after_a_reshard_has_no_old_copies() {
+    let ports = free_ports(6);
+    let mut command = cluster(&ports, &["--shards", "2"]);
+    // For so long a replica keeps the copies that it has handed to another one.
+    command.env("CAUSET_CALL_TIMEOUT_MS", "20000");
+    let _cluster = start(command, ports.clone()).await;
+    assert_eq!(import(ports.start, &lines(many())).await.code, Some(0));
+    let node = format!("http://127.0.0.1:{}", ports.start);
+    let dealt = run(causet(&["reshard", "3", "--node", &node])).await;
+    assert_eq!(dealt.code, Some(0), "{dealt:?}");
+    for port in ports {
+        assert_same(&entries(&export(port).await), &many());
+    }
+}
+
+#[actix_rt::test]
 async fn a_local_cluster_with_a_data_directory_has_all_when_it_runs_again() {
     let folder = Folder::new();
     let ports = free_ports(3);

@@ -268,7 +268,8 @@ impl Handler<Mail<Export>> for Causality {
         let Export { reply } = mail.open();
         // During a join effects may be here before their causes are.
         if self.closed().is_none() && !self.replica.is_joining() {
-            self.parts.edges.read_all.tell(ReadAll { reply });
+            let slots = self.replica.kept();
+            self.parts.edges.read_all.tell(ReadAll { slots, reply });
         }
     }
 }
@@ -280,11 +281,7 @@ impl Handler<Mail<ReadDigest>> for Causality {
         let report = DigestReport {
             stream: self.replica.stream(),
             holdings: self.replica.held().cloned().collect(),
-            kept: self
-                .replica
-                .cluster()
-                .map()
-                .slots_of(self.replica.stranger().member),
+            kept: self.replica.kept(),
             summary: crate::core::store::Summary::default(),
         };
         let reply = mail.open().reply;

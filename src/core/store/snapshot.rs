@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use super::{Shelf, Store};
+use crate::core::slots::Slots;
 
 /// See the module. What changes meanwhile is kept twice.
 #[derive(Debug)]
@@ -14,6 +15,12 @@ impl Store {
     pub fn snapshot(&self) -> Snapshot {
         Snapshot(self.shelves.clone())
     }
+
+    /// The same of these slots.
+    pub fn snapshot_of(&self, slots: &Slots) -> Snapshot {
+        let shelves = slots.iter().map(|slot| &self.shelves[usize::from(slot)]);
+        Snapshot(shelves.cloned().collect())
+    }
 }
 
 impl Snapshot {
@@ -22,35 +29,32 @@ impl Snapshot {
         self.0.iter().map(|shelf| shelf.summary.keys).sum()
     }
 
-    /// Lines of JSON with the keys of the slots from `first` on, some `bytes` at least, and where the next ones begin; `None` after the last.
-    pub fn lines(&self, first: usize, bytes: usize) -> Option<(String, usize)> {
-        let mut lines = String::new();
-        let mut next = first;
-        for shelf in self.0.iter().skip(first) {
-            next += 1;
-            for (key, version) in &shelf.winners {
-                let Some(value) = version.content.value() else {
-                    continue;
-                };
-                let key = serde_json::Value::from(key.as_str());
-                let expires = version.gone().map_or_else(String::new, |gone| {
-                    format!(
-                        r#","expires":{}.{:03}"#,
-                        gone.ms() / 1_000,
-                        gone.ms() % 1_000
-                    )
-                });
-                // Writing to a string cannot fail.
-                let _ = writeln!(
-                    lines,
-                    r#"{{"key":{key},"value":{}{expires}}}"#,
-                    value.json()
-                );
+    /// A line of JSON for each key, in pieces: all but the last have `bytes` or more, and none is empty.
+    pub fn lines(self, bytes: usize) -> impl Iterator<Item = String> {
+        let mut shelves = self.0.into_iter();
+        std::iter::from_fn(move || {
+            let mut lines = String::new();
+            while lines.len() < bytes
+                && let Some(shelf) = shelves.next()
+            {
+                push_lines(&mut lines, &shelf);
             }
-            if lines.len() >= bytes {
-                break;
-            }
-        }
-        (next > first).then_some((lines, next))
+            (!lines.is_empty()).then_some(lines)
+        })
+    }
+}
+
+fn push_lines(lines: &mut String, shelf: &Shelf) {
+    for (key, version) in &shelf.winners {
+        let Some(value) = version.content.value() else {
+            continue;
+        };
+        let (key, value) = (serde_json::Value::from(key.as_str()), value.json());
+        let expires = version.gone().map_or_else(String::new, |gone| {
+            let ms = gone.ms();
+            format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
+        });
+        // Writing to a string cannot fail.
+        let _ = writeln!(lines, r#"{{"key":{key},"value":{value}{expires}}}"#);
     }
 }
