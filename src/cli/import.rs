@@ -173,6 +173,7 @@ async fn import(node: &Node, from: Box<dyn BufRead + Send>, done: &mut Done) -> 
 
 async fn write(client: &awc::Client, node: &Node, line: &str) -> Line {
     #[derive(Deserialize)]
+    #[serde(expecting = "an object with a key and a value")]
     struct Entry<'a> {
         key: String,
         #[serde(borrow)]

@@ -359,10 +359,12 @@ fn absent(key: &str) -> ExitCode {
     fail(ABSENT, &format_args!("{key:?} does not exist"))
 }
 
-/// All of standard input, but for a line break at the end.
+/// All of standard input, but for a byte order mark, and a line break at the end.
 fn from_input() -> io::Result<String> {
     let text = io::read_to_string(typed_or_piped())?;
-    Ok(text.strip_suffix('\n').unwrap_or(&text).to_owned())
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
+    Ok(line.unwrap_or(text).to_owned())
 }
 
 /// What is meant by a text: itself, unless it is JSON.

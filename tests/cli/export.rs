@@ -191,6 +191,16 @@ async fn large_values_are_exported_as_others_are() {
 }
 
 #[actix_rt::test]
+async fn a_value_that_was_written_in_several_lines_is_exported_in_one() {
+    let port = free_ports(1).start;
+    let _replica = replica(port).await;
+    let put = awc::Client::default().put(format!("http://127.0.0.1:{port}/kvs/k"));
+    let put = put.send_body("{\"value\":{\r\n\"a\": \"b\\nc\"\n}}").await;
+    assert_eq!(put.unwrap().status(), 201);
+    assert_eq!(entries(&export(port).await)["k"], json!({"a": "b\nc"}));
+}
+
+#[actix_rt::test]
 async fn an_export_of_a_replica_without_keys_has_no_lines() {
     let port = free_ports(1).start;
     let _replica = replica(port).await;

@@ -112,14 +112,17 @@ async fn who_writes_what_is_nearly_json_is_told_that_it_is_a_text() {
 #[actix_rt::test]
 async fn a_value_comes_from_standard_input() {
     let place = Place::new().await;
-    for arguments in [&["put", "motd"][..], &["put", "motd", "-"]] {
+    for (arguments, text) in [
+        (&["put", "motd"][..], "Hello\n\nall\n"),
+        (&["put", "motd", "-"], "\u{feff}Hello\n\nall\r\n"),
+    ] {
         let mut put = place
             .command(arguments)
             .stdin(Stdio::piped())
             .spawn()
             .unwrap();
         let mut input = put.stdin.take().unwrap();
-        input.write_all(b"Hello\n\nall\n").await.unwrap();
+        input.write_all(text.as_bytes()).await.unwrap();
         drop(input);
         assert_eq!(end_of(put).await.code, Some(0));
         assert_eq!(place.prints(&["get", "motd"]).await, "Hello\n\nall\n");

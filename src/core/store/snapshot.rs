@@ -49,7 +49,9 @@ fn push_lines(lines: &mut String, shelf: &Shelf) {
         let Some(value) = version.content.value() else {
             continue;
         };
-        let (key, value) = (serde_json::Value::from(key.as_str()), value.json());
+        let key = serde_json::Value::from(key.as_str());
+        // JSON has line breaks only between its tokens.
+        let value = value.json().replace(['\n', '\r'], " ");
         let expires = version.gone().map_or_else(String::new, |gone| {
             let ms = gone.ms();
             format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
