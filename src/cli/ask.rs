@@ -85,6 +85,15 @@ pub(super) struct Standing {
 }
 
 impl Standing {
+    /// A shard whose members are waited for, and all down.
+    pub(super) fn shard_down(&self) -> Option<&str> {
+        let kept = |up| {
+            let nodes = self.nodes.iter().filter(move |node| node.up == up);
+            nodes.filter_map(|node| node.shard_id.as_deref())
+        };
+        kept(false).find(|shard| kept(true).all(|served| served != *shard))
+    }
+
     /// Who still copies what it keeps by the newest map.
     pub(super) fn progress(&self) -> String {
         let up = || self.nodes.iter().filter(|node| node.up);

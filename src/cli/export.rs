@@ -10,7 +10,7 @@ use awc::http::StatusCode;
 use futures::StreamExt;
 use serde::Deserialize;
 
-use super::ask::{ANSWER_WITHIN, read};
+use super::ask::{ANSWER_WITHIN, Standing, read};
 use super::node::NodeArgs;
 use super::variables::Variables;
 use super::{FAILED, MISUSED, fail, wait_for};
@@ -106,6 +106,13 @@ async fn export(node: &Node) -> Result<u64, String> {
         if !failed.is_empty() {
             return Err(failed);
         }
+    }
+    let Standing { nodes, .. } = read(node, "/shard/status").await?;
+    for down in nodes.iter().filter(|node| !node.up) {
+        let down = down.socket_address;
+        say(&format!(
+            "{down} is down: what only it has is not in this export"
+        ));
     }
     Ok(written.keys)
 }

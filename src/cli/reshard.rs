@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::ask::{ADVICE, ANSWER_WITHIN, Standing, ask, ask_or_advise, parsed, shown};
+use super::ask::{ADVICE, ANSWER_WITHIN, Standing, ask, parsed, read, shown};
 use super::node::NodeArgs;
 use super::output::{count, print};
 use super::variables::Variables;
@@ -121,7 +121,12 @@ fn change(node: &NodeArgs, variables: &Variables, what: &Done, json: bool) -> Ex
 /// Waits for as long as it takes, and tells how far it is.
 async fn put(node: &Node, what: &Done) -> Result<String, String> {
     // Else nobody would know whether it takes long or is not there.
-    ask_or_advise(node, ("GET", "/health"), "").await?;
+    let standing: Standing = read(node, "/shard/status").await?;
+    if let Some(shard) = standing.shard_down() {
+        return Err(format!(
+            "no replica of {shard} is up, so its keys cannot be copied; start one, or give its keys up by causet forget for each"
+        ));
+    }
     let to = node.to_string();
     let asked = probe::ask(&to, ("PUT", &what.path), &what.body);
     let answer = tokio::select! {

@@ -93,6 +93,30 @@ async fn keys_are_dealt_to_as_many_shards_as_are_asked_for() {
     assert!(ended.stderr.contains("each shard needs two"), "{ended:?}");
 }
 
+#[actix_rt::test]
+async fn a_shard_that_loses_its_replicas_is_told_and_not_dealt_away() {
+    let cluster = Replicas::start(4, &[("SHARD_COUNT", "2")]).await;
+    cluster.send("KILL", 1);
+    cluster.ask_until(&["status"], 1, "is down").await;
+    let ended = cluster.ask(&["export"]).await;
+    assert!(
+        ended
+            .stderr
+            .contains("what only it has is not in this export"),
+        "{ended:?}"
+    );
+    let ended = cluster.ask(&["forget", &cluster.address(1), "--yes"]).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    cluster
+        .ask_until(&["status"], 1, "s1 has fewer than two replicas")
+        .await;
+    cluster.send("KILL", 3);
+    cluster.ask_until(&["status"], 1, "is down").await;
+    let ended = cluster.ask(&["reshard", "1"]).await;
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!(ended.stderr.contains("no replica of s1 is up"), "{ended:?}");
+}
+
 /// Those that `causet --help` names.
 async fn commands() -> Vec<String> {
     let help = run(causet(&["--help"])).await.stdout;

@@ -60,6 +60,13 @@ pub(super) enum State {
     Down,
 }
 
+impl Found {
+    /// Whether any replica keeps less than all keys.
+    pub(super) fn is_sharded(&self) -> bool {
+        self.shards > 1 || self.replicas.iter().any(|replica| replica.shard.is_none())
+    }
+}
+
 impl From<Answers> for Found {
     fn from(mut answers: Answers) -> Self {
         let Standing {

@@ -67,7 +67,7 @@ fn table(found: &Found) -> Table {
     for replica in &found.replicas {
         let (state, tone) = state(replica);
         let shard = match &replica.shard {
-            _ if found.shards < 2 => "",
+            _ if !found.is_sharded() => "",
             Some(shard) => shard,
             None => "none",
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::found::{Found, Replica, State};
 use crate::cli::output::{list, span};
+use crate::core::sharding::map::NODES_MIN;
 
 /// Below that PUTs are refused.
 const ROOM_BYTES: u64 = 64 << 20;
@@ -54,6 +55,18 @@ pub(super) fn problems(found: &Found) -> Vec<Problem> {
     }
     for replica in &found.replicas {
         of_one(replica, &mut add);
+    }
+    // Without shards everybody has everything, however few they are.
+    let is_sharded = found.is_sharded();
+    for shard in (0..found.shards)
+        .filter(|_| is_sharded)
+        .map(|n| format!("s{n}"))
+    {
+        let keeps = |replica: &&Replica| replica.shard.as_ref() == Some(&shard);
+        if found.replicas.iter().filter(keeps).count() < NODES_MIN {
+            let next = format!("causet add-member {shard} HOST:PORT, or causet reshard");
+            add(format!("{shard} has fewer than two replicas"), next);
+        }
     }
     let age = found.stable_age.unwrap_or_default();
     if found.from_afar && problems.is_empty() && age > STABLE_WITHIN {
