@@ -23,7 +23,7 @@ pub(super) use self::plan::ClusterArgs;
 use self::plan::{Plan, PortInUse};
 use super::signals::Signals;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
+use super::{FAILED, MISUSED, ask, fail, probe, wait_for};
 use crate::config::SettingsError;
 
 /// Replicas that are not ready by then never will be.
@@ -89,7 +89,15 @@ async fn serve(
         result = become_ready(plan, members) => result?,
     }
     let pids: Vec<u32> = members.iter().map(|member| member.pid).collect();
-    print(&conversation::text(plan, &pids));
+    // Replicas with data directories go by the shards that they had.
+    let answer = probe::get(plan.addresses[0], "/shard/status").await.ok();
+    let standing = answer.as_ref().and_then(ask::parsed);
+    let silent = || ClusterError::NotReady(format!("{} does not answer", plan.addresses[0]));
+    print(&conversation::text(
+        plan,
+        &standing.ok_or_else(silent)?,
+        &pids,
+    ));
     tokio::select! {
         biased;
         _ = signals.next() => {}

@@ -39,7 +39,7 @@ pub enum DiskError {
     },
     /// It has the name of another cluster than this replica's.
     #[error(
-        "{} belongs to the cluster {found:?}, and this replica to {}; give it its own directory or an empty one, or set --cluster-name to that name", path.display(),
+        "{} belongs to the cluster {found:?}, and this replica to {}; give it its own directory or an empty one, or set CAUSET_CLUSTER_NAME to that name", path.display(),
         given.as_ref().map_or_else(|| "one without a name".to_owned(), |name| format!("{name:?}"))
     )]
     OtherCluster {

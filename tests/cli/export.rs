@@ -345,3 +345,20 @@ async fn a_local_cluster_with_a_data_directory_has_all_when_it_runs_again() {
         until("all replicas have ended", async || are_free(ports.clone())).await;
     }
 }
+
+#[actix_rt::test]
+async fn a_local_cluster_runs_again_with_the_replicas_and_shards_that_it_had() {
+    let (folder, ports) = (Folder::new(), free_ports(4));
+    let (data, base) = (folder.text("data"), ports.start.to_string());
+    let first = cluster(&ports, &["--data-dir", &data, "--shards", "2"]);
+    let running = start(first, ports.clone()).await;
+    assert_eq!(import(ports.start, &lines(many())).await.code, Some(0));
+    send("INT", running.id().unwrap());
+    end_of(running).await;
+    let mut again = causet(&["cluster", "--data-dir", &data, "--base-port", &base]);
+    let mut running = again.spawn().unwrap();
+    running.stdout.as_mut().unwrap().read_u8().await.unwrap();
+    send("INT", running.id().unwrap());
+    let shown = end_of(running).await.stdout;
+    assert_eq!(shown.matches("shard s1").count(), 2, "{shown}");
+}

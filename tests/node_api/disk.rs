@@ -268,7 +268,10 @@ fn a_directory_of_another_cluster_is_refused_and_left_alone() {
     assert_eq!(replica.await_exit(PATIENCE).code(), Some(1));
     let said = r#"belongs to the cluster "staging", and this replica to "live""#;
     assert!(replica.log().contains(said));
-    assert_refused(&directory, &["staging", "without a name", "--cluster-name"]);
+    assert_refused(
+        &directory,
+        &["staging", "without a name", "CAUSET_CLUSTER_NAME"],
+    );
     assert!(before == files(Path::new(&directory)));
 }
 

@@ -3,31 +3,42 @@
 use std::fmt::Write;
 
 use super::plan::Plan;
-use crate::core::id::{Address, Key};
+use crate::cli::ask::Standing;
+use crate::core::id::{Address, ShardId};
+use crate::core::name::Group;
+use crate::core::sharding::placement::slot_of_text;
 
 /// What the conversation is about.
 const KEY: &str = "lunch";
 
 /// The addresses, the conversation and how to end all of it.
-pub(super) fn text(plan: &Plan, pids: &[u32]) -> String {
+pub(super) fn text(plan: &Plan, standing: &Standing, pids: &[u32]) -> String {
     let mut text = String::from("\nA causet cluster on this machine:\n");
     let mut keepers = Vec::new();
-    let shard = Key::new(KEY).map(|key| plan.map.shard_of(&key));
+    let count = standing.shard_count;
+    let mut groups = (0..count).filter_map(|shard| Group::new(ShardId(shard), count));
+    let group = groups.find(|group| group.has(slot_of_text(KEY)));
+    let shard = group.map(|group| group.shard().to_string());
     for (address, pid) in plan.addresses.iter().zip(pids) {
+        let node = standing
+            .nodes
+            .iter()
+            .find(|it| it.socket_address == *address);
+        let its = node.and_then(|node| node.shard_id.as_ref());
         // Writing to a string cannot fail.
-        let _ = match plan.map.shard_of_node(*address) {
-            Some(its) if plan.map.is_sharded() => {
+        let _ = match its {
+            Some(its) if count > 1 || plan.map.is_sharded() => {
                 writeln!(text, "  http://{address}  (process {pid}, shard {its})")
             }
             _ => writeln!(text, "  http://{address}  (process {pid})"),
         };
-        if plan.map.shard_of_node(*address) == shard {
+        if its == shard.as_ref() {
             keepers.push((*address, *pid));
         }
     }
     text += &write_and_read(&plan.addresses);
     // One that keeps the key itself: others would ask somebody who has seen it.
-    if let ([(first, _), ..], Some((last, pid))) = (keepers.as_slice(), keepers[1..].last()) {
+    if let [(first, _), .., (last, pid)] = keepers.as_slice() {
         text += &fall_behind(*first, *last, *pid);
     }
     text += "\nCtrl-C ends all of it.\n\n";

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::cli::settings::Text;
 use crate::cli::variables::Variables;
@@ -33,7 +33,7 @@ const PORTS_TRIED: u16 = 300;
     after_help = "All variables of `causet replica` but SOCKET_ADDRESS, VIEW and CAUSET_LISTEN apply to every replica."
 )]
 pub(crate) struct ClusterArgs {
-    #[arg(long, value_name = "NUMBER", value_parser = Text("nodes"), help = "How many replicas, 1 to 12 [env: CAUSET_NODES] [default: 3]")]
+    #[arg(long, value_name = "NUMBER", value_parser = Text("nodes"), help = "How many replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
     nodes: Option<Given>,
     #[arg(long, value_name = "NUMBER", value_parser = Text("shards"), help = "Into how many shards the keys are divided, each kept by at least two replicas [env: SHARD_COUNT] [default: not sharded]")]
     shards: Option<Given>,
@@ -57,13 +57,22 @@ impl ClusterArgs {
         }
     }
 
+    /// How many replicas have used the data directory, by the last one's.
+    fn nodes_before(&self) -> Option<u64> {
+        let all = Path::new(&self.data_dir.as_ref()?.text);
+        (1..=NODES_MAX).rfind(|number| all.join(format!("{REPLICA}{number}")).exists())
+    }
+
     /// The ports of all replicas.
     fn ports(&self) -> Result<Range<u16>, SettingsError> {
         let nodes = self
             .nodes
             .as_ref()
             .map(|given| given.number(Unit::Count("replicas"), &(1..=NODES_MAX)));
-        let nodes = nodes.transpose()?.unwrap_or(3);
+        let nodes = nodes
+            .transpose()?
+            .or_else(|| self.nodes_before())
+            .unwrap_or(3);
         let bases = 1..=u64::from(u16::MAX) - NODES_MAX;
         let base = self
             .base_port
