@@ -22,6 +22,9 @@ use causet::sim::run::{Verdict, run};
 use causet::sim::shrink::shrink;
 use clap::Parser;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Simulates whole clusters under faults, and judges what their clients saw.
 #[derive(Debug, Parser)]
 struct Arguments {
