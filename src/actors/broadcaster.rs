@@ -1,7 +1,7 @@
 //! `Broadcaster`: fans out to one `PeerLink` for each node that is to hear of this one, and hands what peers send
 //! to the link that it came over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use actix::{Actor, ActorContext, Context, Handler};
@@ -53,8 +53,6 @@ impl std::fmt::Debug for BroadcasterParts {
 #[derive(Debug)]
 pub struct Broadcaster {
     links: BTreeMap<Address, LinkEdges>,
-    /// Those that get this node's writes.
-    shard_peers: BTreeSet<Address>,
     last_beat: Option<Beat>,
     parts: BroadcasterParts,
 }
@@ -64,7 +62,6 @@ impl Broadcaster {
     pub fn new(parts: BroadcasterParts) -> Self {
         Self {
             links: BTreeMap::new(),
-            shard_peers: BTreeSet::new(),
             last_beat: None,
             parts,
         }
@@ -100,9 +97,7 @@ impl Handler<Mail<LinksChanged>> for Broadcaster {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<LinksChanged>, _: &mut Context<Self>) {
-        let LinksChanged { links, shard_peers } = mail.open();
-        self.shard_peers = shard_peers;
-        self.set_links(&links);
+        self.set_links(&mail.open().links);
     }
 }
 
@@ -123,7 +118,7 @@ impl Handler<Mail<Publish>> for Broadcaster {
 
     fn handle(&mut self, mail: Mail<Publish>, _: &mut Context<Self>) {
         let publish = mail.open();
-        for peer in &self.shard_peers {
+        for peer in &*publish.to {
             if let Some(link) = self.links.get(peer) {
                 link.publish.tell(publish.clone());
             }

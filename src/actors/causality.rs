@@ -19,6 +19,7 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 use self::waiting::Waiters;
 use crate::core::Millis;
 use crate::core::cluster::Cluster;
+use crate::core::id::Address;
 use crate::core::name::{Life, Member};
 use crate::core::parking::ParkingLot;
 use crate::core::pauses::Pauses;
@@ -151,6 +152,8 @@ pub struct Causality {
     holder: Option<Member>,
     /// Who is waited for, and not in the view.
     missed: BTreeSet<Member>,
+    /// Those that get this node's writes.
+    shard_peers: Arc<BTreeSet<Address>>,
     /// Up to which stamp the store was told to collect.
     collected: Stamp,
     pauses: Pauses,
@@ -191,6 +194,7 @@ impl Causality {
             crowded_since: None,
             holder: None,
             missed: BTreeSet::new(),
+            shard_peers: Arc::default(),
             collected: Stamp::ZERO,
             pauses: Pauses::new(parts.rules.heartbeat_ms, now),
             alarm: None,
@@ -289,6 +293,7 @@ impl Handler<Mail<ViewChanged>> for Causality {
         let metrics = &self.parts.metrics;
         metrics.members_up.set(as_gauge(known.view.len()));
         self.removed = known.removed;
+        self.shard_peers = Arc::new(known.shard_peers);
         if known.life != self.life {
             self.begin_anew(known.life, known.cluster.clone());
         } else if known.removed {

@@ -119,7 +119,6 @@ impl View {
     fn tell(&mut self, known: Known) {
         let links = LinksChanged {
             links: known.links.clone(),
-            shard_peers: known.shard_peers.clone(),
         };
         self.silent
             .retain(|peer| links.links.iter().any(|(link, _)| link == peer));

@@ -1,6 +1,7 @@
 //! To `Broadcaster`, and from it on to its `PeerLink` children, which take the same messages.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -15,6 +16,8 @@ use crate::core::wire::{Batch, JoinRequest, PushAnswer};
 pub struct Publish {
     /// The write.
     pub pushed: Pushed,
+    /// Who gets it, by the map under which it was made.
+    pub to: Arc<BTreeSet<Address>>,
 }
 
 /// `Causality` → `Broadcaster` → every `PeerLink`: time for a heartbeat.
@@ -57,8 +60,6 @@ pub struct TakeBatch {
 pub struct LinksChanged {
     /// Everybody, and whether they stand removed, and so get no writes; sorted by address.
     pub links: Vec<(Address, bool)>,
-    /// Those of them that get this node's writes.
-    pub shard_peers: BTreeSet<Address>,
 }
 
 /// `Broadcaster` → `PeerLink`: whether the peer stands removed, and so gets no writes.

@@ -6,7 +6,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::shards::{chain_on, shard_of_node, sharded};
+use crate::shards::{chain_on, key_count, shard_of_node, sharded};
 use crate::support::replica::get;
 use crate::support::waiting::{PATIENCE, until};
 use crate::support::{Answer, Cluster, Launch, Replica, Request, V};
@@ -95,9 +95,13 @@ fn clients_read_and_write_while_keys_are_dealt_anew() {
         let chains = clients.into_iter().map(|client| client.join().unwrap());
         chains.collect::<Vec<usize>>()
     });
-    // The last writes may still be on their way to the member that is asked.
+    // The last writes may still be on their way, also from those who kept their keys before.
+    let keys = 60 + chains.iter().sum::<usize>() as u64;
+    until(PATIENCE, "all keys are counted", || {
+        key_count(&cluster[0], "s0") + key_count(&cluster[0], "s1") == keys
+    });
     cluster.await_agreement(PATIENCE);
-    expect_shards(&cluster, 2, 60 + chains.iter().sum::<usize>() as u64);
+    expect_shards(&cluster, 2, keys);
 }
 
 /// Writes keys of its own in one chain, and reads after each one of those before, at the next node; how many were written until keys were dealt.

@@ -171,7 +171,8 @@ impl Causality {
             after,
         };
         self.parts.edges.apply_own.tell(ApplyOwn { write, reply });
-        self.parts.edges.publish.tell(Publish { pushed });
+        let to = self.shard_peers.clone();
+        self.parts.edges.publish.tell(Publish { pushed, to });
         self.save();
     }
 
