@@ -27,7 +27,7 @@ use crate::messages::store::{
     ApplyOwn, ApplyWrites, Collect, GiveUp, Probe, ReadAll, ReadKey, ReadList, ReadPage,
     ReadSummary, Release, TakePage,
 };
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, as_gauge};
 
 /// What concerns more keys than these is done by a thread of its own, so that nobody waits for it.
 const DONE_AT_ONCE: u64 = 1_000;
@@ -262,7 +262,14 @@ impl Handler<Mail<Collect>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<Collect>, _: &mut Context<Self>) {
-        let (Collect { now, upto }, before) = (mail.open(), self.winners.summary());
+        let Collect {
+            now,
+            upto,
+            leftovers,
+        } = mail.open();
+        let left_over = self.winners.snapshot_of(&leftovers).keys();
+        self.parts.metrics.keys_left_over.set(as_gauge(left_over));
+        let before = self.winners.summary();
         self.winners.expire(now);
         let collected = self.winners.collect(upto) as u64;
         self.parts.metrics.tombstones_collected.inc_by(collected);

@@ -121,12 +121,14 @@ pub struct ReadSummary {
 }
 
 /// Let go of what has expired, and of tombstones: all members have everything up to this stamp.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct Collect {
     /// It is so late.
     pub now: Stamp,
     /// Those stamped at or below.
     pub upto: Stamp,
+    /// Slots that are held for others, whose keys are counted.
+    pub leftovers: Slots,
 }
 
 /// Let go of slots that others keep, and have.

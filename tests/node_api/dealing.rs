@@ -123,6 +123,19 @@ fn go_on(cluster: &Cluster, client: usize, before: &V, dealt: &AtomicBool) -> us
 }
 
 #[test]
+fn old_copies_are_counted_while_they_are_held() {
+    // For so long a replica keeps the copies that it has handed to another one.
+    let settings = [("shard-count", "2"), ("call-timeout-ms", "60000")];
+    let cluster = Cluster::with_settings(6, &settings);
+    chain_on(&cluster, 0..60, V::none());
+    resharded(&reshard(&cluster[0], 3));
+    until(PATIENCE, "somebody says that it holds some", || {
+        let mut statuses = cluster.iter().map(|it| it.fetch("/shard/status").json());
+        statuses.any(|it| it["this-node"]["keys-held-for-others"].as_u64() > Some(0))
+    });
+}
+
+#[test]
 fn who_wrote_before_the_reshard_writes_and_deletes_after_it() {
     let cluster = sharded(4, 2);
     let mut v = chain_on(&cluster, 0..20, V::none());

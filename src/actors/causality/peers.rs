@@ -30,6 +30,7 @@ impl Causality {
         let Due {
             collect,
             release,
+            leftovers,
             in_force,
         } = self.replica.progress(now, wall_ms);
         let edges = &self.parts.edges;
@@ -37,6 +38,7 @@ impl Causality {
         edges.collect.tell(Collect {
             now: self.replica.time_for(&Metadata::default(), wall_ms),
             upto: self.collected,
+            leftovers,
         });
         if !release.is_empty() {
             edges.release.tell(Release { slots: release });

@@ -19,6 +19,8 @@ pub struct Due {
     pub collect: Stamp,
     /// These slots can go: those who keep them have them.
     pub release: Slots,
+    /// These have to stay, until those who keep them have them.
+    pub leftovers: Slots,
     /// This map is in force: all who are up have what is theirs by it.
     pub in_force: Option<MapId>,
 }
@@ -42,6 +44,7 @@ impl Replica {
         Due {
             collect: self.collectable(),
             release: self.releasable(now),
+            leftovers: self.leftovers.slots(),
             in_force: self.map_in_force(),
         }
     }

@@ -25,11 +25,7 @@ const UNNOTICED: Duration = Duration::from_secs(1);
 const FLOORS_AT_MOST: Duration = Duration::from_secs(6);
 
 /// What gauges of a node show at rest: nothing is on its way, and every link is steady.
-const AT_REST: [(&str, u64); 3] = [
-    ("causet_outbox_writes", 0),
-    ("causet_link_state", 2),
-    ("causet_keys_left_over", 0),
-];
+const AT_REST: [(&str, u64); 2] = [("causet_outbox_writes", 0), ("causet_link_state", 2)];
 
 impl Run {
     pub(super) async fn put_all_right(&mut self) {
@@ -149,7 +145,8 @@ impl Run {
 
     async fn left_over(&self, latest: Stamp) -> Option<String> {
         // A client may wait for a write that is lost, until the floors have passed that.
-        if let Some(why) = self.busy_gauge(&[("causet_parked_requests", 0)]) {
+        let gone = [("causet_parked_requests", 0), ("causet_keys_left_over", 0)];
+        if let Some(why) = self.busy_gauge(&gone) {
             return Some(why);
         }
         for node in 0..self.cluster.addresses.len() {
