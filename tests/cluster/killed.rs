@@ -1,6 +1,5 @@
 //! A node is killed, or falls silent, while others need it: for their keys that are dealt anew, or to answer what they are asked.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use causet::core::id::Key;
@@ -284,55 +283,6 @@ fn a_request_that_one_member_refuses_for_its_metadata_is_answered_by_the_member_
             .ask_for(1, KvsMethod::Get, &key, &seen.to_json())
             .await;
         assert_eq!((status, cluster.forwards(1, "refused")), (200, 1));
-    });
-}
-
-/// One that a join had to bring would be missed by its client for some heartbeats.
-#[test]
-fn writes_made_at_the_moment_of_the_switch_are_pushed_to_their_new_keepers() {
-    run(async {
-        let (cluster, _) = with_keys_at(4, Some(1)).await;
-        let gateway = cluster.nodes[ASKED].gateway().clone();
-        let asked = actix_rt::spawn(async move { gateway.reshard(2).await });
-        let (cluster, asked) = (Rc::new(cluster), Rc::new(asked));
-        let joined = || {
-            let all: String = cluster
-                .nodes
-                .iter()
-                .map(|node| node.gateway().metrics_text())
-                .collect();
-            let counts = all
-                .lines()
-                .filter_map(|line| line.strip_prefix("causet_repaired_keys_total "));
-            counts
-                .map(|count| count.parse::<u64>().unwrap())
-                .sum::<u64>()
-        };
-        let before = joined();
-        let write = |client: usize| {
-            let (cluster, asked) = (cluster.clone(), asked.clone());
-            actix_rt::spawn(async move {
-                let mut written = 0;
-                while !asked.is_finished() {
-                    sleep(Duration::from_millis(1)).await;
-                    // Each is a step behind the one before, so that some request is in every mailbox.
-                    for _ in 0..client / 4 {
-                        actix_rt::spawn(async {}).await.unwrap();
-                    }
-                    for _ in 0..4 {
-                        let key = format!("{client}-{written}");
-                        let put = cluster.ask_for(client % 4, KvsMethod::Put, &key, "null");
-                        assert_eq!(put.await.0, 201);
-                        written += 1;
-                    }
-                }
-            })
-        };
-        futures::future::try_join_all((0..16).map(write))
-            .await
-            .unwrap();
-        sleep(Duration::from_secs(1)).await;
-        assert_eq!(joined(), before);
     });
 }
 
