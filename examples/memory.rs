@@ -55,6 +55,9 @@ fn replica() -> Replica {
 fn bytes_each(keys: u64, chained: bool) -> usize {
     let before = ALLOCATED.current_usage();
     let (mut replica, mut store, mut seen) = (replica(), Store::default(), Metadata::default());
+    let (number, nothing) = store.begin_index();
+    store.indexed(number, nothing.index());
+    drop(nothing);
     for n in 0..keys {
         let key = Key::new(&format!("{n:020}")).expect("twenty characters");
         let value = Value::new(&format!("\"{n:098}\"")).expect("a string is not nested");

@@ -101,6 +101,7 @@ pub fn start(view: &[Address], peers: Rc<Peers>) -> Node {
         transport: peers,
         wall: Arc::new(Stopped),
         seed: 7,
+        kept: None,
     };
     Node::start(&settings, world)
 }
