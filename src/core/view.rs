@@ -94,8 +94,8 @@ pub struct Membership {
     /// Whether this life has what there is to have.
     joined: bool,
     events: Vec<Event>,
-    /// When somebody was last forgotten.
-    forgot_at: Millis,
+    /// When it last forgot somebody, or saw too few to decide that.
+    patient_since: Millis,
     /// When it last began anew.
     begun_at: Option<Millis>,
     /// Who of the forgotten was announced to last, in this turn through them.
@@ -138,7 +138,7 @@ impl Membership {
             before,
             joined: false,
             events: Vec::new(),
-            forgot_at: now,
+            patient_since: now,
             begun_at: None,
             announced_last: None,
             own_removed: false,

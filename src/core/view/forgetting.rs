@@ -55,13 +55,17 @@ impl Membership {
     /// Forgets the members that have been down for as long as the settings say. To be called after each tick.
     pub fn forget_overdue(&mut self, now: Millis, wall: u64) -> Vec<Effect> {
         let after = self.parameters.forget_after_ms;
-        if after == 0 {
+        if !self.decides() {
+            self.patient_since = now;
+        }
+        // When a cut heals the others come back one by one: the first of them must not cost the rest their writes.
+        if after == 0 || now - self.patient_since < after.min(TURN_MS) {
             return Vec::new();
         }
         let patience = after.saturating_add(self.turn() * TURN_MS);
         let overdue = self.down().filter(|(since, _)| now - since >= patience);
         let overdue: Vec<Address> = overdue.map(|(_, address)| address).collect();
-        if overdue.is_empty() || !self.decides() {
+        if overdue.is_empty() {
             return Vec::new();
         }
         for address in overdue {
@@ -83,7 +87,7 @@ impl Membership {
         if !self.decides() {
             return no_room(NoRoom::SmallerSide);
         }
-        let waited = crowded_ms.min(now - since).min(now - self.forgot_at);
+        let waited = crowded_ms.min(now - since).min(now - self.patient_since);
         if waited < (self.turn() + 1) * TURN_MS {
             return Vec::new();
         }
@@ -144,7 +148,7 @@ impl Membership {
             up: u16::try_from(up).unwrap_or(u16::MAX),
         };
         self.cluster.forget(Member::at(address), decision);
-        self.forgot_at = now;
+        self.patient_since = now;
         self.events.push(Event::Forgets(address, reason));
     }
 

@@ -60,12 +60,19 @@ fn who_hears_that_it_was_forgotten_begins_anew() {
 }
 
 #[test]
-fn who_is_down_for_as_long_as_the_settings_say_is_forgotten_if_more_than_half_are_up() {
+fn who_is_down_for_as_long_as_the_settings_say_is_forgotten_once_more_than_half_have_been_up_for_a_while()
+ {
     let mut node = joined(60_000);
     run(&mut node, 70_000);
     node.forget_overdue(70_000, 70_000);
     assert_eq!(members(&node), view(&[1, 2, 3]), "it may be cut off itself");
     meet(&mut node, &mut swim(2, 2_000), 70_001);
     node.forget_overdue(70_001, 70_001);
+    assert_eq!(
+        members(&node),
+        view(&[1, 2, 3]),
+        "the third may be about to answer, too"
+    );
+    node.forget_overdue(75_001, 75_001);
     assert_eq!(members(&node), view(&[1, 2]));
 }
