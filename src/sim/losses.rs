@@ -8,11 +8,14 @@ use crate::checker::{Operation, OperationId};
 use crate::core::holding::Holding;
 use crate::core::name::{Life, Member, Stream};
 use crate::core::sharding::placement::slot_of;
+use crate::core::slots::Slots;
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     lost: BTreeSet<OperationId>,
+    /// Whether some slot has lost all its copies since the first write, with keys in it or without.
+    slot_lost: bool,
     /// How often each node has begun anew, by place.
     renewals: BTreeMap<usize, u64>,
     /// The nodes that somebody has forgotten, when it was last looked at.
@@ -53,6 +56,11 @@ impl Held {
         Self(held)
     }
 
+    fn slots(&self) -> Slots {
+        let joined = self.0.iter().filter(|it| it.joined);
+        joined.fold(Slots::none(), |slots, it| slots.or(&it.slots))
+    }
+
     fn has(&self, made: &Made) -> bool {
         let slot = slot_of(&made.key);
         let mut holdings = self.0.iter();
@@ -75,6 +83,7 @@ impl Losses {
     ) {
         let (except, ended_ms) = except.unzip();
         let held = Held::by_others(cluster, except, &self.forgotten).await;
+        self.slot_lost |= !made.is_empty() && held.slots() != Slots::all();
         let made = made.iter().filter(|(id, _)| !self.lost.contains(id));
         let lost = made.filter(|(_, made)| !held.has(made)).map(|(id, _)| *id);
         let lost: Vec<OperationId> = lost.collect();
@@ -126,6 +135,11 @@ impl Losses {
     /// Whether this write may be gone.
     pub(super) fn has(&self, id: OperationId) -> bool {
         self.lost.contains(&id)
+    }
+
+    /// Whether no write and no slot has lost its last copy.
+    pub(super) fn are_none(&self) -> bool {
+        self.lost.is_empty() && !self.slot_lost
     }
 
     /// All of them.

@@ -287,8 +287,12 @@ impl Run {
 
     async fn stop(&mut self, node: usize) {
         if let Some(running) = self.cluster.node(node) {
-            let stopped = tokio::time::timeout(Duration::from_secs(5), running.stop()).await;
-            if stopped.is_err() {
+            let is_slow = tokio::select! {
+                biased;
+                () = running.stop() => false,
+                () = self.wait_until(Instant::now() + Duration::from_secs(5)) => true,
+            };
+            if is_slow {
                 self.violation("slow stop", format!("n{node} did not stop within 5 s"));
             }
             self.crash(node, false).await;

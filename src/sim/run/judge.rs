@@ -251,8 +251,7 @@ impl Run {
                 told.tells_lost(&it.1.name) && concerns && !self.may_be_lost(*it.0)
             };
             // Who began with nothing where somebody had died cannot tell what else is gone.
-            let is_false =
-                |it: &(&OperationId, &Made)| self.losses.all().is_empty() && is_false(it);
+            let is_false = |it: &(&OperationId, &Made)| self.losses.are_none() && is_false(it);
             if let Some((id, made)) = made.iter().find(is_false) {
                 let text = format!(
                     "{json} was told {told_of:?}, and {id} {} is there",
