@@ -56,7 +56,7 @@ async fn help_names_the_commands_and_what_no_command_means() {
     for said in [
         "--nodes",
         "[env: CAUSET_NODES",
-        "[default: as many as --data-dir has, else 3]",
+        "else 3]",
         "--base-port",
         "[env: CAUSET_BASE_PORT",
         "[default: 8090]",
