@@ -167,3 +167,37 @@ impl Cluster {
         all.map(|node| node.gateway().metrics_text()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::core::id::Key;
+    use crate::core::metadata::{Metadata, reading};
+    use crate::core::write::Value;
+    use crate::messages::causality::{Change, Operation, Outcome};
+
+    /// Clients of a plan hardly ever meet between the look at a key and the write.
+    #[actix_rt::test]
+    async fn of_two_who_compare_at_one_node_at_the_same_moment_one_writes() {
+        tokio::time::pause();
+        let mut cluster = Cluster::new(&plan::Plan::from_seed(1).shape, 1);
+        cluster.start(0);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let (gateway, key) = (cluster.gateway(0).unwrap(), Key::new("k").unwrap());
+        let create = async || {
+            let change = Change {
+                unchanged: Some(reading(&key, None)),
+                ..Change::put(key.clone(), Value::new("1").unwrap())
+            };
+            let asked = gateway.client(Operation::Change(change), Metadata::default(), None);
+            asked.await.unwrap().outcome
+        };
+        let both = futures::join!(create(), create());
+        assert!(
+            matches!(both, (Outcome::Created(_), Outcome::Changed(_))),
+            "{both:?}"
+        );
+    }
+}
