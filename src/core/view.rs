@@ -98,6 +98,8 @@ pub struct Membership {
     patient_since: Millis,
     /// When it last began anew.
     begun_at: Option<Millis>,
+    /// When it last heeded a member that it could join from.
+    source_at: Option<Millis>,
     /// Who of the forgotten was announced to last, in this turn through them.
     announced_last: Option<Member>,
     /// This node's removal when events were last derived.
@@ -140,6 +142,7 @@ impl Membership {
             events: Vec::new(),
             patient_since: now,
             begun_at: None,
+            source_at: None,
             announced_last: None,
             own_removed: false,
             announce_due: now,

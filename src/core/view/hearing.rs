@@ -34,20 +34,25 @@ impl Membership {
         let waited_for: BTreeSet<Member> = self.cluster.members().collect();
         self.cluster.learn_removals(theirs);
         let own = self.stranger();
+        let is_recent = |at: Option<Millis>| at.is_some_and(|at| now - at < ANEW_EVERY_MS);
         let is_too_soon = || {
-            let has_just_begun = self.begun_at.is_some_and(|at| now - at < ANEW_EVERY_MS);
-            has_just_begun
+            is_recent(self.begun_at)
                 && self.cluster.clone().hear(own, self.begun, from, theirs) == Meeting::BeginAnew
         };
-        let meeting = if self.is_removed() && theirs.forgets(own.member, own.life) || is_too_soon()
-        {
-            // One that is removed begins anew when an operator takes it back: a new life is free of the mark.
+        // An empty node turns to a forgotten one only for want of members: these raise their floors by its word.
+        let is_needless = !own.joined
+            && is_recent(self.source_at)
+            && self.cluster.forgets(from.member, from.life);
+        // One that is removed begins anew when an operator takes it back: a new life is free of the mark.
+        let is_kept_out = self.is_removed() && theirs.forgets(own.member, own.life);
+        let meeting = if is_kept_out || is_needless || is_too_soon() {
             Meeting::Ignore
         } else {
             self.cluster.hear(own, self.begun, from, theirs)
         };
         match meeting {
             Meeting::Heed => {
+                self.source_at = from.joined.then_some(now).or(self.source_at);
                 if self.before.is_none() {
                     self.begun = own.life;
                 }

@@ -76,3 +76,16 @@ fn who_is_down_for_as_long_as_the_settings_say_is_forgotten_once_more_than_half_
     node.forget_overdue(75_001, 75_001);
     assert_eq!(members(&node), view(&[1, 2]));
 }
+
+#[test]
+fn an_empty_node_turns_to_a_forgotten_one_only_when_no_member_has_anything() {
+    let mut node = joined(0);
+    node.forget(address(3), 0, 5_000);
+    node.set_joined(false);
+    let mut hear = |now| {
+        node.hear(stranger(3, 1_000), &cluster(3, 1_000), now, 5_000 + now)
+            .0
+    };
+    assert_eq!(hear(1), Meeting::Ignore);
+    assert_eq!(hear(3_000), Meeting::BeginAnew);
+}
