@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::clock::{Clock, Covered};
+use super::clock::Clock;
 use super::name::Stream;
 use super::stamp::Stamp;
 
@@ -64,11 +64,10 @@ impl Losses {
         base > Stamp::ZERO && base <= self.nothing_before
     }
 
-    /// The last write of a stream that anybody had, if this one is lost.
-    pub fn last_before(&self, stream: &Stream, stamp: Stamp, has: &Covered) -> Option<Stamp> {
-        let last = self.last.get(stream).max(has.clock.get(stream));
-        let is_over = stamp <= has.floor.get(&stream.member).max(self.nothing_before);
-        (is_over && last < stamp && stamp > self.since).then_some(last)
+    /// The last write of a stream that anybody had, if this one, which is waited for no more, is lost.
+    pub fn last_before(&self, stream: &Stream, stamp: Stamp, has: &Clock) -> Option<Stamp> {
+        let last = self.last.get(stream).max(has.get(stream));
+        (last < stamp && stamp > self.since).then_some(last)
     }
 
     /// Takes over what another node remembers.
@@ -105,28 +104,25 @@ impl Losses {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{member, name, stream};
+    use crate::core::testing::{name, stream};
 
     #[test]
-    fn what_nobody_had_is_lost_once_the_floors_have_passed_it() {
-        let (mut losses, mut has) = (Losses::default(), Covered::default());
+    fn what_comes_after_the_last_write_that_anybody_had_is_lost() {
+        let (mut losses, mut has) = (Losses::default(), Clock::default());
         let stamp = |ms| Stamp::at(ms);
         losses.note(stream(1), stamp(5));
-        assert_eq!(losses.last_before(&stream(1), stamp(7), &has), None);
-        has.floor.raise(member(1), stamp(8));
         assert_eq!(
             losses.last_before(&stream(1), stamp(7), &has),
             Some(stamp(5))
         );
         assert_eq!(losses.last_before(&stream(1), stamp(5), &has), None);
-        has.clock.raise(name(1, 7).stream, stamp(7));
+        has.raise(name(1, 7).stream, stamp(7));
         assert_eq!(losses.last_before(&stream(1), stamp(7), &has), None);
     }
 
     #[test]
     fn of_what_ended_too_long_ago_nothing_is_said() {
-        let (mut losses, mut has) = (Losses::default(), Covered::default());
-        has.floor.raise(member(1), Stamp::MAX);
+        let (mut losses, has) = (Losses::default(), Clock::default());
         losses.note(stream(1), Stamp::at(5));
         losses.limit(KEEP_MS + 6);
         assert_eq!(losses.last_before(&stream(1), Stamp::at(6), &has), None);

@@ -212,6 +212,8 @@ impl Form {
         }
         clock.sort_unstable_by_key(|(stream, _)| *stream);
         let clock = Clock::try_from(clock).map_err(malformed)?;
+        // A write is checked for skew by this stamp, which so stands for the entries of other shards too.
+        let stamp = stamp.max(clock.highest());
         let past = Arc::new(Past { base, clock });
         let read = self.read.map_or(0, |Whole(number)| number);
         Ok(Metadata { stamp, past, read })

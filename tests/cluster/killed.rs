@@ -10,43 +10,15 @@ use causet::core::wire::KvsMethod;
 use causet::messages::view::MapOutcome;
 use tokio::time::{Instant, sleep};
 
+use crate::keys::{KEYS, deal_at, restart, with_keys, with_keys_at};
 use crate::simulation::{Cluster, run, until};
 
-const KEYS: usize = 12;
 /// The node that is asked to deal the keys anew.
 const ASKED: usize = 0;
 /// To how many shards keys are dealt, one time after the other.
 type Counts = &'static [usize];
 
-/// Six nodes, so many shards, and keys that all who are to have them have. Returns also the metadata of who has written them.
-async fn with_keys(shards: usize) -> (Cluster, String) {
-    with_keys_at(6, Some(shards)).await
-}
-
-/// The same with so many nodes.
-async fn with_keys_at(size: u8, shards: Option<usize>) -> (Cluster, String) {
-    let cluster = Cluster::start_with_shards(size, shards, 11);
-    let full = async || cluster.views_are_full().await;
-    until(10_000, "all see all", full).await;
-    let mut seen = "null".to_owned();
-    for n in 0..KEYS {
-        let key = format!("key{n}");
-        seen = loop {
-            match cluster
-                .ask_for(n % usize::from(size), KvsMethod::Put, &key, &seen)
-                .await
-            {
-                (201, seen) => break seen,
-                (503, _) => sleep(Duration::from_millis(10)).await,
-                other => panic!("{other:?}"),
-            }
-        };
-    }
-    sleep(Duration::from_secs(3)).await;
-    (cluster, seen)
-}
-
-/// Each of them at each of these times after the request, so at every stage of a hand-over.
+/// Each of them at each of these times after the request, so at every stage of a reshard.
 #[test]
 fn whoever_is_killed_while_keys_are_dealt_anew_asking_again_completes_it_and_no_key_is_gone() {
     for (before, after) in [(2, 3), (3, 2)] {
@@ -143,7 +115,6 @@ fn no_client_waits_twice_because_a_member_has_fallen_silent() {
     });
 }
 
-/// Whoever held what was written under the first maps for others has lost its memory then. It is with the keepers, and theirs to hand on.
 #[test]
 fn keys_stay_readable_however_often_they_are_dealt_anew_and_all_nodes_restarted_in_turn_while_one_is_down()
  {
@@ -196,7 +167,6 @@ fn keys_stay_readable_however_often_they_are_dealt_anew_and_all_nodes_restarted_
     }
 }
 
-/// Each of them was given by the others what came of the first map, and says so.
 #[test]
 fn keys_stay_writable_though_all_who_had_them_are_down_and_all_others_are_restarted_in_turn() {
     run(async {
@@ -231,7 +201,6 @@ fn keys_stay_writable_though_all_who_had_them_are_down_and_all_others_are_restar
     });
 }
 
-/// It had that by the word of others, who had lost their memory since, and nobody can tell it once more.
 #[test]
 fn whoever_is_left_alone_as_keys_are_dealt_anew_still_has_the_keys_that_it_kept() {
     run(async {
@@ -288,15 +257,4 @@ fn a_request_that_one_member_refuses_for_its_metadata_is_answered_by_the_member_
 
 async fn deal(cluster: &Cluster, count: usize) {
     deal_at(cluster, ASKED, count).await;
-}
-
-async fn deal_at(cluster: &Cluster, at: usize, count: usize) {
-    let answer = cluster.nodes[at].gateway().reshard(count).await;
-    assert!(matches!(answer, Some(MapOutcome::Made(_))), "{answer:?}");
-}
-
-async fn restart(cluster: &mut Cluster, at: usize) {
-    cluster.crash(at);
-    cluster.restart(at);
-    sleep(Duration::from_secs(5)).await;
 }

@@ -3,7 +3,10 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod cut_and_heal;
+mod keys;
 mod killed;
+mod made_up;
 mod seeds;
+mod several_faults;
 mod simulation;
 mod steady;

@@ -40,9 +40,9 @@ pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Rc<Node>>,
     /// What each node is told whenever it starts.
     pub(crate) settings: Vec<Settings>,
+    pub(crate) clocks: Vec<SkewedClock>,
     seed: u64,
     lives: u64,
-    began: Instant,
 }
 
 impl Cluster {
@@ -71,11 +71,13 @@ impl Cluster {
         Self {
             network: Network::new(seed),
             settings: addresses.iter().map(settings).collect(),
+            clocks: (0..size)
+                .map(|_| SkewedClock::new(Instant::now(), 37))
+                .collect(),
             addresses,
             nodes: Vec::new(),
             seed,
             lives: 0,
-            began: Instant::now(),
         }
     }
 
@@ -92,7 +94,7 @@ impl Cluster {
             &self.settings[at],
             World {
                 transport: self.network.transport(address),
-                wall: Arc::new(SkewedClock::new(self.began, 37)),
+                wall: Arc::new(self.clocks[at].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.lives),
                 kept: None,
             },
@@ -103,8 +105,15 @@ impl Cluster {
 
     /// From now on nothing passes between this node and the others, in both directions.
     pub(crate) fn cut_off(&self, at: usize) {
-        for other in (0..self.addresses.len()).filter(|other| *other != at) {
-            self.part(at, other);
+        self.split(&[at]);
+    }
+
+    /// From now on these nodes reach each other alone.
+    pub(crate) fn split(&self, side: &[usize]) {
+        for other in (0..self.addresses.len()).filter(|other| !side.contains(other)) {
+            for at in side {
+                self.part(*at, other);
+            }
         }
     }
 
@@ -135,10 +144,14 @@ impl Cluster {
         key: &str,
         seen: &str,
     ) -> (u16, String) {
-        let request = request(method, key, seen);
+        let (status, body) = self.answer(at, request(method, key, seen)).await;
+        (status, body["causal-metadata"].to_string())
+    }
+
+    /// The status and the body of a node's answer.
+    pub(crate) async fn answer(&self, at: usize, request: KvsRequest) -> (u16, serde_json::Value) {
         let answer = self.nodes[at].forwarder().kvs(request).await;
-        let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap();
-        (answer.status, body["causal-metadata"].to_string())
+        (answer.status, serde_json::from_slice(&answer.body).unwrap())
     }
 
     /// How many answers of other members, of this kind, the node has got to what it passed on.

@@ -107,9 +107,10 @@ impl Replica {
                 continue;
             }
             admitted.base_is_lost |= self.losses.has_lost(metadata.past.base);
+            let has = &holding.covered.clock;
             let concerned = metadata.past.clock.iter();
             for (stream, stamp) in concerned.filter(|it| self.concerns(it.0.group, holding, slot)) {
-                if let Some(last) = self.losses.last_before(&stream, stamp, &holding.covered) {
+                if let Some(last) = self.losses.last_before(&stream, stamp, has) {
                     admitted.lost.insert(stream, (last, stamp));
                 }
             }
