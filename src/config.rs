@@ -96,7 +96,7 @@ fn is_ipv6(address: Address) -> bool {
 /// How writes travel between replicas, and how gaps are repaired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replication {
-    /// Time between heartbeats (digest and link probe in one). Half of `link_break_ms`.
+    /// Time between heartbeats (report and link probe in one). Half of `link_break_ms`.
     pub heartbeat_ms: u64,
     /// Silence after which a link counts as broken: two heartbeats.
     pub link_break_ms: u64,

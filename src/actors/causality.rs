@@ -263,7 +263,8 @@ impl Causality {
     /// The others go on without the life that this node has lived.
     fn begin_anew(&mut self, life: Life, cluster: Arc<Cluster>) {
         let (rules, now) = (self.parts.rules.replica, self.now());
-        self.parts.edges.give_up.tell(GiveUp);
+        let stable = self.replica.stable().clone();
+        self.parts.edges.give_up.tell(GiveUp { stable });
         self.parts.metrics.begun_anew.inc();
         self.replica = Replica::new(self.parts.own, life, cluster, rules, now);
         if self.saving.is_some() {

@@ -3,7 +3,7 @@
 //! ```text
 //! client ──▶ http ──▶ Causality ──▶ Store
 //!              │        │   ▲
-//!              │        ▼   │ deliveries, digests, joins
+//!              │        ▼   │ deliveries, heartbeats, joins
 //!              │    Broadcaster ──▶ PeerLink (one per member) ──▶ peers
 //!              └──▶ View ◀──▶ peers (SWIM)
 //! ```

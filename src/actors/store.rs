@@ -298,22 +298,19 @@ impl Handler<Mail<GiveUp>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<GiveUp>, ctx: &mut Context<Self>) {
-        let GiveUp = mail.open();
+        let GiveUp { stable } = mail.open();
         let keys = self.winners.summary().keys;
-        if keys > 0 {
-            let named = self.winners.keys().take(GIVEN_UP_NAMED);
-            let named: Vec<&str> = named.map(Key::as_str).collect();
+        let changed = || self.winners.changed_since(&stable).map(Key::as_str);
+        let named: Vec<&str> = changed().take(GIVEN_UP_NAMED).collect();
+        let count = changed().count();
+        let more = if count > named.len() { ", …" } else { "" };
+        if keys > 0 || count > 0 {
             log::warn!(
-                "the others went on without this replica: it gives up what only it has, of these {keys} keys: {named:?}{}",
-                if keys > GIVEN_UP_NAMED as u64 {
-                    ", …"
-                } else {
-                    ""
-                }
+                "this replica gives up its {keys} keys; of the last writes and deletes {count} may be nowhere else: {named:?}{more}"
             );
         }
         if let Some(disk) = self.parts.disk.as_ref().filter(|_| keys > 0) {
-            disk.set_aside(self.winners.snapshot());
+            disk.keep_given_up(self.winners.snapshot());
         }
         let given_up = self.winners.release(&Slots::all());
         std::thread::spawn(move || drop(given_up));

@@ -44,7 +44,7 @@ pub enum Absence {
 pub enum Outcome {
     /// The PUT or DELETE took effect.
     Acknowledged {
-        /// The name of the write, such as its dot; `None` where the answer does not tell.
+        /// The name of the write; `None` where the answer does not tell.
         identity: Option<String>,
     },
     /// The GET read this value.

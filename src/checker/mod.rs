@@ -8,7 +8,7 @@
 //! Causal convergence is decided by the bad patterns of Bouajjani, Enea, Guerraoui and Hamza, "On Verifying
 //! Causal Consistency" (POPL 2017): for histories in which no value is written twice, one of five
 //! patterns is there exactly if the history is not causally convergent. Deletes are writes of absence,
-//! identified by their dot. The causal order is the transitive closure of the metadata steps and of
+//! identified by their name. The causal order is the transitive closure of the metadata steps and of
 //! reads-from; with bitsets, a history of 1,000 operations takes about a millisecond.
 //!
 //! `docs/checkers.md` has each check with an example. Absent on purpose: liveness, bounds of time, the size

@@ -77,7 +77,7 @@ fn consequences(address: Address, node: &Node, up: bool) -> String {
     format!(
         "{stands} To forget it means:
 - Writes that only it holds are given up, also if it returns with its memory. Its log names their keys then.
-- Deletes are no longer kept for it. If it returns, it begins anew, and takes over what the others have.
+- Deletes are no longer kept for it. When it is taken back, it empties itself and takes over what the others have.
 - It is out of all views until it restarts, or `causet view add` names it."
     )
 }

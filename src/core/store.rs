@@ -19,6 +19,7 @@ use self::list::Index;
 pub use self::list::{Listed, Wanted};
 pub use self::page::{Asked, PageLimits};
 pub use self::snapshot::Snapshot;
+use super::clock::Floor;
 use super::id::Key;
 use super::interning::Interner;
 use super::name::Name;
@@ -264,11 +265,11 @@ impl Store {
         (0..SLOTS).flat_map(|slot| self.shelf(slot))
     }
 
-    /// Some of the keys that exist, in the order of their slots.
-    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+    /// The keys that were written or deleted above this floor, in the order of their slots.
+    pub fn changed_since(&self, floor: &Floor) -> impl Iterator<Item = &Key> {
         let winners = self.shelves.iter().flat_map(|kept| &kept.winners);
-        let live = winners.filter(|(_, version)| version.content.value().is_some());
-        live.map(|(key, _)| key)
+        let later = winners.filter(|(_, it)| it.name.stamp > floor.get(&it.name.stream.member));
+        later.map(|(key, _)| key)
     }
 
     fn remove(&mut self, key: &Key) {

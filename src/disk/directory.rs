@@ -30,7 +30,7 @@ const LOCK: &str = "lock";
 #[derive(Debug)]
 enum Order {
     Save(Save),
-    SetAside(Snapshot),
+    KeepGivenUp(Snapshot),
     Finish,
 }
 
@@ -71,9 +71,9 @@ impl Disk for Directory {
         Box::pin(self.order(Order::Save(save)))
     }
 
-    fn set_aside(&self, given_up: Snapshot) {
+    fn keep_given_up(&self, given_up: Snapshot) {
         // The save that empties the log waits behind it.
-        drop(self.order(Order::SetAside(given_up)));
+        drop(self.order(Order::KeepGivenUp(given_up)));
     }
 
     fn finish(&self) -> LocalBoxFuture<'static, ()> {
@@ -128,7 +128,7 @@ pub fn open(
 }
 
 /// Adds to what this process has given up before.
-fn set_aside(path: &Path, life: Life, all: Snapshot) -> io::Result<()> {
+fn keep_given_up(path: &Path, life: Life, all: Snapshot) -> io::Result<()> {
     let name = path.join(format!("given-up-{life}.jsonl"));
     let mut file = File::options().create(true).append(true).open(&name)?;
     for lines in all.lines(LINES_BYTES) {
@@ -157,7 +157,7 @@ fn work(
                 let sync = save.sync;
                 written += log.write(&known.record(save), sync)?;
             }
-            Order::SetAside(given_up) => set_aside(path, life, given_up)?,
+            Order::KeepGivenUp(given_up) => keep_given_up(path, life, given_up)?,
             Order::Finish => {
                 log.sync()?;
                 // Says that all before it was synced, so that damage is told from an end by force.

@@ -50,7 +50,7 @@ pub trait Disk: fmt::Debug {
     fn save(&self, save: Save) -> LocalBoxFuture<'static, Outcome>;
 
     /// What this replica gives up, for people to look at.
-    fn set_aside(&self, given_up: Snapshot);
+    fn keep_given_up(&self, given_up: Snapshot);
 
     /// Resolves once all that was saved outlives a power cut, or cannot.
     fn finish(&self) -> LocalBoxFuture<'static, ()>;

@@ -139,8 +139,11 @@ pub struct Release {
 }
 
 /// The others go on without what is here: have nothing.
-#[derive(Debug, Clone, Copy)]
-pub struct GiveUp;
+#[derive(Debug)]
+pub struct GiveUp {
+    /// Up to there all members had everything.
+    pub stable: Arc<Floor>,
+}
 
 /// Save all that was told before this, together with what the replica knows at this point.
 #[derive(Debug)]

@@ -163,7 +163,7 @@ impl Disk for SimulatedDisk {
         })
     }
 
-    fn set_aside(&self, _: Snapshot) {}
+    fn keep_given_up(&self, _: Snapshot) {}
 
     fn finish(&self) -> LocalBoxFuture<'static, ()> {
         let image = self.image.clone();

@@ -16,7 +16,7 @@ use crate::core::id::Address;
 /// What a call asks of a peer; names the route below `/internal/v1/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Call {
-    /// Exchange of digests, at once the probe of the link.
+    /// Exchange of heartbeats, at once the probe of the link.
     Heartbeat,
     /// A batch of writes in order.
     Push,

@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use crate::replicas::Replicas;
-use crate::support::{causet, free_ports, loopback, run};
+use crate::support::{causet, free_ports, loopback, run, text, until};
 
 #[actix_rt::test]
 async fn a_healthy_cluster_is_well_and_its_keys_are_counted() {
@@ -72,6 +72,23 @@ async fn a_replica_that_is_down_is_waited_for_until_it_is_forgotten() {
     let ended = cluster.ask(&["forget", &down, "--yes"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
     cluster.ask_until(&["status"], 0, "well: 2 of 2").await;
+}
+
+#[actix_rt::test]
+async fn a_forgotten_replica_that_has_missed_writes_is_told_the_way_back_and_not_taken_for_a_bug() {
+    let cluster = Replicas::start(3, &[]).await;
+    let forgotten = cluster.address(2);
+    cluster.ask(&["forget", &forgotten, "--yes"]).await;
+    cluster.write(0, "soup").await;
+    until("the write has left the clock", async || {
+        let digest = text(cluster.ports.start, "/internal/v1/digest").await;
+        digest.is_some_and(|digest| digest.contains(r#""clock":{}"#))
+    })
+    .await;
+    let ended = run(causet(&["status", "--node", &forgotten])).await;
+    let next = format!("causet view add {forgotten} takes it back");
+    assert!(ended.stdout.contains(&next), "{ended:?}");
+    assert!(!ended.stdout.contains("other values"), "{ended:?}");
 }
 
 #[actix_rt::test]

@@ -11,7 +11,7 @@ use crate::connection::Connection;
 use crate::http::{Answer, reading, writing};
 use crate::time::{now, within};
 
-/// For the agreement that a life is over: a few heartbeats of all members.
+/// For the floors to pass a life: a few heartbeats of all members.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[test]

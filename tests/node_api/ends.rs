@@ -246,7 +246,10 @@ fn tombstones_stay_while_a_member_is_down_and_go_when_it_is_back() {
 fn what_only_a_forgotten_replica_has_is_given_up_when_it_is_back() {
     let (cluster, wire) = Cluster::on_a_wire(2);
     let shared = cluster[1].put("shared", "1", &V::none()).expect(201).v();
-    cluster[0].get_waiting("shared", &shared).expect(200);
+    until(PATIENCE, "it knows that both have it", || {
+        let seen = cluster[1].get("shared", &shared).expect(200).v();
+        seen.clocks().is_empty()
+    });
     wire.cut();
     cluster.await_views(PATIENCE, &[0], &[0]);
     cluster.await_views(PATIENCE, &[1], &[1]);
@@ -276,5 +279,6 @@ fn what_only_a_forgotten_replica_has_is_given_up_when_it_is_back() {
         // What was deleted meanwhile does not come back with it.
         replica.get_waiting("shared", &deleted).expect(404);
     }
-    assert!(cluster[1].log().contains("gives up"), "it names the keys");
+    let log = cluster[1].log();
+    assert!(log.contains(r#"1 may be nowhere else: ["only"]"#), "{log}");
 }

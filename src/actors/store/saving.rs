@@ -131,7 +131,7 @@ mod tests {
             })
         }
 
-        fn set_aside(&self, _: Snapshot) {}
+        fn keep_given_up(&self, _: Snapshot) {}
 
         fn finish(&self) -> LocalBoxFuture<'static, ()> {
             Box::pin(async {})

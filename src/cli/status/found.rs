@@ -159,7 +159,9 @@ impl Answers {
 
     fn contradicts(&self, address: Address) -> Option<Address> {
         let steady = |address| {
-            let told = self.of(address).filter(|told| told.unchanged);
+            // One that was forgotten lacks writes that have left the others' clocks.
+            let serving = self.of(address).filter(|told| told.refusal.is_none());
+            let told = serving.filter(|told| told.unchanged);
             told.and_then(|told| told.digest.as_ref())
         };
         let digest = steady(address)?;

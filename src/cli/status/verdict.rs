@@ -107,7 +107,9 @@ fn of_one(replica: &Replica, add: &mut impl FnMut(String, String)) {
     let address = replica.address;
     if let State::NotReady(why) = &replica.state {
         let next = if why.contains("removed") {
-            format!("causet view add {address} takes it back")
+            format!(
+                "causet view add {address} takes it back; if it was forgotten, it empties itself then"
+            )
         } else {
             "look again in a few seconds, and if that stays read its log".to_owned()
         };

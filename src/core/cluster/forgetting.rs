@@ -13,7 +13,7 @@ use crate::core::stamp::Stamp;
 /// How much later than by the maker's clock a life may have begun that a decision means: clocks differ.
 const MARGIN_MS: u64 = 100;
 
-/// A decision to forget a member. The larger one stands: whose maker heard more members, then the later one.
+/// A decision to forget a member. Of two about one member the later one counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Decision {
     /// When it was taken.
@@ -106,7 +106,7 @@ impl Cluster {
         }
     }
 
-    /// The decisions that this one knows and the other one does not: how many members were up, when, by whom, about whom.
+    /// The decisions that this one knows and the other one does not, by their weight: how many members were up, when, by whom, about whom.
     fn news<'a>(
         &'a self,
         other: &'a Self,

@@ -23,7 +23,7 @@ use crate::core::write::Write;
 pub struct Asking {
     /// Who was asked.
     pub whom: Member,
-    /// In which life. What an ended one had is not to come back after the others have agreed without it.
+    /// In which life. What an ended one had is not to come back after the floors have passed it.
     pub life: Life,
     /// When.
     pub at: Millis,

@@ -13,7 +13,7 @@ use crate::core::swim::Identity;
 
 /// Each member that is up waits so much longer than the one before it until it forgets somebody by itself: the first
 /// one's decision is everywhere by then, and one is enough. For room the first one waits as long, too: a restart may be all that
-/// there is to it, and after one was forgotten the others have to agree before anything is collected.
+/// there is to it, and after one was forgotten the floors have to rise before anything is collected.
 const TURN_MS: u64 = 5_000;
 
 impl Membership {

@@ -270,7 +270,7 @@ async fn all_that_is_given_up_is_in_a_file_before_the_next_save_is_done() {
         let (mut store, mut write) = (Store::default(), write_after(1, 1, &[]));
         write.key = Key::new(key).unwrap();
         store.apply(write);
-        kept.disk.set_aside(store.snapshot());
+        kept.disk.keep_given_up(store.snapshot());
     }
     kept.disk.save(empty_save(false)).await;
     let file = place.0.join(format!("given-up-{}.jsonl", kept.life));
