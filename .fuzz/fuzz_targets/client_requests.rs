@@ -25,7 +25,6 @@ const ERRORS: &[&str] = &[
     "Causal dependencies not satisfied; try again later",
     "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
     "Key does not exist",
-    "Key is being handed over; try again later",
     "Key is not valid UTF-8",
     "Key is too long",
     "Method not allowed",

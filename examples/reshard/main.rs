@@ -406,7 +406,7 @@ fn print(summary: &Value, logs: &BTreeMap<String, Vec<String>>) {
         summary["requests-refused"], summary["longest-refused-ms"]
     );
     println!(
-        "links broken {}, members lost {}, hand-overs failed {}",
+        "links broken {}, members lost {}, joins failed {}",
         summary["links-broken"], summary["members-lost"], summary["joins-failed"]
     );
     println!(
