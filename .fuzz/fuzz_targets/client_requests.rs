@@ -25,6 +25,7 @@ const ERRORS: &[&str] = &[
     "Causal dependencies not satisfied; try again later",
     "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
     "Key does not exist",
+    "Key has changed",
     "Key is not valid UTF-8",
     "Key is too long",
     "Method not allowed",
@@ -34,6 +35,7 @@ const ERRORS: &[&str] = &[
     "Not enough nodes to provide fault tolerance with requested shard count",
     "PUT request does not specify a value",
     "Peer message is not understood",
+    "Query is malformed",
     "Replica was itself forgotten; try again later",
     "Replica was removed from the view",
     "Request body is not a JSON object",
@@ -43,8 +45,10 @@ const ERRORS: &[&str] = &[
     "View has no such replica",
     "causal-metadata is malformed",
     "forget is malformed",
+    "if-unchanged is malformed",
     "shard-count is missing or malformed",
     "socket-address is missing or malformed",
+    "ttl is malformed",
 ];
 
 type Members = BTreeMap<String, Box<RawValue>>;
@@ -127,7 +131,7 @@ fn check_answer(path: &str, status: StatusCode, body: &Bytes) -> Members {
     };
     match status.as_u16() {
         200 | 201 => assert!(!members.contains_key("error")),
-        400 | 404 | 405 | 413 | 501 | 503 | 507 => {
+        400 | 404 | 405 | 409 | 413 | 501 | 503 | 507 => {
             let error: String = serde_json::from_str(members["error"].get()).expect("a text");
             assert!(ERRORS.contains(&error.as_str()), "{error}");
         }
@@ -147,13 +151,15 @@ fn named(request: &Request) -> Option<Metadata> {
     Some(metadata)
 }
 
-/// V' covers V.
+/// V' covers V, by its entries or its base.
 fn check_metadata(request: &Request, answered: &str) {
     let answered = Metadata::from_json(answered).expect("metadata is taken back");
     if let Some(named) = named(request) {
-        let mut both = answered.clone();
-        both.merge(&named);
-        assert_eq!(both, answered, "it covers what the request named");
+        let past = &answered.past;
+        assert!(answered.stamp >= named.stamp && past.base >= named.past.base);
+        for (stream, stamp) in named.past.clock.iter() {
+            assert!(past.clock.get(&stream).max(past.base) >= stamp);
+        }
     }
 }
 
@@ -228,7 +234,7 @@ async fn story(input: Vec<u8>) {
             client.ask_and_check(&request).await;
         }
     }
-    assert!(node.gateway().read_digest().await.is_some(), "it lives");
+    assert!(node.gateway().digest().await.is_ok(), "it lives");
     drop(client);
     end(node).await;
 }

@@ -26,6 +26,8 @@ fn read(text: &str) -> Option<Metadata> {
 fn merged(a: &Metadata, b: &Metadata) -> Metadata {
     let mut merged = a.clone();
     merged.merge(b);
+    // It belongs to one answer, and is not merged.
+    merged.read = 0;
     merged
 }
 

@@ -33,7 +33,9 @@ fn check_names(text: &str) {
 fn check_address(address: Address) {
     assert_eq!(address.to_string().parse(), Ok(address));
     assert_ne!(address.port(), 0);
-    let ip = address.socket().ip();
+    let Some(ip) = address.socket().map(|socket| socket.ip()) else {
+        return;
+    };
     assert!(!ip.is_unspecified() && !ip.is_multicast());
 }
 

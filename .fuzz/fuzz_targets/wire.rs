@@ -7,6 +7,7 @@
 use std::fmt::Debug;
 
 use causet::core::metadata::Metadata;
+use causet::core::name::Life;
 use causet::core::swim::Datagram;
 use causet::core::wire::{
     self, Batch, Forward, ForwardAnswer, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest,
@@ -39,7 +40,12 @@ fn check_batch(bytes: &[u8]) {
 fn check_write(write: Write) {
     let mut metadata = Metadata::default();
     metadata.observe(&write.version);
-    assert_eq!(Metadata::from_json(&metadata.to_json()), Ok(metadata));
+    // Peers are trusted to write in a life that has begun, and to stamp a write above its causes.
+    let clock = &metadata.past.clock;
+    let has_lives = clock.iter().all(|it| it.0.since != Life::UNKNOWN);
+    if has_lives && write.name().stamp > write.version.past.clock.highest() {
+        assert_eq!(Metadata::from_json(&metadata.to_json()), Ok(metadata));
+    }
 }
 
 fuzz_target!(|input: &[u8]| {

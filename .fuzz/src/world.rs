@@ -25,7 +25,9 @@ const WALL_MS: u64 = 1_800_000_000_000;
 
 /// The `n`-th address.
 pub fn address(n: u8) -> Address {
-    format!("10.0.0.{}:8090", n + 1).parse().expect("an address")
+    format!("10.0.0.{}:8090", n + 1)
+        .parse()
+        .expect("an address")
 }
 
 /// Wall time that stands still.
