@@ -226,6 +226,8 @@ async fn measure(arguments: &Arguments, nodes: &[Node]) -> Result<bool, Failure>
         answer.body,
         answered.as_secs_f64()
     );
+    // Nodes count their old copies with each heartbeat, so at the answer the count may still be 0.
+    sleep(Duration::from_secs(1)).await;
     while !all_settled(nodes).await? {
         if asked.elapsed() > answered + SETTLE_WITHIN {
             return Err(Failure("older copies were not let go in time".to_owned()));
@@ -237,8 +239,8 @@ async fn measure(arguments: &Arguments, nodes: &[Node]) -> Result<bool, Failure>
     load.end().await;
     let spans = [
         (quiet, asked),
-        (asked, asked + settled),
-        (asked + settled, Instant::now()),
+        (asked, asked + answered),
+        (asked + answered, Instant::now()),
     ];
 
     let now = shards_of(nodes).await?;
