@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use super::causal_buffer::BufferLimits;
+use super::cluster::Cluster;
 use super::id::Key;
 use super::name::{Group, Life, Member, Name, Stream};
-use super::replica::Rules;
+use super::replica::{Replica, Rules};
+use super::sharding::map::ShardMap;
 use super::stamp::Stamp;
 use super::write::{Content, Past, Value, Version, Write};
 
@@ -58,4 +60,14 @@ pub(crate) fn write_after(n: u16, ms: u64, past: &[Name]) -> Write {
             content: Content::Value(Value::new(&format!("\"{n}:{ms}\"")).unwrap()),
         }),
     }
+}
+
+/// The `n`-th test member at its start, which has met these others.
+pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
+    let members: Vec<Member> = others.iter().copied().map(member).collect();
+    let mut cluster = Cluster::new(member(n), stream(n).since, &members, ShardMap::implicit());
+    for other in others {
+        cluster.meet(member(*other), stream(*other).since);
+    }
+    Replica::new(member(n), stream(n).since, Arc::new(cluster), RULES, 0)
 }

@@ -35,6 +35,11 @@ fn pinned_seeds_with_ends_of_lives_break_no_promise() {
 }
 
 #[test]
+fn floors_get_their_time_for_a_parked_write_that_is_done_after_the_last_fault() {
+    run_all(260..261, Plan::with_ends);
+}
+
+#[test]
 fn pinned_seeds_with_shards_break_no_promise() {
     run_all(1..9, Plan::with_shards);
 }

@@ -180,3 +180,18 @@ fn of_the_forgotten_the_latest_are_remembered() {
     let known = cluster.known().count();
     assert!(known <= FORGOTTEN_MAX + 4, "{known}");
 }
+
+#[test]
+fn while_a_map_is_pending_writes_go_to_the_keepers_by_both_maps() {
+    let all = [1, 2, 3, 4].map(member);
+    let first = ShardMap::first(all, 2).unwrap();
+    let made = Made {
+        by: member(1),
+        wall_ms: 1,
+    };
+    let next = first.dealt_anew(all, 1, made).unwrap();
+    let mut cluster = Cluster::new(member(1), Life::starting(1, 0), &all, first);
+    assert_eq!(cluster.shard_peers(member(1)), [member(3)].into());
+    cluster.take_map(&next);
+    assert_eq!(cluster.shard_peers(member(1)), [2, 3, 4].map(member).into());
+}

@@ -103,9 +103,6 @@ impl Replica {
             if missing != Past::default() {
                 return Err(Unready::Unmet(missing));
             }
-            if metadata.past.clock.is_empty() && metadata.past.base == Stamp::ZERO {
-                continue;
-            }
             admitted.base_is_lost |= self.losses.has_lost(metadata.past.base);
             let has = &holding.covered.clock;
             let concerned = metadata.past.clock.iter();

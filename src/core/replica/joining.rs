@@ -207,17 +207,50 @@ mod tests {
     use crate::core::id::Key;
     use crate::core::metadata::Metadata;
     use crate::core::replica::Subject;
-    use crate::core::sharding::map::ShardMap;
-    use crate::core::testing::{RULES, member, name, stream};
+    use crate::core::testing::{member, name, replica, stream};
     use crate::core::wire::{Part, Status};
 
-    fn replica(n: u16, others: &[u16]) -> Replica {
-        let members: Vec<Member> = others.iter().copied().map(member).collect();
-        let mut cluster = Cluster::new(member(n), stream(n).since, &members, ShardMap::implicit());
-        for other in others {
-            cluster.meet(member(*other), stream(*other).since);
-        }
-        Replica::new(member(n), stream(n).since, Arc::new(cluster), RULES, 0)
+    /// An empty replica that has asked the other one at 20 ms, and the number of its question.
+    fn asking() -> (Replica, u64) {
+        let (mut newcomer, mut source) = (replica(1, &[2]), replica(2, &[1]));
+        source.next_join(10);
+        newcomer.hear(Arc::new(source.heartbeat(Status::Serving, 20)), 20);
+        let (_, request) = newcomer.next_join(20).unwrap();
+        (newcomer, request.number)
+    }
+
+    #[test]
+    fn a_replica_serves_once_it_has_what_the_others_have() {
+        let (mut newcomer, number) = asking();
+        assert!(!newcomer.has_joined());
+        let mut holding = newcomer.held().next().unwrap().clone();
+        holding.joined = true;
+        let mut page = Page::default();
+        page.parts.push(Part {
+            holding,
+            whole: true,
+        });
+        newcomer.joined(number, Some(page), 21).unwrap();
+        assert!(newcomer.has_joined());
+    }
+
+    #[test]
+    fn only_the_answer_to_the_last_question_is_used() {
+        let (mut newcomer, first) = asking();
+        newcomer.joined(first, None, 21);
+        let (_, second) = newcomer.next_join(22).unwrap();
+        let mut is_used = |number| newcomer.joined(number, Some(Page::default()), 23).is_some();
+        assert!(!is_used(first));
+        assert!(is_used(second.number));
+    }
+
+    #[test]
+    fn the_answer_of_a_member_that_has_restarted_since_is_void() {
+        let (mut newcomer, number) = asking();
+        let mut cluster = Cluster::clone(newcomer.cluster());
+        cluster.meet(member(2), Life::starting(9_000, 0));
+        newcomer.set_cluster(Arc::new(cluster), BTreeSet::new(), 21);
+        assert!(newcomer.joined(number, Some(Page::default()), 22).is_none());
     }
 
     #[test]

@@ -194,3 +194,35 @@ impl Replica {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::cluster::Cluster;
+    use crate::core::sharding::map::Made;
+    use crate::core::testing::{member, replica};
+
+    #[test]
+    fn a_map_is_in_force_once_all_who_are_up_have_their_slots() {
+        let (mut one, mut other) = (replica(1, &[2]), replica(2, &[1]));
+        let (both, mut cluster) = ([1, 2].map(member), Cluster::clone(one.cluster()));
+        let made = Made {
+            by: member(1),
+            wall_ms: 1,
+        };
+        let map = cluster.map().dealt_anew(both, 1, made).unwrap();
+        cluster.take_map(&map);
+        for replica in [&mut one, &mut other] {
+            replica.set_cluster(Arc::new(cluster.clone()), both.into(), 0);
+        }
+        let beat = |replica: &Replica| Arc::new(replica.heartbeat(Status::Serving, 20));
+        one.next_join(20);
+        one.hear(beat(&other), 20);
+        assert_eq!(one.progress(20, 20).in_force, None);
+
+        other.next_join(20);
+        other.hear(beat(&one), 20);
+        one.hear(beat(&other), 20);
+        assert_eq!(one.progress(20, 20).in_force, Some(map.id()));
+    }
+}

@@ -88,3 +88,24 @@ fn has_causes(holding: &Holding, write: &Write) -> bool {
     let mut causes = causes.filter(|(stream, _)| stream.group == group);
     causes.all(|(stream, stamp)| holding.covered.covers(&Name { stamp, stream }))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::stamp::Stamp;
+    use crate::core::testing::{replica, stream, write_after};
+
+    #[test]
+    fn a_push_is_taken_only_above_the_promise() {
+        for (ms, taken) in [(99, 0), (100, 0), (101, 1)] {
+            let mut replica = replica(1, &[2]);
+            replica.progress(0, 100);
+            let delivery = replica.deliver(Batch {
+                stream: stream(2),
+                after: Stamp::ZERO,
+                writes: vec![write_after(2, ms, &[])],
+            });
+            assert_eq!(delivery.ready.len(), taken, "written at {ms}");
+        }
+    }
+}

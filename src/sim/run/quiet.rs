@@ -110,17 +110,28 @@ impl Run {
 
     /// Clocks are empty and tombstones go once the slowest wall clock has passed all stamps.
     async fn wait_for_floors(&mut self) {
-        let latest = self.latest_stamp().await;
+        loop {
+            let latest = self.latest_stamp().await;
+            let Some(why) = self.left_over_after(latest).await else {
+                return;
+            };
+            // A request that was parked may have written meanwhile, and the floors get their time for that too.
+            if self.latest_stamp().await <= latest {
+                return self.violation("something is left over", why);
+            }
+        }
+    }
+
+    /// What is still there when the floors should have passed this stamp.
+    async fn left_over_after(&mut self, latest: Stamp) -> Option<String> {
         // By then all has expired that will.
         let latest = Stamp::at(latest.ms() + TTL_MAX_MS);
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let until = Instant::now() + Duration::from_millis(behind_ms) + FLOORS_AT_MOST;
         loop {
-            let Some(why) = self.left_over(latest).await else {
-                return;
-            };
+            let why = self.left_over(latest).await?;
             if Instant::now() > until {
-                return self.violation("something is left over", why);
+                return Some(why);
             }
             self.wait_until(Instant::now() + Duration::from_millis(100))
                 .await;
