@@ -76,8 +76,9 @@ impl Peer {
         self.awaited_until = None;
     }
 
-    /// Learns of a life of it.
+    /// Learns of a life of it. A later one shows that it has run, so its time down begins again.
     pub(super) fn learn(&mut self, life: Life) {
+        self.down_since = self.down_since.filter(|_| life <= self.life);
         self.life = self.life.max(life);
     }
 

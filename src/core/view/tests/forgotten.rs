@@ -89,3 +89,18 @@ fn an_empty_node_turns_to_a_forgotten_one_only_when_no_member_has_anything() {
     assert_eq!(hear(1), Meeting::Ignore);
     assert_eq!(hear(3_000), Meeting::BeginAnew);
 }
+
+#[test]
+fn a_member_whose_start_is_heard_of_late_gets_the_whole_time_before_it_is_forgotten() {
+    let mut node = joined(60_000);
+    run(&mut node, 70_000);
+    node.forget_overdue(70_000, 70_000);
+    meet(&mut node, &mut swim(2, 2_000), 70_001);
+    let mut theirs = cluster(2, 2_000);
+    theirs.meet(Member::at(address(3)), life(75_000));
+    node.hear(stranger(2, 2_000), &theirs, 75_000, 75_000);
+    node.forget_overdue(75_001, 75_001);
+    assert_eq!(members(&node), view(&[1, 2, 3]));
+    node.forget_overdue(135_000, 135_000);
+    assert_eq!(members(&node), view(&[1, 2]));
+}
