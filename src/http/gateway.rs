@@ -150,7 +150,7 @@ impl Gateway {
         self.parts.connect_timeout_ms
     }
 
-    pub(super) fn metrics(&self) -> &Metrics {
+    pub(crate) fn metrics(&self) -> &Metrics {
         &self.parts.metrics
     }
 

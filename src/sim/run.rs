@@ -69,6 +69,8 @@ struct Run {
     network: Network,
     clients: Rc<RefCell<Clients>>,
     losses: Losses,
+    /// [`Cluster::decisions`] at the last look.
+    decisions: u64,
     /// How often the shard map was changed on request.
     map_changes: Rc<RefCell<BTreeMap<&'static str, u64>>>,
     violations: Vec<Violation>,
@@ -92,6 +94,7 @@ impl Run {
             network,
             clients: Rc::default(),
             losses: Losses::default(),
+            decisions: 0,
             map_changes: Rc::default(),
             violations: Vec::new(),
         }
@@ -142,9 +145,15 @@ impl Run {
 
     /// Where members may be forgotten, it is looked for that meanwhile.
     async fn wait_until(&mut self, time: Instant) {
-        while self.plan.may_forget() && Instant::now() + LOOK_EVERY < time {
-            tokio::time::sleep(LOOK_EVERY).await;
-            self.mind_forgotten().await;
+        let (may_forget, mut looked) = (self.plan.may_forget(), Instant::now());
+        while may_forget && Instant::now() < time {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            // Right after a decision the floors may rise, and then what is given up looks covered.
+            let decisions = self.cluster.decisions();
+            if decisions != self.decisions || looked.elapsed() >= LOOK_EVERY {
+                (self.decisions, looked) = (decisions, Instant::now());
+                self.mind_forgotten().await;
+            }
         }
         tokio::time::sleep_until(time).await;
     }

@@ -40,6 +40,11 @@ fn floors_get_their_time_for_a_parked_write_that_is_done_after_the_last_fault() 
 }
 
 #[test]
+fn what_is_given_up_with_a_forgotten_node_is_noted_before_the_floors_pass_it() {
+    run_all(36_401_896..36_401_897, Plan::with_ends);
+}
+
+#[test]
 fn pinned_seeds_with_shards_break_no_promise() {
     run_all(1..9, Plan::with_shards);
 }
