@@ -45,6 +45,11 @@ fn what_is_given_up_with_a_forgotten_node_is_noted_before_the_floors_pass_it() {
 }
 
 #[test]
+fn a_second_start_brings_back_a_node_whose_life_came_out_below_its_last_one() {
+    run_all(36_701_148..36_701_149, Plan::with_ends);
+}
+
+#[test]
 fn pinned_seeds_with_shards_break_no_promise() {
     run_all(1..9, Plan::with_shards);
 }
