@@ -25,10 +25,8 @@ use super::clock::Floor;
 use super::cluster::{Cluster, Stranger};
 use super::everybody::Everybody;
 use super::holding::{Holding, Holdings};
-use super::id::Key;
 use super::losses::Losses;
 use super::name::{Group, Life, Member, Stream};
-use super::sharding::placement::slot_of;
 use super::slots::Slots;
 use super::stamp::Stamp;
 use super::turns::Turns;
@@ -244,12 +242,6 @@ impl Replica {
         }
         let slots = self.groups.entry(group);
         slots.or_insert_with(|| Arc::new(Slots::of(group))).clone()
-    }
-
-    /// Whether this replica has what a key has, so far as it can be told without its client's metadata.
-    pub fn holds(&self, key: &Key) -> bool {
-        let holding = self.holdings.of(slot_of(key));
-        holding.is_some_and(|holding| holding.joined)
     }
 }
 

@@ -74,12 +74,6 @@ impl Losses {
         self.ended.insert(stream.member, stream.since);
     }
 
-    /// Whether this stream's life was chosen in the same millisecond as its member's last one, and came out lower.
-    pub(super) fn is_below_the_last(&self, stream: Stream) -> bool {
-        let last = self.ended.get(&stream.member);
-        last.is_some_and(|last| last.wall_ms() == stream.since.wall_ms() && *last > stream.since)
-    }
-
     /// Takes note of what nobody has who is waited for, without this node, which has ended at that time.
     pub(super) async fn look(
         &mut self,

@@ -71,8 +71,6 @@ struct Run {
     losses: Losses,
     /// [`Cluster::decisions`] at the last look.
     decisions: u64,
-    /// Nodes that had to be started once more in the quiet.
-    second_starts: u64,
     /// How often the shard map was changed on request.
     map_changes: Rc<RefCell<BTreeMap<&'static str, u64>>>,
     violations: Vec<Violation>,
@@ -97,7 +95,6 @@ impl Run {
             clients: Rc::default(),
             losses: Losses::default(),
             decisions: 0,
-            second_starts: 0,
             map_changes: Rc::default(),
             violations: Vec::new(),
         }

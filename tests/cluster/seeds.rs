@@ -45,8 +45,10 @@ fn what_is_given_up_with_a_forgotten_node_is_noted_before_the_floors_pass_it() {
 }
 
 #[test]
-fn a_second_start_brings_back_a_node_whose_life_came_out_below_its_last_one() {
-    run_all(36_701_148..36_701_149, Plan::with_ends);
+fn a_node_gets_back_into_all_views_though_only_swim_knew_a_later_life_of_it() {
+    for seed in [36_701_148, 36_900_288] {
+        run_all(seed..seed + 1, Plan::with_ends);
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ use causet::core::id::Key;
 use causet::core::metadata::Metadata;
 use causet::core::name::Name;
 use causet::core::replica::Subject;
+use causet::core::sharding::placement::slot_of;
 use causet::core::wire::Batch;
 use causet::core::write::{Content, Value};
 
@@ -117,7 +118,9 @@ impl World {
         let holds = |at: &usize| {
             let node = self.nodes[*at].as_ref();
             side.is_none_or(|side| side == self.sides[*at])
-                && node.is_some_and(|it| it.replica.holds(&key))
+                && node
+                    .and_then(|it| it.replica.holdings().of(slot_of(&key)))
+                    .is_some_and(|it| it.joined)
         };
         let at = order.into_iter().find(holds);
         let Some(at) = at else {

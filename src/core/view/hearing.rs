@@ -58,6 +58,10 @@ impl Membership {
                 }
                 let peer = self.peers.entry(address).or_insert_with(Peer::stranger);
                 peer.learn(from.life);
+                // SWIM alone may know a later life, which has ended. Told of that, the node begins a still later one.
+                if !peer.up {
+                    self.cluster.meet(from.member, peer.life);
+                }
                 self.swim.meet(Identity::new(address, from.life), now);
             }
             Meeting::Ignore => {}

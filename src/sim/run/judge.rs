@@ -278,7 +278,6 @@ impl Run {
         }
         let clients = self.clients.borrow();
         let mut note = |name: &str, value: u64| counts.insert(name.to_owned(), value);
-        note("second starts", self.second_starts);
         note("operations", clients.operations().len() as u64);
         note(
             "writes lost with all who had them",

@@ -41,15 +41,11 @@ impl Run {
         }
     }
 
-    pub(super) async fn wait_for_agreement(&mut self, mut quiet: Instant) {
+    pub(super) async fn wait_for_agreement(&mut self, quiet: Instant) {
         self.wait_until(Instant::now() + UNNOTICED).await;
         while let Some(why) = self.disagreement().await {
             if quiet.elapsed() > QUIET_AT_MOST {
-                let may_restart = self.plan.may_forget() && self.second_starts == 0;
-                if !(may_restart && self.give_a_second_start().await) {
-                    return self.violation("no convergence", why);
-                }
-                quiet = Instant::now();
+                return self.violation("no convergence", why);
             }
             self.wait_until(Instant::now() + Duration::from_millis(20))
                 .await;
@@ -58,20 +54,6 @@ impl Run {
             }
         }
         self.wait_for_floors().await;
-    }
-
-    /// The remedy for a limit (mechanism §13): restarts a node whose life is just below its last one. Whether there is one.
-    async fn give_a_second_start(&mut self) -> bool {
-        for node in 0..self.cluster.addresses.len() {
-            let stream = self.cluster.digest(node).await.and_then(|it| it.stream);
-            if stream.is_some_and(|stream| self.losses.is_below_the_last(stream)) {
-                self.crash(node, false).await;
-                self.cluster.start(node);
-                self.second_starts += 1;
-                return true;
-            }
-        }
-        false
     }
 
     /// What is not yet as it must be.
