@@ -158,8 +158,22 @@ families! {
     directory_bytes: IntGaugeVec("causet_directory_bytes", &[]);
     /// Bytes that are free where the data directory is.
     directory_free: IntGaugeVec("causet_directory_free_bytes", &[]);
-    /// Times this replica had to empty itself and begin anew, since the others went on without it.
+    /// Times this node took a later generation because its own was forgotten or superseded.
     begun_anew: IntCounter("causet_begun_anew_total");
+    /// Entries in this replica's vector clock: one for each writer that ever wrote to its slots.
+    clock_entries: IntGauge("causet_clock_entries");
+    /// 1 from the moment that returning data arrives until all owners have been compared in full.
+    merge_pending: IntGauge("causet_merge_pending");
+    /// Merges of returning data that this replica has completed.
+    merges: IntCounter("causet_merges_total");
+    /// 1 for a peer that has applied the same writes as this replica but holds other values.
+    replica_differs: IntGaugeVec("causet_replica_differs", &["peer"]);
+    /// Times a peer was found to hold other values after the same writes.
+    digest_mismatches: IntCounter("causet_digest_mismatches_total");
+    /// Seconds by which this node's wall clock is ahead of the majority that overrules it (negative if behind); otherwise 0.
+    clock_overruled: IntGauge("causet_clock_overruled_seconds");
+    /// 1 for an address whose messages were recently refused, in either direction, as another cluster's or another node's.
+    peer_refused: IntGaugeVec("causet_peer_refused", &["peer", "reason", "found"]);
     /// Messages from peers that could not be understood, by kind.
     peer_messages_malformed: IntCounterVec("causet_peer_messages_malformed_total", &["kind"]);
 }
@@ -237,6 +251,7 @@ impl Metrics {
         drop_series(&self.link_state, peer);
         drop_series(&self.clock_ahead, peer);
         drop_series(&self.clock_ahead_ms, peer);
+        drop_series(&self.replica_differs, peer);
     }
 
     /// Everything in Prometheus' text format, version 0.0.4.
