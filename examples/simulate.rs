@@ -69,6 +69,9 @@ struct PlanKind {
     /// Any of these with nodes that keep what they have on disks, and machines that lose their power
     #[arg(long)]
     disks: bool,
+    /// Any of these with disks and accidents: empty starts, old snapshots, a forgotten shard, mutual forgetting, crashes during a merge, wrong clocks
+    #[arg(long, conflicts_with = "disks")]
+    accidents: bool,
 }
 
 impl PlanKind {
@@ -80,7 +83,19 @@ impl PlanKind {
             " --reshard" => Plan::with_reshards(seed),
             _ => Plan::from_seed(seed),
         };
-        if self.disks { plan.on_disks() } else { plan }
+        match self.disk_flag() {
+            " --accidents" => plan.with_accidents(),
+            " --disks" => plan.on_disks(),
+            _ => plan,
+        }
+    }
+
+    fn disk_flag(&self) -> &'static str {
+        match (self.accidents, self.disks) {
+            (true, _) => " --accidents",
+            (_, true) => " --disks",
+            _ => "",
+        }
     }
 
     /// As on the command line.
@@ -192,8 +207,7 @@ fn run_all(arguments: &Arguments) -> ExitCode {
         drop(done);
         let mut reported = Duration::ZERO;
         for (plan, verdict) in verdicts {
-            let disks = if arguments.kind.disks { " --disks" } else { "" };
-            let plans = format!("{}{disks}", arguments.kind.flag());
+            let plans = format!("{}{}", arguments.kind.flag(), arguments.kind.disk_flag());
             report_failure(&plan, &verdict, &plans);
             batch.add(&plan, verdict);
             let elapsed = began.elapsed();

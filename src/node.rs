@@ -152,6 +152,7 @@ impl Node {
             confirm: graph.to_causality(),
             filled: graph.to_causality(),
             crowded: graph.to_causality(),
+            digested: graph.to_causality(),
             metrics: metrics.clone(),
         }));
         let links = PeerLinkParts {

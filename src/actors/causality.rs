@@ -6,9 +6,11 @@
 
 mod clients;
 mod copies;
+mod merging;
 mod peers;
 mod saving;
 mod waiting;
+mod wall_time;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +34,7 @@ use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{Beat, FetchJoin, Publish};
 use crate::messages::store::{
-    Acknowledge, ApplyOwn, ApplyWrites, Collect, GiveUp, Probe, ReadAll, ReadKey, ReadList,
+    Acknowledge, ApplyOwn, ApplyWrites, Collect, ComputeDigest, Probe, ReadAll, ReadKey, ReadList,
     ReadPage, ReadSummary, Release, Save, TakePage,
 };
 use crate::messages::view::{ForgetLongestDown, Joined, MapReady, ViewChanged};
@@ -50,8 +52,6 @@ pub struct CausalityRules {
     pub wait_max_ms: u64,
     /// Wait of requests that ask for none; 0 refuses at once.
     pub wait_default_ms: u64,
-    /// How far ahead of the wall clock the stamp in a write's metadata may be.
-    pub max_drift_ms: u64,
     /// Time between heartbeats; half of it while starting.
     pub heartbeat_ms: u64,
 }
@@ -84,7 +84,7 @@ pub struct CausalityEdges {
     /// To `Store`.
     pub release: Edge<Release>,
     /// To `Store`.
-    pub give_up: Edge<GiveUp>,
+    pub digest: Edge<ComputeDigest>,
     /// To `Store`.
     pub save: Edge<Save>,
     /// To itself.
@@ -136,6 +136,10 @@ pub struct Causality {
     life: Life,
     /// Each with its deadline, which stays if it has to be parked again.
     parking: ParkingLot<(ClientRequest, Millis)>,
+    /// Requests that wait until the wall time is no longer pending.
+    awaiting_time: Vec<ClientRequest>,
+    /// The peers that are reported as holding other values.
+    differing: BTreeSet<Member>,
     waiters: Waiters,
     /// Clients that want several replicas to have what they have written.
     copies_awaited: Vec<AwaitCopies>,
@@ -184,6 +188,8 @@ impl Causality {
             saving: parts.sync.map(|sync| Saving::new(sync, now)),
             life: parts.life,
             parking: ParkingLot::new(parts.rules.parked_max),
+            awaiting_time: Vec::new(),
+            differing: BTreeSet::new(),
             waiters: Waiters::default(),
             copies_awaited: Vec::new(),
             removed: false,
@@ -223,6 +229,7 @@ impl Causality {
     fn heartbeat_tick(&mut self, ctx: &mut Context<Self>) {
         self.pauses.beat(self.now());
         self.progress();
+        self.mind_deadlines(ctx);
         self.save_progress();
         self.join();
         self.beat();
@@ -237,8 +244,8 @@ impl Causality {
 
     /// Says to everybody what this replica has and knows.
     fn beat(&mut self) {
-        let wall_ms = self.parts.wall.now_ms();
-        let heartbeat = wire::encode(&self.replica.heartbeat(self.status(), wall_ms));
+        let wall = self.wall_time();
+        let heartbeat = wire::encode(&self.replica.heartbeat(self.status(), wall));
         self.parts.edges.beat.tell(Beat {
             heartbeat: heartbeat.into(),
         });
@@ -260,20 +267,11 @@ impl Causality {
         format!("{}@{}", self.parts.own, self.life)
     }
 
-    /// The others go on without the life that this node has lived.
-    fn begin_anew(&mut self, life: Life, cluster: Arc<Cluster>) {
-        let (rules, now) = (self.parts.rules.replica, self.now());
-        let stable = self.replica.stable().clone();
-        self.parts.edges.give_up.tell(GiveUp { stable });
+    /// Continues in the later generation that `View` has taken.
+    fn renew(&mut self, life: Life) {
         self.parts.metrics.begun_anew.inc();
-        self.replica = Replica::new(self.parts.own, life, cluster, rules, now);
-        if self.saving.is_some() {
-            self.replica.begin_to_save();
-        }
+        self.replica.renew(life);
         self.life = life;
-        self.collected = Stamp::ZERO;
-        self.save();
-        self.refuse_parked();
     }
 }
 
@@ -296,8 +294,9 @@ impl Handler<Mail<ViewChanged>> for Causality {
         self.removed = known.removed;
         self.shard_peers = Arc::new(known.shard_peers);
         if known.life != self.life {
-            self.begin_anew(known.life, known.cluster.clone());
-        } else if known.removed {
+            self.renew(known.life);
+        }
+        if known.removed {
             self.refuse_parked();
         }
         let is_news = *known.cluster != **self.replica.cluster();

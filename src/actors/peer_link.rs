@@ -305,8 +305,8 @@ impl PeerLink {
                 _ if !link.peer.may_use(asked, link.now()) => {
                     Err("the link was out for too long meanwhile".to_owned())
                 }
-                Ok(JoinAnswer::Page(page)) => Ok(Some(page)),
                 Ok(JoinAnswer::Refused(refusal)) => Err(format!("{refusal:?}")),
+                Ok(response) => Ok(Some(response)),
                 Err(error) => Err(error),
             };
             link.parts.edges.joined.tell(JoinEnded {

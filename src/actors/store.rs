@@ -10,29 +10,25 @@ use tokio::sync::oneshot;
 
 use self::saving::Unsaved;
 
-use crate::core::id::Key;
-use crate::core::losses::Losses;
 use crate::core::metadata::reading;
-use crate::core::slots::Slots;
+use crate::core::stamp::Stamp;
 use crate::core::store::{Applied, PageLimits, Store as Winners};
-use crate::core::wire::JoinAnswer;
+use crate::core::wire::{Digest, JoinAnswer};
 use crate::core::write::Version;
 use crate::disk::Disk;
 use crate::messages::causality::{
-    Confirmed, Outcome, Refusal, Saved, StoreFilled, TombstonesFilled,
+    Confirmed, DigestComputed, Outcome, Refusal, Saved, StoreFilled, TombstonesFilled,
 };
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::store::{
-    ApplyOwn, ApplyWrites, Collect, GiveUp, Probe, ReadAll, ReadKey, ReadList, ReadPage,
+    ApplyOwn, ApplyWrites, Collect, ComputeDigest, Probe, ReadAll, ReadKey, ReadList, ReadPage,
     ReadSummary, Release, TakePage,
 };
 use crate::metrics::{Metrics, as_gauge};
 
 /// What concerns more keys than these is done by a thread of its own, so that nobody waits for it.
 const DONE_AT_ONCE: u64 = 1_000;
-/// Keys that are given up and named in the log.
-const GIVEN_UP_NAMED: usize = 20;
 
 /// What a [`Store`] is made of.
 #[derive(Debug)]
@@ -55,6 +51,8 @@ pub struct StoreParts {
     pub crowded: Edge<TombstonesFilled>,
     /// To `Causality`: what it had saved is.
     pub saved: Edge<Saved>,
+    /// To `Causality`: the digest that it asked for.
+    pub digested: Edge<DigestComputed>,
     /// Where it counts.
     pub metrics: Metrics,
 }
@@ -160,12 +158,13 @@ impl Handler<Mail<ApplyOwn>> for Store {
         let applied = self.winners.apply(write);
         debug_assert!(applied != Applied::Superseded, "stamped above all applied");
         self.report_sizes();
-        self.answer(reply, outcome_of(applied, version));
+        let outcome = outcome_of(applied, version, reply.now());
+        self.answer(reply, outcome);
     }
 }
 
-fn outcome_of(applied: Applied, version: Arc<Version>) -> Outcome {
-    let was_live = applied == Applied::Won { was_live: true };
+fn outcome_of(applied: Applied, version: Arc<Version>, now: Stamp) -> Outcome {
+    let was_live = matches!(applied, Applied::Won { previous_until } if now < previous_until);
     match (version.content.value().is_some(), was_live) {
         (true, true) => Outcome::Replaced(version),
         (true, false) => Outcome::Created(version),
@@ -228,13 +227,11 @@ impl Handler<Mail<ReadPage>> for Store {
     fn handle(&mut self, mail: Mail<ReadPage>, _: &mut Context<Self>) {
         let ReadPage {
             asked,
-            losses,
+            merge_mark,
             reply,
         } = mail.open();
         let mut page = self.winners.page(asked, self.parts.pages);
-        if page.parts.iter().any(|part| part.whole) {
-            page.losses = Losses::clone(&losses);
-        }
+        page.merge_mark = merge_mark;
         let _ = reply.send(JoinAnswer::Page(page));
     }
 }
@@ -243,8 +240,8 @@ impl Handler<Mail<ReadAll>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReadAll>, _: &mut Context<Self>) {
-        let ReadAll { slots, reply } = mail.open();
-        let _ = reply.send(self.winners.snapshot_of(&slots));
+        let ReadAll { slots, now, reply } = mail.open();
+        let _ = reply.send(self.winners.snapshot_of(&slots, now));
     }
 }
 
@@ -252,8 +249,15 @@ impl Handler<Mail<ReadSummary>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReadSummary>, _: &mut Context<Self>) {
-        let ReadSummary { mut report, reply } = mail.open();
+        let ReadSummary {
+            mut report,
+            now,
+            reply,
+        } = mail.open();
         report.summary = self.winners.summary_of(&report.kept);
+        let hidden = self.winners.hidden(&report.kept, now);
+        report.summary.keys -= hidden;
+        report.summary.tombstones += hidden;
         let _ = reply.send(report);
     }
 }
@@ -263,15 +267,17 @@ impl Handler<Mail<Collect>> for Store {
 
     fn handle(&mut self, mail: Mail<Collect>, _: &mut Context<Self>) {
         let Collect {
-            now,
+            expire,
+            recent_writers,
             upto,
             leftovers,
         } = mail.open();
-        let left_over = self.winners.snapshot_of(&leftovers).keys();
+        let left_over = self.winners.snapshot_of(&leftovers, Stamp::ZERO).keys();
         self.parts.metrics.keys_left_over.set(as_gauge(left_over));
         let before = self.winners.summary();
-        self.winners.expire(now);
+        self.winners.expire(expire);
         let collected = self.winners.collect(upto) as u64;
+        self.winners.retain_collected(&recent_writers);
         self.parts.metrics.tombstones_collected.inc_by(collected);
         if self.winners.summary() != before {
             self.report_sizes();
@@ -294,28 +300,14 @@ impl Handler<Mail<Release>> for Store {
     }
 }
 
-impl Handler<Mail<GiveUp>> for Store {
+impl Handler<Mail<ComputeDigest>> for Store {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<GiveUp>, ctx: &mut Context<Self>) {
-        let GiveUp { stable } = mail.open();
-        let keys = self.winners.summary().keys;
-        let changed = || self.winners.changed_since(&stable).map(Key::as_str);
-        let named: Vec<&str> = changed().take(GIVEN_UP_NAMED).collect();
-        let count = changed().count();
-        let more = if count > named.len() { ", …" } else { "" };
-        if keys > 0 || count > 0 {
-            log::warn!(
-                "this replica gives up its {keys} keys; of the last writes and deletes {count} may be nowhere else: {named:?}{more}"
-            );
-        }
-        if let Some(disk) = self.parts.disk.as_ref().filter(|_| keys > 0) {
-            disk.keep_given_up(self.winners.snapshot());
-        }
-        let given_up = self.winners.release(&Slots::all());
-        std::thread::spawn(move || drop(given_up));
-        self.report_sizes();
-        self.make_index(ctx);
+    fn handle(&mut self, mail: Mail<ComputeDigest>, _: &mut Context<Self>) {
+        let ComputeDigest { scope, slots } = mail.open();
+        let hash = self.winners.digest(&slots, scope.expiring_before);
+        let digest = Digest { scope, hash };
+        self.parts.digested.tell(DigestComputed(digest));
     }
 }
 

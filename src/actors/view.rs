@@ -18,11 +18,10 @@ use std::time::Duration;
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 
 use crate::core::Millis;
-use crate::core::cluster::Meeting;
 use crate::core::id::Address;
 use crate::core::sharding::routing::Topology;
 use crate::core::swim::DatagramError;
-use crate::core::view::{Effect, Event, Known, Membership};
+use crate::core::view::{Effect, Event, Known, Membership, SenderState};
 use crate::core::wire::HeartbeatAnswer;
 use crate::messages::causality::PeerReported;
 use crate::messages::lifecycle::Halt;
@@ -257,7 +256,7 @@ impl Handler<Mail<TakeHeartbeat>> for View {
             .parts
             .membership
             .hear(from, &heartbeat.cluster, now, wall);
-        let (meeting, effects) = heard;
+        let (sender, effects) = heard;
         self.perform(effects, ctx);
         self.parts.called.tell(PeerCalled {
             from: from.member.address(),
@@ -268,7 +267,7 @@ impl Handler<Mail<TakeHeartbeat>> for View {
             from: self.parts.membership.stranger(),
             cluster: differs.then(|| Arc::new(self.parts.membership.cluster().clone())),
         };
-        if meeting == Meeting::Heed {
+        if sender == SenderState::Current {
             self.parts.reported.tell(PeerReported {
                 heartbeat: Arc::new(heartbeat),
             });

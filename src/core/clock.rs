@@ -5,13 +5,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::name::{Member, Name, Stream};
+use super::name::{Member, Stream};
 use super::stamp::Stamp;
 
 /// Of each stream the stamp up to which all of it is covered.
 pub type Clock = UpTo<Stream>;
 
-/// Of each member the stamp up to which all that it has written is covered. Of a node that was never waited for, nothing is.
+/// A watermark: for each member, the timestamp up to which none of its writes is awaited.
 pub type Floor = UpTo<Member>;
 
 /// A stamp for each of some. None is zero; who is not named is at zero.
@@ -145,28 +145,5 @@ impl<K: Copy + Ord> FromIterator<(K, Stamp)> for UpTo<K> {
             up_to.raise(key, stamp);
         }
         up_to
-    }
-}
-
-/// Writes that are here, or of which what took their place is.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Covered {
-    /// Everything up to there, by each member.
-    pub floor: Floor,
-    /// And everything up to there of each stream.
-    pub clock: Clock,
-}
-
-impl Covered {
-    /// Whether this write is among them.
-    pub fn covers(&self, name: &Name) -> bool {
-        self.clock.get(&name.stream) >= name.stamp
-            || self.floor.get(&name.stream.member) >= name.stamp
-    }
-
-    /// Covers what either covers.
-    pub fn merge(&mut self, other: &Self) {
-        self.floor.merge(&other.floor);
-        self.clock.merge(&other.clock);
     }
 }

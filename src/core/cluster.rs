@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::forgetting::{Decision, Meeting, Stranger};
+pub use self::forgetting::{Decision, Stranger};
 pub use self::removals::Removal;
 use super::name::{Life, Member};
 use super::sharding::map::{Made, MapId, ShardMap};
@@ -58,6 +58,24 @@ impl Cluster {
         };
         cluster.meet(own, life);
         cluster
+    }
+
+    /// Assembles stored membership state: each member's generation and whether it is forgotten, the
+    /// decisions, the removal marks, and the active and the newest shard map.
+    pub fn from_parts(
+        generations: impl Iterator<Item = (Member, (Life, bool))>,
+        decisions: BTreeMap<Member, Decision>,
+        removals: BTreeMap<Member, Removal>,
+        (map, next): (ShardMap, ShardMap),
+    ) -> Self {
+        let standing = |(member, (life, forgotten))| (member, Standing { life, forgotten });
+        Self {
+            standings: generations.map(standing).collect(),
+            decisions,
+            removals,
+            map,
+            next,
+        }
     }
 
     /// What a node knows that comes back with what it knew, and was told of these members.
@@ -176,12 +194,6 @@ impl Cluster {
         known(self) == known(other)
             && self.standings == other.standings
             && self.decisions == other.decisions
-    }
-
-    /// A number that stands for the decisions to forget that it knows.
-    pub fn decided(&self) -> u64 {
-        let bytes = postcard::to_stdvec(&self.decisions).unwrap_or_default();
-        xxhash_rust::xxh3::xxh3_64(&bytes)
     }
 
     /// Takes over what the other one knows.

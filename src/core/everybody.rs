@@ -160,5 +160,5 @@ impl Heard {
 /// Whether of the slots that both hold the first one has all that the other one has.
 pub fn has_all<'a>(has: impl Iterator<Item = &'a Holding>, other: &'a [Holding]) -> bool {
     let mut pairs = has.flat_map(|own| other.iter().map(move |other| (own, other)));
-    pairs.all(|(own, other)| own.has_all_of(other) || !own.slots.meets(&other.slots))
+    pairs.all(|(own, other)| own.has_all_of(other))
 }

@@ -1,48 +1,79 @@
-//! What a node has: of which slots, up to where.
+//! Range states: for a set of slots, the writes that a replica has applied and those it awaits.
 //!
-//! Slots of which a node has the same are one [`Holding`]; at rest there is one, and its clock is empty.
+//! Slots in the same state form one [`Holding`]. At rest a node has one, unless some of its slots
+//! have lost writes that the others have kept.
 
 use serde::{Deserialize, Serialize};
 
-use super::clock::{Clock, Covered, Floor};
+use super::clock::Floor;
+use super::losses::HistoryBounds;
 use super::name::Name;
 use super::sharding::placement::Slot;
 use super::slots::Slots;
+use super::vector_clock::VectorClock;
 
-/// What a node has of the keys of some slots.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// The vector clock and the watermark of a range state.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Covered {
+    /// The watermark. It does not prove that a write was applied: it also passes writes that are
+    /// on a forgotten node or on a disk that is not mounted.
+    pub floor: Floor,
+    /// The writes that were applied.
+    pub clock: VectorClock,
+}
+
+impl Covered {
+    /// True if the write was not applied and the watermark has not passed it.
+    pub fn awaits(&self, write: &Name) -> bool {
+        !self.clock.covers(write) && self.floor.get(&write.stream.member) < write.stamp
+    }
+}
+
+/// The state of a set of slots.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Holding {
-    /// Which slots.
+    /// The slots.
     pub slots: Slots,
-    /// These writes are here, or what took their place is.
+    /// Their vector clock and watermark.
     pub covered: Covered,
-    /// Up to there everybody had everything: names have left the clock, and tombstones may be gone.
+    /// The GC horizon: tombstones at or below it may have been collected.
     pub cut: Floor,
-    /// Whether it has what others had of them, or found nobody who had anything.
+    /// True once the slots are bootstrapped, or no peer was found that has them.
     pub joined: bool,
+    /// How far back their history reaches.
+    pub history: HistoryBounds,
 }
 
 impl Holding {
     fn new(slots: Slots) -> Self {
         Self {
             slots,
-            covered: Covered::default(),
-            cut: Floor::default(),
-            joined: false,
+            ..Self::default()
         }
     }
 
-    /// Whether this one has all that the other one has, which may be of more slots.
+    /// True if a repair from `other` would bring nothing to the slots that the two have in common.
     pub fn has_all_of(&self, other: &Self) -> bool {
-        let covers = |name| self.covered.covers(&name);
-        self.covered.floor.reaches(&other.cut) && names(&other.covered.clock).all(covers)
+        let common = self.slots.and(&other.slots);
+        let Covered { floor, clock } = &self.covered;
+        common.is_empty()
+            || floor.reaches(&other.cut) && clock.covers_clock(&other.covered.clock, &common)
     }
 
-    /// Takes over what the other one has, as far as the writes that this one lacked are here.
+    /// Returns the last write of each writer that is still above the GC horizon.
+    pub fn unstable_writes(&self) -> impl Iterator<Item = Name> + '_ {
+        let entries = self.covered.clock.recent().iter();
+        let writes = entries.map(|(stream, stamp)| Name { stamp, stream });
+        writes.filter(|write| write.stamp > self.cut.get(&write.stream.member))
+    }
+
+    /// Merges a peer's state of the same slots, together with the writes that were missing.
     fn merge(&mut self, other: &Self) {
-        self.covered.merge(&other.covered);
+        self.covered.floor.merge(&other.covered.floor);
+        self.covered.clock.merge(&other.covered.clock);
         self.cut.merge(&other.cut);
         self.joined |= other.joined;
+        self.history.merge(other.history);
     }
 
     fn part(&self, slots: Slots) -> Self {
@@ -52,15 +83,20 @@ impl Holding {
         }
     }
 
+    /// True if one range state can describe both: each clock may be ahead only for writers that
+    /// cannot have written to the other's slots.
     fn is_like(&self, other: &Self) -> bool {
-        (&self.covered, &self.cut, self.joined) == (&other.covered, &other.cut, other.joined)
+        let (ours, theirs) = (&self.covered, &other.covered);
+        (&ours.floor, &self.cut, self.joined) == (&theirs.floor, &other.cut, other.joined)
+            && ours.clock.covers_clock(&theirs.clock, &self.slots)
+            && theirs.clock.covers_clock(&ours.clock, &other.slots)
     }
-}
 
-/// The entries of a clock, as names of the last writes that it covers.
-fn names(clock: &Clock) -> impl Iterator<Item = Name> + '_ {
-    let entries = clock.iter();
-    entries.map(|(stream, stamp)| Name { stamp, stream })
+    fn unite(&mut self, other: &Self) {
+        self.slots = self.slots.or(&other.slots);
+        self.covered.clock.merge(&other.covered.clock);
+        self.history.unite(other.history);
+    }
 }
 
 /// All that a node has. No slot is in two of them.
@@ -155,7 +191,7 @@ impl Holdings {
         let mut united: Vec<Holding> = Vec::with_capacity(self.0.len());
         for holding in self.0.drain(..) {
             match united.iter_mut().find(|known| known.is_like(&holding)) {
-                Some(known) => known.slots = known.slots.or(&holding.slots),
+                Some(known) => known.unite(&holding),
                 None => united.push(holding),
             }
         }
@@ -184,7 +220,7 @@ mod tests {
             .raise(name(1, 7).stream, name(1, 7).stamp);
         holdings.merge(&other);
         assert!(!holdings.of(1).unwrap().joined && holdings.of(4).is_none());
-        assert!(holdings.of(3).unwrap().covered.covers(&name(1, 7)));
+        assert!(holdings.of(3).unwrap().covered.clock.covers(&name(1, 7)));
         let rest = Holding {
             slots: slots(&[1]),
             ..other
@@ -194,17 +230,35 @@ mod tests {
     }
 
     #[test]
-    fn who_lacks_what_has_left_the_clock_does_not_have_all() {
+    fn a_watermark_does_not_prove_that_a_write_was_applied() {
         let (mut one, mut other) = (Holding::new(slots(&[1])), Holding::new(slots(&[1])));
-        let stamp = name(1, 7).stamp;
-        other.cut.raise(member(1), stamp);
+        let write = name(1, 7);
+        other.cut.raise(member(1), write.stamp);
         assert!(!one.has_all_of(&other));
-        one.covered.floor.raise(member(1), stamp);
+        one.covered.floor.raise(member(1), write.stamp);
         assert!(one.has_all_of(&other));
-        other
-            .covered
-            .clock
-            .raise(name(2, 9).stream, name(2, 9).stamp);
-        assert!(!one.has_all_of(&other));
+        other.covered.clock.raise(write.stream, write.stamp);
+        assert!(!one.covered.awaits(&write) && !one.has_all_of(&other));
+    }
+
+    #[test]
+    fn slots_from_different_shards_unite_unless_one_lacks_a_writer_of_its_own() {
+        let of_shard = |shard| {
+            let range = format!("{shard}/2").parse().unwrap();
+            let (mut holding, mut write) = (Holding::new(Slots::of(range)), name(shard + 1, 7));
+            write.stream.group = range;
+            holding.covered.clock.raise(write.stream, write.stamp);
+            holding
+        };
+        let united = |holdings: Vec<Holding>| {
+            let mut holdings = Holdings::from(holdings);
+            holdings.unite();
+            let clocks = holdings.iter().map(|it| it.covered.clock.len());
+            clocks.collect::<Vec<_>>()
+        };
+        assert_eq!(united(vec![of_shard(0), of_shard(1)]), [2]);
+        let (mut older, unsharded) = (of_shard(0), name(3, 5));
+        older.covered.clock.raise(unsharded.stream, unsharded.stamp);
+        assert_eq!(united(vec![older, of_shard(1)]), [2, 1]);
     }
 }

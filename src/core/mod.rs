@@ -31,7 +31,9 @@ pub mod swim;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod turns;
+pub mod vector_clock;
 pub mod view;
+pub mod wall_time;
 pub mod whole;
 pub mod wire;
 pub mod write;

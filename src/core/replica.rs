@@ -1,40 +1,54 @@
-//! What one replica has and knows: floors, clocks, what the others have said. It decides what may be answered, and never touches a value.
+//! The protocol state of one replica: its range states and its peers' reports. It decides which
+//! requests may be answered, and never touches a value.
 //!
-//! A write is *covered* if it is here, or what took its place is. Invariants:
-//! - what is covered was given to the store before, so that a read that comes after finds it;
-//! - a write that is made here is stamped above all that its client has seen, and above all that this replica has promised or taken for
-//!   complete;
-//! - floors rise only as far as everybody has promised and this replica covers what was reported with that.
+//! Invariants:
+//! - a write that the vector clock covers was given to the store before, so a later read finds it
+//!   or what has replaced it;
+//! - a new write's timestamp is above everything that its client has seen, the closed timestamp and
+//!   the watermark;
+//! - the watermark rises only to the least closed timestamp of all members, and only once the clock
+//!   covers what each of them reported with it;
+//! - only the vector clock proves that a write was applied; the watermark only ends the wait for it.
 //!
-//! Absent on purpose: values, and who is up or belongs, which it is told.
+//! Absent on purpose: values, and membership, which the replica is told.
 
 mod clients;
+mod comparing;
 mod copies;
 mod joining;
 mod memory;
+mod merging;
 mod progress;
 mod pushes;
+mod stable_clocks;
 mod standing;
+#[cfg(test)]
+mod tests;
+mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::comparing::Comparisons;
+use self::joining::Asking;
+use self::stable_clocks::StableClocks;
 use super::Millis;
 use super::causal_buffer::{BufferLimits, CausalBuffer};
 use super::clock::Floor;
 use super::cluster::{Cluster, Stranger};
-use super::everybody::Everybody;
+use super::everybody::{Everybody, Heard};
 use super::holding::{Holding, Holdings};
-use super::losses::Losses;
 use super::name::{Group, Life, Member, Stream};
 use super::slots::Slots;
 use super::stamp::Stamp;
 use super::turns::Turns;
+use super::wall_time::ClockVote;
 use super::wire::{Heartbeat, Report, Status};
 
 pub use self::clients::{Admitted, Subject, Unready};
-pub use self::joining::Asking;
+pub use self::joining::{RepairOutcome, RepairPlan};
 pub use self::memory::Memory;
+pub use self::merging::MergeMarks;
 pub use self::progress::Due;
 pub use self::pushes::Delivery;
 pub use self::standing::Standing;
@@ -50,6 +64,10 @@ pub struct Rules {
     pub silence_ms: Millis,
     /// For how long the answer to a join is used.
     pub answer_ms: Millis,
+    /// How far apart wall clocks may be and still agree.
+    pub max_drift_ms: u64,
+    /// The most entries of a stable clock part in one response; at least 1.
+    pub clock_page_entries: usize,
     /// What may wait in the causal buffer.
     pub buffer: BufferLimits,
 }
@@ -68,7 +86,16 @@ pub struct Replica {
     leftovers: Holdings,
     everybody: Everybody,
     buffer: CausalBuffer,
-    losses: Arc<Losses>,
+    stable_clocks: StableClocks,
+    /// True if the clocks may name writers that cannot have written to this replica's slots.
+    has_foreign_writers: bool,
+    merge_marks: MergeMarks,
+    /// The merge mark whose full repairs are under way.
+    settling: Option<Stamp>,
+    /// For each peer, the slots that are still to be repaired in full.
+    full_repairs: BTreeMap<Member, Slots>,
+    comparisons: Comparisons,
+    clock_vote: ClockVote,
     /// The last reading of its hybrid clock.
     time: Stamp,
     promise: Stamp,
@@ -109,7 +136,13 @@ impl Replica {
             leftovers: Holdings::default(),
             everybody: Everybody::default(),
             buffer: CausalBuffer::new(rules.buffer),
-            losses: Arc::default(),
+            stable_clocks: StableClocks::default(),
+            has_foreign_writers: true,
+            merge_marks: MergeMarks::default(),
+            settling: None,
+            full_repairs: BTreeMap::new(),
+            comparisons: Comparisons::default(),
+            clock_vote: ClockVote::new(rules.max_drift_ms, cluster.members().count(), now),
             time: Stamp::ZERO,
             promise: Stamp::ZERO,
             stable: Arc::default(),
@@ -133,12 +166,19 @@ impl Replica {
         replica
     }
 
+    /// Continues in a later generation, as a new writer, with all its data.
+    pub fn renew(&mut self, life: Life) {
+        debug_assert!(life > self.life, "generations only grow");
+        (self.life, self.since) = (life, life);
+        (self.stream, self.asking) = (None, None);
+        self.begin_stream();
+    }
+
     /// Who it is.
     pub fn stranger(&self) -> Stranger {
         Stranger {
             member: self.own,
             life: self.life,
-            joined: self.has_joined(),
         }
     }
 
@@ -154,7 +194,9 @@ impl Replica {
             return;
         }
         let agreed = self.cluster.agrees_with(&cluster);
+        self.comparisons.prune(self.own, &self.cluster, &cluster);
         self.cluster = cluster;
+        self.update_voters(now);
         self.everybody.keep(&self.cluster);
         self.copied.retain(|member, _| self.cluster.has(*member));
         let kept = self.cluster.slots_of(self.own);
@@ -165,6 +207,7 @@ impl Replica {
             self.holdings.take(&mut self.leftovers, &kept);
             self.holdings.gain(&kept);
             self.lacking_since = now;
+            self.has_foreign_writers = true;
             // What was asked for may be kept no longer, or was lacking then and is not now.
             self.asking = None;
         }
@@ -175,13 +218,27 @@ impl Replica {
     }
 
     /// A node has sent a heartbeat, which is to be heeded.
-    pub fn hear(&mut self, heartbeat: Arc<Heartbeat>, now: Millis) {
-        let agrees = heartbeat.cluster.agrees_with(&self.cluster);
+    pub fn hear(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
+        // The watermark must not wait for a report whose clocks this replica cannot read.
+        let is_resolved = self.resolve_heartbeat(&mut heartbeat, now);
+        let agrees = is_resolved && heartbeat.cluster.agrees_with(&self.cluster);
+        let from = heartbeat.from.member;
+        self.clock_vote.hear(from, heartbeat.raw_wall_ms, now);
+        if let Some(digest) = heartbeat.digest {
+            self.compare(from, digest, now);
+        }
         // What is written here from now on is not too late there, however slow this clock is.
         self.time = self.time.max(heartbeat.report.promise);
         // From now on it waits for this life.
         self.is_named |= heartbeat.cluster.life(self.own) == self.life;
         self.everybody.hear(heartbeat, now, agrees);
+    }
+
+    /// Returns the last heartbeats of the members that were heard recently.
+    fn reachable(&self, now: Millis) -> impl Iterator<Item = &Heard> {
+        let members = self.cluster.members();
+        let heard = members.filter_map(|member| self.everybody.heard(member, &self.cluster));
+        heard.filter(move |heard| now - heard.at < self.rules.silence_ms)
     }
 
     /// Whether it has what there is of all that it keeps by the map that holds, and may write.
@@ -228,6 +285,18 @@ impl Replica {
     /// Everybody has everything up to there.
     pub fn stable(&self) -> &Arc<Floor> {
         &self.stable
+    }
+
+    /// Returns the timestamp that the watermarks of all members have passed, for all writers.
+    fn stable_watermark(&self) -> Stamp {
+        let watermarks = self.cluster.members().map(|it| self.stable.get(&it));
+        watermarks.min().unwrap_or_default()
+    }
+
+    /// Returns the number of entries in the largest vector clock.
+    pub fn clock_entries(&self) -> usize {
+        let sizes = self.held().map(|holding| holding.covered.clock.len());
+        sizes.max().unwrap_or_default()
     }
 
     /// The causal buffer.

@@ -75,6 +75,11 @@ impl Slots {
         words.any(|(a, b)| a & b != 0)
     }
 
+    /// True if any of the slots lies in the shard range.
+    pub fn meets_range(&self, range: Group) -> bool {
+        self.iter().any(|slot| range.has(slot))
+    }
+
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.iter().all(|word| *word == 0)

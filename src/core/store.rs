@@ -5,6 +5,7 @@
 //! what somebody lacks is looked for only where something was written since.
 
 mod changes;
+mod expiry;
 mod list;
 mod page;
 mod snapshot;
@@ -19,25 +20,23 @@ use self::list::Index;
 pub use self::list::{Listed, Wanted};
 pub use self::page::{Asked, PageLimits};
 pub use self::snapshot::Snapshot;
-use super::clock::Floor;
+use super::clock::Clock;
 use super::id::Key;
 use super::interning::Interner;
-use super::name::Name;
+use super::name::{Name, Stream};
 use super::sharding::placement::{SLOTS, Slot, slot_of};
 use super::slots::Slots;
 use super::stamp::Stamp;
 use super::write::{Content, Version, Write, fingerprint};
-
-/// So many keys expire at once at most: other actors of this thread wait meanwhile.
-const EXPIRING_AT_ONCE: usize = 10_000;
 
 /// What applying a write has done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Applied {
     /// It is the key's winner now.
     Won {
-        /// Whether the key existed when that was written.
-        was_live: bool,
+        /// The time from which the previous value was absent: zero if there was none, and
+        /// [`Stamp::MAX`] if it had no deadline.
+        previous_until: Stamp,
     },
     /// The key has a version with a larger name, or this very one; nothing was changed.
     Superseded,
@@ -46,7 +45,7 @@ pub enum Applied {
 /// Sizes, and a fingerprint of the contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Summary {
-    /// Keys that exist, or have expired a moment ago.
+    /// Keys that have a value, including expired values that are not removed yet.
     pub keys: u64,
     /// Keys whose winner is a tombstone.
     pub tombstones: u64,
@@ -55,19 +54,25 @@ pub struct Summary {
     /// Sum over (key, name) of the keys that exist: equal on replicas with equal values, whatever the order. Tombstones and values that
     /// expire do not count, since each replica lets go of them in its own time.
     pub hash: u64,
+    /// The same sum over the values that have a deadline.
+    pub expiring_hash: u64,
 }
 
 impl Summary {
     fn of(write: &Write) -> Self {
         let is_live = write.version.content.value().is_some();
+        let hash = || fingerprint(&write.key, Some(write.name()));
+        let (hash, expiring_hash) = match write.version.content {
+            Content::Value(_) => (hash(), 0),
+            Content::Expiring(..) => (0, hash()),
+            Content::Tombstone | Content::Expired(_) => (0, 0),
+        };
         Self {
             keys: u64::from(is_live),
             tombstones: u64::from(!is_live),
             bytes: write.weight() as u64,
-            hash: match write.version.content {
-                Content::Value(_) => fingerprint(&write.key, Some(write.name())),
-                _ => 0,
-            },
+            hash,
+            expiring_hash,
         }
     }
 
@@ -77,6 +82,7 @@ impl Summary {
         self.tombstones += other.tombstones;
         self.bytes += other.bytes;
         self.hash = self.hash.wrapping_add(other.hash);
+        self.expiring_hash = self.expiring_hash.wrapping_add(other.expiring_hash);
     }
 
     fn subtract(&mut self, other: Self) {
@@ -84,6 +90,7 @@ impl Summary {
         self.tombstones -= other.tombstones;
         self.bytes -= other.bytes;
         self.hash = self.hash.wrapping_sub(other.hash);
+        self.expiring_hash = self.expiring_hash.wrapping_sub(other.expiring_hash);
     }
 }
 
@@ -117,6 +124,9 @@ pub struct Store {
     tombstones: BTreeMap<(Stamp, Name), Key>,
     /// Keys that will expire; and some that others keep by now.
     expiring: BTreeSet<(Stamp, Key)>,
+    /// Each writer's latest collected tombstone, here or at a peer that this store was repaired
+    /// from. A replica whose clock does not cover these needs a full repair.
+    collected: Clock,
     /// For lists; none until it is begun.
     index: Option<Index>,
     interner: Interner,
@@ -131,6 +141,7 @@ impl Default for Store {
             shelves: (0..SLOTS).map(|_| Arc::default()).collect(),
             tombstones: BTreeMap::new(),
             expiring: BTreeSet::new(),
+            collected: Clock::default(),
             index: None,
             interner: Interner::new(),
             summary: Summary::default(),
@@ -163,15 +174,13 @@ impl Store {
         if let Some(unsaved) = &mut self.unsaved {
             unsaved.won(&write);
         }
-        let was_live = old.as_ref().is_some_and(|old| {
-            let written = write.name().stamp;
-            old.value_at(written).is_some()
-        });
+        let previous = old.as_ref().filter(|old| old.content.value().is_some());
+        let previous_until = previous.map_or(Stamp::ZERO, |it| it.gone().unwrap_or(Stamp::MAX));
         if let Some(version) = old {
             let key = write.key;
             self.discount(slot, &Write { key, version });
         }
-        Applied::Won { was_live }
+        Applied::Won { previous_until }
     }
 
     /// The key's winner; a tombstone too.
@@ -179,50 +188,31 @@ impl Store {
         self.shelves[usize::from(slot_of(key))].winners.get(key)
     }
 
-    /// Takes away the values of keys that have expired by now, or of the first ones if there are many. The key stays absent by the same write
-    /// until its tombstone is collected.
-    pub fn expire(&mut self, now: Stamp) {
-        for _ in 0..EXPIRING_AT_ONCE {
-            let due = self.expiring.pop_first();
-            let Some((end, key)) = due else {
-                return;
-            };
-            if end > now {
-                self.expiring.insert((end, key));
-                return;
-            }
-            let slot = slot_of(&key);
-            let kept = Arc::make_mut(&mut self.shelves[usize::from(slot)]);
-            let winner = kept.winners.get_mut(&key);
-            let Some(winner) = winner.filter(|it| it.expires() == Some(end)) else {
-                continue;
-            };
-            let expired = Arc::new(Version {
-                content: Content::Expired(end),
-                ..Version::clone(winner)
-            });
-            let version = std::mem::replace(winner, expired.clone());
-            let [before, after] = [version, expired].map(|version| Write {
-                key: key.clone(),
-                version,
-            });
-            self.discount(slot, &before);
-            self.count(slot, &after);
-        }
-    }
-
     /// Removes the tombstones of keys that were gone by `upto`. Returns how many those were.
     pub fn collect(&mut self, upto: Stamp) -> usize {
         let mut collected = 0;
-        while let Some(((gone, _), key)) = self.tombstones.first_key_value() {
+        while let Some(((gone, id), key)) = self.tombstones.first_key_value() {
             if *gone > upto {
                 break;
             }
+            self.collected.raise(id.stream, id.stamp);
             let key = key.clone();
             self.remove(&key);
             collected += 1;
         }
         collected
+    }
+
+    /// Records that tombstones up to these write IDs were collected before a restart.
+    pub fn note_collected(&mut self, collected: &Clock) {
+        self.collected.merge(collected);
+    }
+
+    /// Forgets the collected tombstones of all but these writers. The stable part of the clock
+    /// stands in for the others.
+    pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Stream>) {
+        self.collected
+            .retain(|writer, _| recent_writers.contains(writer));
     }
 
     /// Removes all keys of these slots, and returns them.
@@ -263,13 +253,6 @@ impl Store {
     /// All winners, in the order of their slots.
     pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
         (0..SLOTS).flat_map(|slot| self.shelf(slot))
-    }
-
-    /// The keys that were written or deleted above this floor, in the order of their slots.
-    pub fn changed_since(&self, floor: &Floor) -> impl Iterator<Item = &Key> {
-        let winners = self.shelves.iter().flat_map(|kept| &kept.winners);
-        let later = winners.filter(|(_, it)| it.name.stamp > floor.get(&it.name.stream.member));
-        later.map(|(key, _)| key)
     }
 
     fn remove(&mut self, key: &Key) {
@@ -323,9 +306,12 @@ impl Version {
         self.gone().filter(|_| self.content.value().is_some())
     }
 
-    /// Its place among tombstones.
+    /// Its place among tombstones. The GC horizon has to pass both its deadline and its write ID.
     fn tombstone(&self) -> (Stamp, Name) {
-        (self.gone().unwrap_or(self.name.stamp), self.name)
+        (
+            self.gone().unwrap_or_default().max(self.name.stamp),
+            self.name,
+        )
     }
 }
 

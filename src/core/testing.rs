@@ -9,6 +9,7 @@ use super::name::{Group, Life, Member, Name, Stream};
 use super::replica::{Replica, Rules};
 use super::sharding::map::ShardMap;
 use super::stamp::Stamp;
+use super::wall_time::{Support, WallTime};
 use super::write::{Content, Past, Value, Version, Write};
 
 /// Those of a replica that waits for next to nothing.
@@ -17,11 +18,22 @@ pub(crate) const RULES: Rules = Rules {
     bootstrap_ms: 10,
     silence_ms: 10,
     answer_ms: 10,
+    max_drift_ms: 60_000,
+    clock_page_entries: 2,
     buffer: BufferLimits {
         writes: 1,
         bytes: 1,
     },
 };
+
+/// A wall time that a majority confirms.
+pub(crate) fn wall(ms: u64) -> WallTime {
+    WallTime {
+        ms,
+        raw_ms: ms,
+        support: Support::Majority,
+    }
+}
 
 /// The `n`-th test member.
 pub(crate) fn member(n: u16) -> Member {

@@ -24,6 +24,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 pub use self::effect::{Effect, Event, ForgetReason, Known, NoRoom};
+pub use self::hearing::SenderState;
 pub use self::maps::{MapChange, MapOutcome};
 use self::peer::{Peer, Standing};
 use super::Millis;
@@ -89,17 +90,11 @@ pub struct Membership {
     cluster: Cluster,
     /// Who this node was when it made the memory that it began with, if any, and in which life.
     before: Option<(Member, Life)>,
-    /// The life in which others first gave it something; [`Life::UNKNOWN`] if none did, or an earlier process has its memory.
-    begun: Life,
     /// Whether this life has what there is to have.
     joined: bool,
     events: Vec<Event>,
     /// When it last forgot somebody, or saw too few to decide that.
     patient_since: Millis,
-    /// When it last began anew.
-    begun_at: Option<Millis>,
-    /// When it last heeded a member that it could join from.
-    source_at: Option<Millis>,
     /// Who of the forgotten was announced to last, in this turn through them.
     announced_last: Option<Member>,
     /// This node's removal when events were last derived.
@@ -128,7 +123,9 @@ impl Membership {
     ) -> Self {
         let own = identity.address;
         let grace_end = now + parameters.grace_ms;
-        let named = view.iter().filter(|address| **address != own);
+        let is_called =
+            |address: Address| address != own && !cluster.is_retired(Member::at(address));
+        let named = view.iter().filter(|address| is_called(**address));
         Self {
             own,
             parameters,
@@ -136,13 +133,10 @@ impl Membership {
             peers: named.map(|a| (*a, Peer::named(grace_end))).collect(),
             told_map: cluster.map().id(),
             cluster,
-            begun: Life::UNKNOWN,
             before,
             joined: false,
             events: Vec::new(),
             patient_since: now,
-            begun_at: None,
-            source_at: None,
             announced_last: None,
             own_removed: false,
             announce_due: now,
@@ -228,8 +222,9 @@ impl Membership {
         if !is_known && !self.has_room() {
             return (AddOutcome::TooMany, Vec::new());
         }
-        if self.cluster.removes(member, life) {
+        if self.cluster.removes(member, life) || self.cluster.is_retired(member) {
             self.cluster.decide_removal(member, life, false, wall);
+            self.renew_if_ended(now, wall);
         }
         if address != self.own {
             let newcomer = self.newcomer(address);
@@ -322,7 +317,6 @@ impl Membership {
         Stranger {
             member: Member::at(self.own),
             life: self.life(),
-            joined: self.joined,
         }
     }
 
@@ -382,7 +376,10 @@ impl Membership {
             peer.or_insert_with(Peer::stranger)
                 .learn(self.cluster.life(*member));
         }
-        for peer in self.peers.values_mut() {
+        for (address, peer) in &mut self.peers {
+            if self.cluster.is_retired(Member::at(*address)) {
+                peer.stop_waiting();
+            }
             peer.pass(now);
         }
         let mut effects = self.send();

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::clock::{Covered, Floor};
+use super::clock::{Clock, Floor};
 use super::cluster::{Cluster, Stranger};
 use super::holding::Holding;
 use super::id::Address;
-use super::losses::Losses;
-use super::name::Stream;
+use super::name::{Name, Stream};
 use super::slots::Slots;
 use super::stamp::Stamp;
+use super::vector_clock::{StableId, VectorClock};
 use super::write::Write;
 
 pub use forward::{
@@ -25,7 +25,7 @@ pub use forward::{
 mod forward;
 
 /// Protocol spoken here.
-pub const PROTOCOL: u8 = 3;
+pub const PROTOCOL: u8 = 4;
 
 /// Bytes that are no message of this protocol; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -95,6 +95,28 @@ pub struct Heartbeat {
     pub cluster: Arc<Cluster>,
     /// What it has.
     pub report: Arc<Report>,
+    /// The sender's own wall clock, even while a majority overrules it.
+    pub raw_wall_ms: u64,
+    /// The sender's latest digest, if it has one.
+    pub digest: Option<Digest>,
+}
+
+/// What a [`Digest`] was computed for. Replicas must agree on the values of equal scopes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DigestScope {
+    /// A hash of the replica's slots and their vector clocks.
+    pub clocks: u64,
+    /// Values that expire before this time are omitted: replicas remove them at different moments.
+    pub expiring_before: Stamp,
+}
+
+/// A hash of a replica's values.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digest {
+    /// What it was computed for.
+    pub scope: DigestScope,
+    /// The sum of the hashes of each key and its write ID.
+    pub hash: u64,
 }
 
 /// What a node has, and what it promises.
@@ -102,7 +124,7 @@ pub struct Heartbeat {
 pub struct Report {
     /// What it does for clients.
     pub status: Status,
-    /// Its wall clock.
+    /// The wall time that it goes by.
     pub wall_ms: u64,
     /// "I shall neither write nor take by a push anything stamped up to there."
     pub promise: Stamp,
@@ -198,57 +220,89 @@ pub struct JoinRequest {
     pub from: Stranger,
     /// Numbers the asker's requests: the answer to an earlier one is not used.
     pub number: u64,
-    /// Which decisions to forget it knows: [`Cluster::decided`].
-    pub decided: u64,
-    /// Of which slots, and what it has of them.
-    pub wants: Vec<Want>,
+    /// What it asks for.
+    pub query: RepairQuery,
 }
 
-/// Slots of which an asker has the same.
+/// What a [`JoinRequest`] asks for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RepairQuery {
+    /// The writes that the asker's clocks do not cover.
+    Writes {
+        /// The slots, with the asker's clock for each.
+        wants: Vec<Want>,
+        /// True for a full repair, even if the asker has missed no tombstone.
+        full: bool,
+    },
+    /// A page of the entries of a stable clock part that the peer has named.
+    StableClock {
+        /// The part.
+        id: StableId,
+        /// The number of entries that the asker has received so far.
+        skip: usize,
+    },
+}
+
+/// Slots for which an asker has one vector clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Want {
-    /// Which.
+    /// The slots.
     pub slots: Slots,
-    /// What it has.
-    pub covered: Covered,
+    /// A lower bound of that clock, with a stable part that the peer knows.
+    pub clock: VectorClock,
 }
 
-/// Answer to a [`JoinRequest`].
+/// The response to a [`JoinRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinAnswer {
     /// The first slots of those that were asked for.
     Page(Page),
-    /// Not now.
+    /// The next entries of a stable clock part.
+    Clock(Clock),
+    /// The asker has to try again later.
     Refused(JoinRefusal),
 }
 
-/// Why a join was not answered.
+/// Why a repair request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinRefusal {
-    /// The two know different decisions to forget; or the asker is forgotten.
-    OtherCluster,
-    /// Too much waits there.
+    /// The request names a stable clock part that the peer does not have any more.
+    UnknownClock,
+    /// The peer's mailbox is full.
     Busy,
 }
 
-/// What an asker lacks of some slots, all of one moment.
+/// What an asker lacks of some slots, read in one step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Page {
-    /// What the answerer has of them.
+    /// The peer's range states for these slots.
     pub parts: Vec<Part>,
-    /// The winners there that the asker lacks, tombstones included.
+    /// The current versions that the asker's clock does not cover, tombstones included.
     pub writes: Vec<Write>,
-    /// What the answerer remembers of losses, if some of the parts are whole: that is what the asker has not seen leave the clocks.
-    pub losses: Losses,
+    /// The write IDs of all other current versions in the parts that are whole.
+    pub retained: Vec<Name>,
+    /// The peer's merge mark, or zero if it has none pending.
+    pub merge_mark: Stamp,
 }
 
 /// Some slots of a [`Page`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
-    /// Which, and what the answerer has.
+    /// The peer's range state.
     pub holding: Holding,
-    /// Whether the page has all their winners, not only those that the asker lacks.
+    /// The latest collected tombstone of each writer in the recent part of its clock.
+    pub collected: Clock,
+    /// True for a full repair: the page has or names every current version in these slots.
     pub whole: bool,
+}
+
+impl Part {
+    /// True if the peer may have collected a tombstone in `slots` that `clock` does not cover. Any
+    /// write in the stable part of the peer's clock may have been one.
+    pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &Slots) -> bool {
+        !clock.covers_entries(&self.collected, slots)
+            || !clock.covers_stable(self.holding.covered.clock.stable(), slots)
+    }
 }
 
 #[cfg(test)]
@@ -256,13 +310,13 @@ mod tests {
     use super::*;
     use crate::core::replica::Replica;
     use crate::core::sharding::map::ShardMap;
-    use crate::core::testing::{RULES, member, stream, write_after};
+    use crate::core::testing::{RULES, member, stream, wall, write_after};
 
     fn heartbeat() -> Heartbeat {
         let life = stream(1).since;
         let map = ShardMap::first((1..=4).map(member), 2).unwrap();
         let cluster = Arc::new(Cluster::new(member(1), life, &[member(2)], map));
-        Replica::new(member(1), life, cluster, RULES, 0).heartbeat(Status::Serving, 7)
+        Replica::new(member(1), life, cluster, RULES, 0).heartbeat(Status::Serving, wall(7))
     }
 
     #[test]

@@ -144,7 +144,7 @@ impl Version {
         match self.content {
             Content::Value(_) => None,
             Content::Tombstone => Some(self.name.stamp),
-            Content::Expiring(_, end) | Content::Expired(end) => Some(end.max(self.name.stamp)),
+            Content::Expiring(_, end) | Content::Expired(end) => Some(end),
         }
     }
 

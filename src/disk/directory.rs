@@ -1,7 +1,7 @@
 //! A data directory that is open, and the thread that writes into it.
 
 use std::fs::{File, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::mpsc;
@@ -16,21 +16,17 @@ use super::log::{Log, LogError};
 use super::record::{Known, Record, Told};
 use super::{Disk, DiskError, Kept, Outcome, Save};
 use crate::core::name::Life;
-use crate::core::store::Snapshot;
 
 /// So much is left free, for deletes and for what is written again.
 const ROOM_BYTES: u64 = 64 << 20;
 /// How often it is looked at what is left.
 const LOOK_EVERY_BYTES: u64 = 8 << 20;
-/// Written at once.
-const LINES_BYTES: usize = 1 << 20;
 const LOCK: &str = "lock";
 
 /// What the thread does, in the order in which it is asked.
 #[derive(Debug)]
 enum Order {
     Save(Save),
-    KeepGivenUp(Snapshot),
     Finish,
 }
 
@@ -71,11 +67,6 @@ impl Disk for Directory {
         Box::pin(self.order(Order::Save(save)))
     }
 
-    fn keep_given_up(&self, given_up: Snapshot) {
-        // The save that empties the log waits behind it.
-        drop(self.order(Order::KeepGivenUp(given_up)));
-    }
-
     fn finish(&self) -> LocalBoxFuture<'static, ()> {
         let synced = self.order(Order::Finish);
         Box::pin(async move {
@@ -111,7 +102,7 @@ pub fn open(
     })?;
     let told = told.finish();
     let (last, memory, mut winners) = told.map_err(|error| damaged(error.to_string()))?;
-    let id = label.named(path, cluster)?.id;
+    let id = label.update(path, cluster)?.id;
     let life = last.succeeding(wall_ms, random);
     log.write(&Record::Life(life), true)
         .map_err(|error| system(path, "write into", error))?;
@@ -125,19 +116,6 @@ pub fn open(
         memory,
         winners,
     })
-}
-
-/// Adds to what this process has given up before.
-fn keep_given_up(path: &Path, life: Life, all: Snapshot) -> io::Result<()> {
-    let name = path.join(format!("given-up-{life}.jsonl"));
-    let mut file = File::options().create(true).append(true).open(&name)?;
-    for lines in all.lines(LINES_BYTES) {
-        file.write_all(lines.as_bytes())?;
-    }
-    file.sync_all()?;
-    File::open(path)?.sync_all()?;
-    log::warn!("all of them are in {}", name.display());
-    Ok(())
 }
 
 /// Saves until nobody orders it any more. After a failure nothing is tried again: what the system says then is not to be relied on.
@@ -157,7 +135,6 @@ fn work(
                 let sync = save.sync;
                 written += log.write(&known.record(save), sync)?;
             }
-            Order::KeepGivenUp(given_up) => keep_given_up(path, life, given_up)?,
             Order::Finish => {
                 log.sync()?;
                 // Says that all before it was synced, so that damage is told from an end by force.

@@ -8,7 +8,7 @@ use super::error::{DiskError, system};
 use super::log;
 
 /// The format that is written here. Every earlier one is read, too.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// Tells what the directory is, to people and to later versions.
 const LABEL: &str = "causet-format";
 /// A file system of its own has this at its top.
@@ -20,6 +20,8 @@ pub(super) struct Label {
     /// Tells the directory from all others but its copies.
     pub(super) id: String,
     cluster: Option<String>,
+    /// The format that the file named when it was read.
+    format: u32,
 }
 
 impl Label {
@@ -36,12 +38,18 @@ impl Label {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 check_empty(path)?;
                 let (id, cluster) = (format!("{random:016x}"), cluster.map(str::to_owned));
-                return Self { id, cluster }.write(path);
+                let format = FORMAT;
+                return Self {
+                    id,
+                    cluster,
+                    format,
+                }
+                .write(path);
             }
             Err(error) => return Err(system(&file, "read", error)),
         };
         let mut lines = text.lines().map(str::trim);
-        check_format(path, lines.next().unwrap_or_default())?;
+        let format = check_format(path, lines.next().unwrap_or_default())?;
         let id = lines.next().unwrap_or_default().to_owned();
         let found = lines.find(|line| !line.is_empty());
         match found.map(str::to_lowercase) {
@@ -50,13 +58,18 @@ impl Label {
                 found,
                 given: cluster.map(str::to_owned),
             }),
-            cluster => Ok(Self { id, cluster }),
+            cluster => Ok(Self {
+                id,
+                cluster,
+                format,
+            }),
         }
     }
 
-    /// A directory keeps the first name of a cluster that it is used with.
-    pub(super) fn named(self, path: &Path, cluster: Option<&str>) -> Result<Self, DiskError> {
-        if self.cluster.as_deref() == cluster {
+    /// Records the first cluster name that the directory is used with, and the current format. This
+    /// precedes any record of that format, which an earlier version would take for damage.
+    pub(super) fn update(self, path: &Path, cluster: Option<&str>) -> Result<Self, DiskError> {
+        if self.cluster.as_deref() == cluster && self.format == FORMAT {
             return Ok(self);
         }
         let cluster = cluster.map(str::to_owned);
@@ -111,9 +124,9 @@ fn check_empty(path: &Path) -> Result<(), DiskError> {
     }
 }
 
-fn check_format(path: &Path, format: &str) -> Result<(), DiskError> {
+fn check_format(path: &Path, format: &str) -> Result<u32, DiskError> {
     match format.parse::<u32>() {
-        Ok(found) if (1..=FORMAT).contains(&found) => Ok(()),
+        Ok(found) if (1..=FORMAT).contains(&found) => Ok(found),
         Ok(found) if found > FORMAT => Err(DiskError::Newer {
             path: path.to_owned(),
             found: found.to_string(),

@@ -21,6 +21,9 @@ const MARK: [u8; 4] = *b"cst1";
 const HEAD: usize = 24;
 /// A segment ends beyond a sixteenth of the whole log, within these bounds.
 const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
+/// Every segment repeats the stable clock, at about 27 bytes an entry. A segment is longer by this
+/// much for each entry, so that the repetition stays a small part of what is written.
+const BYTES_PER_STABLE_ENTRY: u64 = 256;
 const SUFFIX: &str = "log";
 
 /// An open log.
@@ -34,6 +37,8 @@ pub(super) struct Log {
     synced: u64,
     /// Of each slot the segment in which all of it was last written.
     whole_since: Vec<u64>,
+    /// The size of the largest stable clock in the last segment.
+    stable_entries: u64,
     /// Used again and again.
     buffer: Vec<u8>,
 }
@@ -69,14 +74,13 @@ impl Log {
             let bytes = fs::read(&path).map_err(of(&path))?;
             let mut read = 0;
             while let Some(Read { record, length, .. }) = next(&bytes[read..]) {
-                match &record {
-                    Record::Saved(saved) => {
-                        note(&mut whole_since, &saved.whole, *number);
-                        void = later.pop().unwrap_or_default();
-                    }
-                    // The last one counts: since those before it were begun others may have gone.
-                    Record::Begun { first } => needed = *first..*number,
-                    Record::Life(_) => {}
+                if let Some(whole) = record.whole_slots() {
+                    note(&mut whole_since, whole, *number);
+                    void = later.pop().unwrap_or_default();
+                }
+                // The last one counts: since those before it were begun others may have gone.
+                if let Record::Begun { first } = record {
+                    needed = first..*number;
                 }
                 take(record, &void);
                 read += length;
@@ -120,6 +124,7 @@ impl Log {
             segments,
             synced: bytes,
             whole_since,
+            stable_entries: 0,
             buffer: Vec::new(),
         })
     }
@@ -143,10 +148,11 @@ impl Log {
         self.buffer = buffer;
         if let Some((number, bytes)) = self.segments.last_mut() {
             *bytes += written;
-            if let Record::Saved(saved) = record {
-                note(&mut self.whole_since, &saved.whole, *number);
+            if let Some(whole) = record.whole_slots() {
+                note(&mut self.whole_since, whole, *number);
             }
         }
+        self.stable_entries = self.stable_entries.max(record.stable_entries() as u64);
         if sync {
             self.sync()?;
         }
@@ -168,13 +174,13 @@ impl Log {
         let Some((number, bytes)) = self.segments.last().copied() else {
             return Ok(());
         };
-        if bytes < (all / 16).clamp(least, most) {
+        if bytes < (all / 16).clamp(least, most) + self.stable_entries * BYTES_PER_STABLE_ENTRY {
             return Ok(());
         }
         self.sync()?;
         let oldest = self.whole_since.iter().min().copied().unwrap_or(0);
         let (file, bytes) = begin(&self.directory, number + 1, oldest)?;
-        (self.file, self.synced) = (file, bytes);
+        (self.file, self.synced, self.stable_entries) = (file, bytes, 0);
         self.segments.push((number + 1, bytes));
         while let Some((number, _)) = self.segments.first().copied().filter(|it| it.0 < oldest) {
             fs::remove_file(segment(&self.directory, number))?;

@@ -4,6 +4,7 @@
 
 mod directory;
 mod error;
+mod format1;
 mod label;
 mod log;
 mod reading;
@@ -16,7 +17,7 @@ use futures::future::LocalBoxFuture;
 
 use crate::core::name::Life;
 use crate::core::replica::Memory;
-use crate::core::store::{Changes, Snapshot, Store};
+use crate::core::store::{Changes, Store};
 
 pub use self::directory::{Directory, open};
 pub use self::error::DiskError;
@@ -48,9 +49,6 @@ pub enum Outcome {
 pub trait Disk: fmt::Debug {
     /// Resolves once it is known what came of it.
     fn save(&self, save: Save) -> LocalBoxFuture<'static, Outcome>;
-
-    /// What this replica gives up, for people to look at.
-    fn keep_given_up(&self, given_up: Snapshot);
 
     /// Resolves once all that was saved outlives a power cut, or cannot.
     fn finish(&self) -> LocalBoxFuture<'static, ()>;

@@ -1,173 +1,220 @@
-//! The records of the log, which docs/storage.md describes.
+//! The records of the write-ahead log, which docs/storage.md describes.
 //!
-//! Directories outlive versions: where a type that is in a record changes, the record that has it is a new kind, and this one is still read.
-//! `tests/fixtures/directory-1` was written by the first version.
+//! Directories outlive versions: when a type in a record changes, the record becomes a new kind and
+//! the old kind is still read. `tests/fixtures/` has a directory of each format.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Save;
 use super::reading::Readers;
-use crate::core::clock::Floor;
+use super::{Save, format1};
+use crate::core::clock::{Clock, Floor};
 use crate::core::cluster::Cluster;
-use crate::core::losses::Losses;
 use crate::core::name::{Life, Member};
-use crate::core::replica::Memory;
+use crate::core::replica::{Memory, MergeMarks};
 use crate::core::slots::Slots;
 use crate::core::stamp::Stamp;
-use crate::core::store::{Changes, Store, Unreadable};
+use crate::core::store::{Store, Unreadable};
+use crate::core::vector_clock::{StableClock, StableId};
 use crate::core::wire::Report;
 
 /// One record.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// A process begins this life.
+    /// A process begins this generation.
     Life(Life),
-    /// What was saved at once.
-    Saved(Saved),
+    /// A checkpoint of format 1. These are only read.
+    Format1(Box<format1::Checkpoint>),
     /// A segment begins, which is of use together with all from the first one on.
     Begun {
-        /// The number of that.
+        /// The number of the first segment that is needed.
         first: u64,
     },
+    /// Changed keys, and the replica's state after these changes.
+    Checkpoint(Checkpoint),
 }
 
 impl Record {
-    /// The slots that are whole in the record with these bytes, if it is a save. All of it need not be there.
+    /// Decodes only [`Record::whole_slots`] from the bytes of a record.
     pub(super) fn whole(bytes: &[u8]) -> Option<Slots> {
-        const SAVED: u32 = 1;
+        const CHECKPOINT_KINDS: [u32; 2] = [1, 3];
         let (kind, rest) = postcard::take_from_bytes::<u32>(bytes).ok()?;
         let whole = postcard::take_from_bytes(rest).map(|(whole, _)| whole);
-        (kind == SAVED).then(|| whole.unwrap_or_default())
+        CHECKPOINT_KINDS
+            .contains(&kind)
+            .then(|| whole.unwrap_or_default())
+    }
+
+    /// Returns the slots whose keys are all in this record, if it is a checkpoint.
+    pub(super) fn whole_slots(&self) -> Option<&Slots> {
+        match self {
+            Self::Checkpoint(checkpoint) => Some(&checkpoint.whole),
+            Self::Format1(checkpoint) => Some(&checkpoint.whole),
+            Self::Life(_) | Self::Begun { .. } => None,
+        }
+    }
+
+    /// Returns the number of stable clock entries in this record.
+    pub(super) fn stable_entries(&self) -> usize {
+        match self {
+            Self::Checkpoint(it) => it.stable_clocks.iter().map(|clock| clock.len()).sum(),
+            Self::Format1(_) | Self::Life(_) | Self::Begun { .. } => 0,
+        }
     }
 }
 
-/// See [`Record::Saved`].
+/// See [`Record::Checkpoint`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Saved {
-    /// All of these is in the changes.
-    pub(super) whole: Slots,
-    /// What has become of keys.
+pub(super) struct Checkpoint {
+    whole: Slots,
     changes: Bytes,
+    collected: Clock,
     member: Member,
     life: Life,
     time: Stamp,
     report: Arc<Report>,
     stable: Arc<Floor>,
-    /// If it is another one than before, or this is the first record of a segment.
+    merge_marks: MergeMarks,
+    /// `None` if unchanged since the previous checkpoint of the segment.
     cluster: Option<Arc<Cluster>>,
-    /// As above.
-    losses: Option<Arc<Losses>>,
+    /// The stable clock parts that the report names and the previous one of the segment did not.
+    stable_clocks: Vec<Arc<Clock>>,
 }
 
-/// Which of the two that seldom change were written last.
+/// The seldom-changing parts of the segment's previous checkpoint, which are not written again.
 #[derive(Debug, Default)]
 pub(super) struct Known {
     cluster: Option<Arc<Cluster>>,
-    losses: Option<Arc<Losses>>,
+    stable_clocks: Vec<StableId>,
 }
 
 impl Known {
-    /// The record of this save.
-    pub(super) fn record(
-        &mut self,
-        Save {
+    /// Builds the record of a checkpoint.
+    pub(super) fn record(&mut self, save: Save) -> Record {
+        let Save {
             changes, memory, ..
-        }: Save,
-    ) -> Record {
-        let Changes { bytes, whole } = changes;
-        let Memory {
-            member,
-            life,
-            time,
-            report,
-            stable,
-            cluster,
-            losses,
-        } = memory;
-        Record::Saved(Saved {
-            whole,
-            changes: bytes.into(),
-            member,
-            life,
-            time,
-            report,
-            stable,
-            cluster: news(&mut self.cluster, cluster),
-            losses: news(&mut self.losses, losses),
+        } = save;
+        let previous = self.cluster.replace(memory.cluster.clone());
+        let is_new = previous.is_none_or(|previous| !Arc::ptr_eq(&previous, &memory.cluster));
+        Record::Checkpoint(Checkpoint {
+            whole: changes.whole,
+            changes: changes.bytes.into(),
+            collected: changes.collected,
+            member: memory.member,
+            life: memory.life,
+            time: memory.time,
+            stable_clocks: self.new_stable_clocks(&memory.report),
+            report: memory.report,
+            stable: memory.stable,
+            merge_marks: memory.merge_marks,
+            cluster: is_new.then_some(memory.cluster),
         })
+    }
+
+    fn new_stable_clocks(&mut self, report: &Report) -> Vec<Arc<Clock>> {
+        let previous = std::mem::take(&mut self.stable_clocks);
+        let mut new = Vec::new();
+        for stable in stable_clocks(report) {
+            let mut written = previous.iter().chain(&self.stable_clocks);
+            if !written.any(|id| *id == stable.id()) {
+                new.push(stable.entries().clone());
+            }
+            self.stable_clocks.push(stable.id());
+        }
+        new
     }
 }
 
-fn news<T>(known: &mut Option<Arc<T>>, now: Arc<T>) -> Option<Arc<T>> {
-    let is_known = known.as_ref().is_some_and(|known| Arc::ptr_eq(known, &now));
-    (!is_known).then(|| {
-        *known = Some(now.clone());
-        now
-    })
+fn stable_clocks(report: &Report) -> impl Iterator<Item = &StableClock> {
+    report.holdings.iter().map(|it| it.covered.clock.stable())
 }
 
-/// What all records together say.
+/// Replays the records of a log.
 #[derive(Debug)]
 pub(super) struct Told {
     life: Life,
-    memory: Option<Memory>,
     readers: Readers,
-    cluster: Option<Arc<Cluster>>,
-    losses: Option<Arc<Losses>>,
+    /// The last checkpoint, with its cluster filled in and its clocks resolved as far as possible.
+    last: Option<Checkpoint>,
+    last_of_format1: Option<format1::Checkpoint>,
 }
 
 impl Told {
     pub(super) fn nothing() -> Self {
         Self {
             life: Life::UNKNOWN,
-            memory: None,
             readers: Readers::start(),
-            cluster: None,
-            losses: None,
+            last: None,
+            last_of_format1: None,
         }
     }
 
-    /// Takes in the next one, but for what it says of these slots.
+    /// Replays the next record, except for its changes in the `void` slots.
     pub(super) fn take(&mut self, record: Record, void: &Arc<Slots>) {
-        let saved = match record {
-            Record::Life(life) => {
-                self.life = self.life.max(life);
-                return;
+        match record {
+            Record::Life(life) => self.life = self.life.max(life),
+            Record::Begun { .. } => {}
+            Record::Format1(checkpoint) => {
+                self.readers.take(checkpoint.changes.clone(), void);
+                self.life = self.life.max(checkpoint.life);
+                self.last_of_format1 = Some(checkpoint.after(self.last_of_format1.take()));
             }
-            Record::Saved(saved) => saved,
-            Record::Begun { .. } => return,
-        };
-        self.readers.take(saved.changes, void);
-        self.life = self.life.max(saved.life);
-        self.cluster = saved.cluster.or_else(|| self.cluster.take());
-        self.losses = saved.losses.or_else(|| self.losses.take());
-        if let (Some(cluster), Some(losses)) = (&self.cluster, &self.losses) {
-            self.memory = Some(Memory {
-                member: saved.member,
-                life: saved.life,
-                time: saved.time,
-                report: saved.report,
-                stable: saved.stable,
-                cluster: cluster.clone(),
-                losses: losses.clone(),
-            });
+            Record::Checkpoint(checkpoint) => {
+                self.readers.take(checkpoint.changes.clone(), void);
+                self.life = self.life.max(checkpoint.life);
+                self.last = Some(checkpoint.after(self.last.take()));
+            }
         }
     }
 
-    /// The latest life that was begun, what the replica knew, and what it had.
+    /// Returns the latest generation that was begun, the replica's state, and its keys.
     ///
     /// # Errors
-    /// When what was saved of keys makes no sense.
+    /// When the changes cannot be decoded, or the last checkpoint is incomplete.
     pub(super) fn finish(self) -> Result<(Life, Option<Memory>, Store), Unreadable> {
-        let winners = self.readers.finish()?;
-        let memory = self.memory.map(|memory| Memory {
-            // Others may have heard of a life that ended before it saved anything.
+        let mut store = self.readers.finish()?;
+        let memory = match (self.last, self.last_of_format1) {
+            (Some(last), _) => Some(last.into_memory(&mut store).ok_or(Unreadable)?),
+            (None, old) => old.and_then(|old| old.migrate(&mut store)),
+        };
+        let memory = memory.map(|memory| Memory {
+            // Peers may have heard of a generation that ended before its first checkpoint.
             life: self.life,
             ..memory
         });
-        Ok((self.life, memory, winners))
+        Ok((self.life, memory, store))
+    }
+}
+
+impl Checkpoint {
+    /// Fills in the parts that are unchanged since the previous checkpoint.
+    fn after(mut self, previous: Option<Self>) -> Self {
+        let new = self.stable_clocks.drain(..).map(Arc::unwrap_or_clone);
+        let mut known: Vec<StableClock> = new.map(StableClock::new).collect();
+        if let Some(previous) = previous {
+            known.extend(stable_clocks(&previous.report).cloned());
+            self.cluster = self.cluster.or(previous.cluster);
+        }
+        for holding in &mut Arc::make_mut(&mut self.report).holdings {
+            let lookup = |id| known.iter().find(|stable| stable.id() == id).cloned();
+            holding.covered.clock.resolve(lookup);
+        }
+        self
+    }
+
+    fn into_memory(self, store: &mut Store) -> Option<Memory> {
+        let is_resolved = stable_clocks(&self.report).all(StableClock::is_resolved);
+        store.note_collected(&self.collected);
+        Some(Memory {
+            member: self.member,
+            life: self.life,
+            time: self.time,
+            report: self.report,
+            stable: self.stable,
+            cluster: self.cluster.filter(|_| is_resolved)?,
+            merge_marks: self.merge_marks,
+        })
     }
 }

@@ -6,7 +6,7 @@ use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
 
 use super::answer::{Problem, json};
 use super::gateway::Gateway;
-use crate::core::clock::Covered;
+use crate::core::clock::{Clock, Floor};
 use crate::core::holding::Holding;
 use crate::core::wire::Status;
 use crate::messages::causality::Refusal;
@@ -41,16 +41,19 @@ pub(super) fn metrics(gateway: &Gateway) -> HttpResponse {
 /// What this replica has, to compare replicas by.
 pub(super) async fn digest(gateway: &Gateway) -> Result<HttpResponse, Problem> {
     let report = gateway.digest().await?;
-    let mut covered = Covered::default();
+    let (mut unstable, mut watermark) = (Clock::default(), Floor::default());
     let kept = |holding: &&Holding| holding.slots.meets(&report.kept);
     for holding in report.holdings.iter().filter(kept) {
-        covered.merge(&holding.covered);
+        watermark.merge(&holding.covered.floor);
+        for write in holding.unstable_writes() {
+            unstable.raise(write.stream, write.stamp);
+        }
     }
-    let clock = covered.clock.iter();
+    let clock = unstable.iter();
     let clock: Vec<String> = clock
         .map(|(stream, stamp)| format!(r#""{}":{stamp}"#, stream.writer()))
         .collect();
-    let floors = covered.floor.iter();
+    let floors = watermark.iter();
     let floors: Vec<String> = floors
         .map(|(m, stamp)| format!(r#""{m}":{stamp}"#))
         .collect();

@@ -16,7 +16,7 @@ use crate::core::slots::Slots;
 use crate::core::stamp::Stamp;
 use crate::core::store::{Listed, Snapshot, Summary, Wanted};
 use crate::core::wire::{
-    Batch, Heartbeat, JoinAnswer, JoinRequest, Page, PushAnswer, Report, Status,
+    Batch, Digest, Heartbeat, JoinAnswer, JoinRequest, PushAnswer, Report, Status,
 };
 use crate::core::write::{Past, Value, Version};
 
@@ -68,6 +68,11 @@ impl ClientReply {
     pub fn admit(&mut self, admitted: Admitted, shard: Option<ShardId>) {
         self.admitted = admitted;
         self.shard = shard;
+    }
+
+    /// Returns the time at which the request is evaluated.
+    pub fn now(&self) -> Stamp {
+        self.admitted.now
     }
 
     /// Answers. A client that has gone by now misses its answer; what was done stays.
@@ -269,7 +274,7 @@ pub struct JoinEnded {
     /// By which request, of which life.
     pub number: (Life, u64),
     /// What it has brought, or in words why nothing. None if nobody was asked, since the link to it is not steady yet.
-    pub result: Result<Option<Page>, String>,
+    pub result: Result<Option<JoinAnswer>, String>,
 }
 
 /// http → `Causality` → `Store`: a peer asks for what it lacks.
@@ -329,6 +334,10 @@ pub struct StoreFilled {
 /// `Causality` → `Causality`: what has changed by now is to be saved.
 #[derive(Debug, Clone, Copy)]
 pub struct SaveDue;
+
+/// `Store` → `Causality`: the digest that `ComputeDigest` asked for.
+#[derive(Debug, Clone, Copy)]
+pub struct DigestComputed(pub Digest);
 
 /// `Store` → `Causality`: the save that was asked for is done.
 #[derive(Debug, Clone)]

@@ -1,20 +1,20 @@
 //! To `Store`, which holds the winners. All from `Causality`, over one kind of edge, in order: so
 //! what the clock covers is in the store, or before the read in its mailbox.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::causality::{Change, ClientReply, DigestReport};
 use super::mailbox::Reply;
 use crate::core::clock::Floor;
 use crate::core::id::Key;
-use crate::core::losses::Losses;
 use crate::core::metadata::Metadata;
-use crate::core::name::Group;
+use crate::core::name::{Group, Stream};
 use crate::core::replica::Memory;
 use crate::core::slots::Slots;
 use crate::core::stamp::Stamp;
 use crate::core::store::{Asked, Snapshot, Wanted};
-use crate::core::wire::{JoinAnswer, Page, PushAnswer};
+use crate::core::wire::{DigestScope, JoinAnswer, Page, PushAnswer};
 use crate::core::write::Write;
 
 /// Apply writes of peers.
@@ -96,8 +96,8 @@ pub struct ReadList {
 pub struct ReadPage {
     /// What is here at this point of the mailbox, and what the peer has.
     pub asked: Vec<Asked>,
-    /// What is remembered of losses.
-    pub losses: Arc<Losses>,
+    /// The merge mark to pass on, or zero.
+    pub merge_mark: Stamp,
     /// The peer's.
     pub reply: Reply<JoinAnswer>,
 }
@@ -107,6 +107,8 @@ pub struct ReadPage {
 pub struct ReadAll {
     /// Of these slots.
     pub slots: Slots,
+    /// Values that have expired by this time are left out.
+    pub now: Stamp,
     /// Gets it.
     pub reply: Reply<Snapshot>,
 }
@@ -116,6 +118,8 @@ pub struct ReadAll {
 pub struct ReadSummary {
     /// Without sizes.
     pub report: DigestReport,
+    /// Values that have expired by this time are not counted.
+    pub now: Stamp,
     /// Gets the report; see [`ReadDigest`](super::causality::ReadDigest).
     pub reply: Reply<DigestReport>,
 }
@@ -123,8 +127,10 @@ pub struct ReadSummary {
 /// Let go of what has expired, and of tombstones: all members have everything up to this stamp.
 #[derive(Debug)]
 pub struct Collect {
-    /// It is so late.
-    pub now: Stamp,
+    /// Values whose deadline is at most this time are removed.
+    pub expire: Stamp,
+    /// The writers whose collected tombstones have to be remembered.
+    pub recent_writers: BTreeSet<Stream>,
     /// Those stamped at or below.
     pub upto: Stamp,
     /// Slots that are held for others, whose keys are counted.
@@ -138,11 +144,13 @@ pub struct Release {
     pub slots: Slots,
 }
 
-/// The others go on without what is here: have nothing.
+/// Compute a digest of the values, and send it to `Causality` as `DigestComputed`.
 #[derive(Debug)]
-pub struct GiveUp {
-    /// Up to there all members had everything.
-    pub stable: Arc<Floor>,
+pub struct ComputeDigest {
+    /// The replica's clocks at this point of the mailbox, and the values to omit.
+    pub scope: DigestScope,
+    /// The slots to include.
+    pub slots: Slots,
 }
 
 /// Save all that was told before this, together with what the replica knows at this point.

@@ -117,7 +117,7 @@ impl Graph {
             summary: self.to_store(),
             collect: self.to_store(),
             release: self.to_store(),
-            give_up: self.to_store(),
+            digest: self.to_store(),
             save: self.to_store(),
             save_due: self.to_causality(),
             publish: self.to_broadcaster(),

@@ -63,6 +63,8 @@ pub(super) fn causality_rules(settings: &Settings) -> CausalityRules {
             bootstrap_ms: replication.bootstrap_ms,
             silence_ms: replication.link_break_ms,
             answer_ms: replication.call_timeout_ms,
+            max_drift_ms: limits.max_drift_ms,
+            clock_page_entries: (replication.batch_max_bytes / 256).max(1),
             buffer: BufferLimits {
                 writes: replication.buffer_max_writes,
                 bytes: replication.buffer_max_bytes,
@@ -71,7 +73,6 @@ pub(super) fn causality_rules(settings: &Settings) -> CausalityRules {
         parked_max: limits.parked_max,
         wait_max_ms: limits.wait_max_ms,
         wait_default_ms: limits.wait_default_ms,
-        max_drift_ms: limits.max_drift_ms,
         heartbeat_ms: replication.heartbeat_ms,
     }
 }

@@ -51,6 +51,9 @@ const DEALS_MUST_HAPPEN: [&str; 1] = ["shards dealt anew"];
 /// The same for a batch with disks.
 const DISKS_MUST_HAPPEN: [&str; 1] = ["requests_refused reason=\"store_full\""];
 
+/// The same for a batch with accidents.
+const ACCIDENTS_MUST_HAPPEN: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
+
 /// The sum of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Batch {
@@ -107,11 +110,14 @@ impl Batch {
         let of_shards = Kind::OF_SHARDS.iter().filter(|_| shards);
         let disks = Kind::OF_DISKS.iter().any(had);
         let of_disks = Kind::OF_DISKS.iter().filter(|_| disks);
+        let accidents = Kind::OF_ACCIDENTS.iter().any(had);
+        let of_accidents = Kind::OF_ACCIDENTS.iter().filter(|_| accidents);
         let kinds = Kind::ALL
             .iter()
             .chain(of_ends)
             .chain(of_shards)
-            .chain(of_disks);
+            .chain(of_disks)
+            .chain(of_accidents);
         let kinds: BTreeSet<String> = kinds.map(|kind| format!("{kind:?}")).collect();
         let ends = ENDS_MUST_HAPPEN.into_iter().filter(|_| ends);
         let shards = SHARDS_MUST_HAPPEN.into_iter().filter(|_| shards);
@@ -123,7 +129,8 @@ impl Batch {
             .chain(ends)
             .chain(shards)
             .chain(deals)
-            .chain(DISKS_MUST_HAPPEN.into_iter().filter(|_| disks));
+            .chain(DISKS_MUST_HAPPEN.into_iter().filter(|_| disks))
+            .chain(ACCIDENTS_MUST_HAPPEN.into_iter().filter(|_| accidents));
         let events = events.filter(|name| count(name) == 0);
         let kinds = kinds
             .into_iter()

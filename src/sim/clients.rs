@@ -24,6 +24,11 @@ fn ttl_ms(id: usize) -> Option<u64> {
     (id % 8 == 3).then_some(ttl_ms)
 }
 
+/// True if the PUT with this ID writes a value that expires.
+pub(super) fn expires(id: OperationId) -> bool {
+    usize::try_from(id.0).is_ok_and(|id| ttl_ms(id).is_some())
+}
+
 fn is_compared(id: usize) -> bool {
     id % 4 == 2
 }
@@ -386,6 +391,11 @@ impl Clients {
     /// Everything that they have done, in the order of the requests.
     pub fn operations(&self) -> &[checker::Operation] {
         &self.operations
+    }
+
+    /// Returns the operation with this ID.
+    pub(super) fn operation(&self, id: OperationId) -> &checker::Operation {
+        &self.operations[usize::try_from(id.0).unwrap_or(usize::MAX)]
     }
 
     /// What was wrong with answers.

@@ -1,5 +1,6 @@
 //! The nodes of a simulation: started, crashed, stopped, set back.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -29,6 +30,9 @@ pub struct Cluster {
     ended: Vec<Rc<Node>>,
     clocks: Vec<SkewedClock>,
     machines: Vec<Machine>,
+    /// The disks of nodes that run on an empty one for the time being, by place.
+    unmounted: BTreeMap<usize, Machine>,
+    snapshots: BTreeMap<usize, Machine>,
     shape: Shape,
     seed: u64,
     lives: u64,
@@ -54,6 +58,8 @@ impl Cluster {
                 .map(|at| Machine::new(seed.wrapping_mul(1_000).wrapping_add(at)))
                 .collect(),
             clocks: shape.skews_ms.iter().map(clock).collect(),
+            unmounted: BTreeMap::new(),
+            snapshots: BTreeMap::new(),
             shape: shape.clone(),
             addresses,
             seed,
@@ -113,6 +119,49 @@ impl Cluster {
 
     pub(super) fn set_disk(&self, at: usize, state: DiskState) {
         self.machines[at].set(state);
+    }
+
+    /// Gives a stopped node an empty disk, and keeps its own for [`Cluster::remount`].
+    pub fn unmount(&mut self, at: usize) {
+        let empty = Machine::new(self.disk_seed(at));
+        let own = std::mem::replace(&mut self.machines[at], empty);
+        self.unmounted.entry(at).or_insert(own);
+    }
+
+    /// Gives a stopped node its own disk back, if it was unmounted, and discards the other one.
+    pub fn remount(&mut self, at: usize) {
+        if let Some(own) = self.unmounted.remove(&at) {
+            self.machines[at] = own;
+        }
+    }
+
+    /// Takes a snapshot of a node's disk for [`Cluster::restore`].
+    pub fn snapshot(&mut self, at: usize) {
+        let snapshot = self.machines[at].snapshot(self.disk_seed(at));
+        self.snapshots.insert(at, snapshot);
+    }
+
+    /// Replaces the disk of a stopped node by its snapshot, if it has one.
+    pub fn restore(&mut self, at: usize) {
+        if let Some(snapshot) = self.snapshots.remove(&at) {
+            self.machines[at] = snapshot;
+        }
+    }
+
+    fn disk_seed(&self, at: usize) -> u64 {
+        self.seed ^ (self.lives << 40) ^ ((at as u64) << 32)
+    }
+
+    /// Returns the nodes whose disks are unmounted.
+    pub(super) fn unmounted(&self) -> Vec<usize> {
+        self.unmounted.keys().copied().collect()
+    }
+
+    pub(super) fn on_unmounted_disks(&self) -> Vec<Holding> {
+        self.unmounted
+            .values()
+            .flat_map(Machine::holdings)
+            .collect()
     }
 
     /// What the node would have if it started now.

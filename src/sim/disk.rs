@@ -10,11 +10,12 @@ use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
 
 use super::plan::DiskState;
+use crate::core::clock::Clock;
 use crate::core::holding::Holding;
 use crate::core::name::Life;
 use crate::core::replica::Memory;
 use crate::core::sharding::placement::SLOTS;
-use crate::core::store::{Snapshot, Store};
+use crate::core::store::Store;
 use crate::disk::{Disk, Kept, Outcome, Save};
 
 /// What a machine keeps while it has no power, and what its operating system has yet to write.
@@ -25,6 +26,7 @@ pub(super) struct Machine(Rc<RefCell<Image>>);
 struct Image {
     /// What was synced, or outlived the last process.
     winners: Store,
+    collected: Clock,
     memory: Option<Memory>,
     life: Life,
     unsynced: VecDeque<Save>,
@@ -45,7 +47,18 @@ impl Image {
     ) {
         let read = self.winners.change(&changes.bytes, |_| true);
         read.expect("what was written is read");
+        self.collected = changes.collected;
         self.memory = Some(memory);
+    }
+
+    /// Returns a copy of the synced keys.
+    fn store(&self) -> Store {
+        let mut store = Store::default();
+        for write in self.winners.writes() {
+            store.apply(write);
+        }
+        store.note_collected(&self.collected);
+        store
     }
 
     fn sync(&mut self) {
@@ -59,6 +72,7 @@ impl Machine {
     pub(super) fn new(seed: u64) -> Self {
         Self(Rc::new(RefCell::new(Image {
             winners: Store::default(),
+            collected: Clock::default(),
             memory: None,
             life: Life::UNKNOWN,
             unsynced: VecDeque::new(),
@@ -77,10 +91,7 @@ impl Machine {
         image.state = DiskState::Sound;
         let random = image.rng.next_u64();
         image.life = image.life.succeeding(wall_ms, random);
-        let mut winners = Store::default();
-        image.winners.writes().for_each(|write| {
-            winners.apply(write);
-        });
+        let mut winners = image.store();
         winners.note_changes(image.rng.random_range(0..SLOTS));
         Kept {
             disk: Rc::new(SimulatedDisk {
@@ -110,6 +121,17 @@ impl Machine {
             image.unsynced.truncate(kept);
         }
         image.sync();
+    }
+
+    /// Returns a machine with a crash-consistent copy of this one's disk.
+    pub(super) fn snapshot(&self, seed: u64) -> Self {
+        let (image, snapshot) = (self.0.borrow(), Self::new(seed));
+        {
+            let mut copy = snapshot.0.borrow_mut();
+            (copy.winners, copy.collected) = (image.store(), image.collected.clone());
+            (copy.memory, copy.life) = (image.memory.clone(), image.life);
+        }
+        snapshot
     }
 
     pub(super) fn set(&self, state: DiskState) {
@@ -162,8 +184,6 @@ impl Disk for SimulatedDisk {
             Outcome::Saved { full }
         })
     }
-
-    fn keep_given_up(&self, _: Snapshot) {}
 
     fn finish(&self) -> LocalBoxFuture<'static, ()> {
         let image = self.image.clone();

@@ -1,4 +1,9 @@
-//! Which writes are lost, and rightly: all who had them have lost their memory, or nobody waits for them any more.
+//! Tracks which acknowledged writes the faults have destroyed or put out of reach.
+//!
+//! - A write is *lost* if a fault destroyed its last copy: the memory of a process, the unsynced
+//!   tail of a log, or a disk. No other write may be absent at the end of a run.
+//! - A write is *missing* if at some time none of the members that a running node waits for had it.
+//!   Readers may miss such a write, and when it returns it may undo a later delete of its key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,157 +15,178 @@ use crate::core::name::{Life, Member, Stream};
 use crate::core::sharding::placement::slot_of;
 use crate::core::slots::Slots;
 
-/// See the module.
+/// The members that one running node waits for, by their places.
+type MemberSet = BTreeSet<usize>;
+
+/// The range states in the whole cluster at one moment.
+#[derive(Debug)]
+pub(super) struct Copies {
+    /// Those of each node: in memory if it runs, otherwise on its disk.
+    of_nodes: Vec<Vec<Holding>>,
+    /// Those on disks that are not mounted and will return.
+    unmounted: Vec<Holding>,
+    member_sets: BTreeSet<MemberSet>,
+}
+
+impl Copies {
+    pub(super) async fn of(cluster: &Cluster) -> Self {
+        let mut of_nodes = Vec::new();
+        for at in 0..cluster.addresses.len() {
+            let digest = cluster.digest(at).await;
+            of_nodes.push(digest.map_or_else(|| cluster.on_disk(at), |it| it.holdings));
+        }
+        Self {
+            of_nodes,
+            unmounted: cluster.on_unmounted_disks(),
+            member_sets: member_sets(cluster).await,
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Holding> {
+        self.of_nodes.iter().flatten().chain(&self.unmounted)
+    }
+
+    fn have_all_slots(&self) -> bool {
+        let joined = self.all().filter(|it| it.joined);
+        joined.fold(Slots::none(), |slots, it| slots.or(&it.slots)) == Slots::all()
+    }
+
+    fn include(&self, write: &Made) -> bool {
+        covers(self.all(), write)
+    }
+
+    fn are_in_reach(&self, write: &Made) -> bool {
+        let has = |at: &usize| covers(self.of_nodes[*at].iter(), write);
+        self.member_sets.iter().all(|set| set.iter().any(has))
+    }
+}
+
+fn covers<'a>(mut holdings: impl Iterator<Item = &'a Holding>, write: &Made) -> bool {
+    let slot = slot_of(&write.key);
+    holdings.any(|it| it.slots.has(slot) && it.covered.clock.covers(&write.name))
+}
+
+/// Returns the member sets of the running nodes, and the set of all nodes.
+async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
+    let places = || 0..cluster.addresses.len();
+    let mut sets = BTreeSet::from([places().collect()]);
+    for gateway in places().filter_map(|at| cluster.gateway(at)) {
+        if let Ok(members) = gateway.standing().await {
+            let is_member = |at: &usize| {
+                let member = Member::at(cluster.addresses[*at]);
+                members.iter().any(|it| it.member == member)
+            };
+            sets.insert(places().filter(is_member).collect());
+        }
+    }
+    sets
+}
+
+/// A fault that destroyed memory or a disk.
+#[derive(Debug)]
+struct Destruction {
+    at_ms: u64,
+    /// The last writer of each node that had ended by then.
+    ended: BTreeMap<Member, Life>,
+    left: Copies,
+}
+
+/// The lost and the missing writes of a run.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     lost: BTreeSet<OperationId>,
-    /// Whether some slot has lost all its copies since the first write, with keys in it or without.
+    missing: BTreeSet<OperationId>,
+    /// True if some slot has lost all its copies since the first write, with keys in it or without.
     slot_lost: bool,
-    /// How often each node has begun anew, by place.
-    renewals: BTreeMap<usize, u64>,
-    /// The nodes that somebody has forgotten, when it was last looked at.
-    forgotten: BTreeSet<usize>,
-    /// Writes that clients had been told of by then.
-    made: usize,
-    /// The last stream of each node that has ended.
+    /// The member sets and the number of acknowledged writes at the last check.
+    checked: (BTreeSet<MemberSet>, usize),
     ended: BTreeMap<Member, Life>,
-    /// When a node ended, which had by then, and what was left.
-    ends: Vec<(u64, BTreeMap<Member, Life>, Held)>,
-}
-
-/// What nodes that are waited for have, in memory or on their disks.
-#[derive(Debug)]
-pub(super) struct Held(Vec<Holding>);
-
-impl Held {
-    /// By all nodes but the forgotten ones. This one may be about to end: only its disk counts.
-    pub(super) async fn by_others(
-        cluster: &Cluster,
-        except: Option<usize>,
-        forgotten: &BTreeSet<usize>,
-    ) -> Self {
-        let mut held = Vec::new();
-        for at in 0..cluster.addresses.len() {
-            if forgotten.contains(&at) {
-                continue;
-            }
-            let digest = match except {
-                Some(except) if except == at => None,
-                _ => cluster.digest(at).await,
-            };
-            held.extend(match digest {
-                Some(digest) => digest.holdings,
-                None => cluster.on_disk(at),
-            });
-        }
-        Self(held)
-    }
-
-    fn slots(&self) -> Slots {
-        let joined = self.0.iter().filter(|it| it.joined);
-        joined.fold(Slots::none(), |slots, it| slots.or(&it.slots))
-    }
-
-    fn has(&self, made: &Made) -> bool {
-        let slot = slot_of(&made.key);
-        let mut holdings = self.0.iter();
-        holdings.any(|it| it.slots.has(slot) && it.covered.covers(&made.name))
-    }
+    destructions: Vec<Destruction>,
 }
 
 impl Losses {
-    /// A node is about to end, which writes in this stream.
-    pub(super) fn end(&mut self, stream: Stream) {
-        self.ended.insert(stream.member, stream.since);
+    /// Records that a writer is about to end.
+    pub(super) fn end(&mut self, writer: Stream) {
+        self.ended.insert(writer.member, writer.since);
     }
 
-    /// Takes note of what nobody has who is waited for, without this node, which has ended at that time.
-    pub(super) async fn look(
+    /// Records the writes whose last copy a fault has just destroyed. A write that had no copy
+    /// before the fault is not excused: a node has destroyed it by itself.
+    pub(super) fn note_destruction(
         &mut self,
-        cluster: &Cluster,
-        except: Option<(usize, u64)>,
-        made: &BTreeMap<OperationId, Made>,
+        (before, after): (&Copies, Copies),
+        at_ms: u64,
+        writes: &BTreeMap<OperationId, Made>,
     ) {
-        let (except, ended_ms) = except.unzip();
-        let held = Held::by_others(cluster, except, &self.forgotten).await;
-        self.slot_lost |= !made.is_empty() && held.slots() != Slots::all();
-        let made = made.iter().filter(|(id, _)| !self.lost.contains(id));
-        let lost = made.filter(|(_, made)| !held.has(made)).map(|(id, _)| *id);
-        let lost: Vec<OperationId> = lost.collect();
-        self.lost.extend(lost);
-        let ended = self.ended.clone();
-        self.ends.extend(ended_ms.map(|at_ms| (at_ms, ended, held)));
+        let existed = |write: &Made| {
+            // The writer may have made it between the reading of `before` and the fault.
+            let writer = write.name.stream;
+            before.include(write) || self.ended.get(&writer.member) == Some(&writer.since)
+        };
+        let lost = writes
+            .iter()
+            .filter(|(_, it)| !after.include(it) && existed(it));
+        self.lost.extend(lost.map(|(id, _)| *id));
+        self.slot_lost |= !writes.is_empty() && !after.have_all_slots();
+        self.check(&after, writes);
+        self.destructions.push(Destruction {
+            at_ms,
+            ended: self.ended.clone(),
+            left: after,
+        });
     }
 
-    /// The answer to a write may have reached its client after the last node that had it was gone.
+    /// Records the writes that are out of reach, and stops excusing lost ones that have returned.
+    pub(super) fn check(&mut self, copies: &Copies, writes: &BTreeMap<OperationId, Made>) {
+        self.lost.retain(|id| !copies.include(&writes[id]));
+        let unchecked = writes.iter().filter(|(id, _)| !self.missing.contains(id));
+        let missing = unchecked.filter(|(_, write)| !copies.are_in_reach(write));
+        let missing: Vec<OperationId> = missing.map(|(id, _)| *id).collect();
+        self.missing.extend(missing);
+    }
+
+    /// Records the writes whose response reached the client after their last copy was destroyed.
     pub(super) fn note_late(
         &mut self,
         operations: &[Operation],
-        made: &BTreeMap<OperationId, Made>,
+        writes: &BTreeMap<OperationId, Made>,
     ) {
         for operation in operations {
-            let Some(made) = made.get(&operation.id) else {
+            let Some(write) = writes.get(&operation.id) else {
                 continue;
             };
             let under_way = operation.start_ms..=operation.end_ms.unwrap_or(u64::MAX);
-            let mut ends = self.ends.iter();
-            let maker = made.name.stream;
-            let is_gone = |(at_ms, ended, held): &(u64, BTreeMap<Member, Life>, Held)| {
-                let has_ended = ended.get(&maker.member) >= Some(&maker.since);
-                has_ended && under_way.contains(at_ms) && !held.has(made)
-            };
-            if ends.any(is_gone) {
-                self.lost.insert(operation.id);
+            let writer = write.name.stream;
+            for destruction in &self.destructions {
+                let has_ended = destruction.ended.get(&writer.member) >= Some(&writer.since);
+                if has_ended && under_way.contains(&destruction.at_ms) {
+                    let left = &destruction.left;
+                    (self.lost).extend((!left.include(write)).then_some(operation.id));
+                    (self.missing).extend((!left.are_in_reach(write)).then_some(operation.id));
+                }
             }
         }
     }
 
-    /// Whether somebody was forgotten or has emptied itself since this was last asked, or a client has been told since of a write that may have
-    /// gone with that.
-    pub(super) async fn is_due(&mut self, cluster: &Cluster, made: usize) -> bool {
-        let renewals = cluster.running();
-        let renewals = renewals.map(|(at, node)| (at, node.gateway().renewals()));
-        let renewals: BTreeMap<usize, u64> = renewals.collect();
-        let forgotten = forgotten(cluster).await;
-        let is_due = forgotten.iter().any(|at| !self.forgotten.contains(at))
-            || renewals
-                .iter()
-                .any(|(at, n)| *n > self.renewals.get(at).copied().unwrap_or(0));
-        let is_due = is_due
-            || made > self.made && (!forgotten.is_empty() || renewals.values().any(|n| *n > 0));
-        (self.renewals, self.forgotten, self.made) = (renewals, forgotten, made);
+    /// True if a node is forgotten, and members or writes have changed since the last call.
+    pub(super) async fn is_check_due(&mut self, cluster: &Cluster, writes: usize) -> bool {
+        let now = (member_sets(cluster).await, writes);
+        let is_due = now.0.len() > 1 && now != self.checked;
+        self.checked = now;
         is_due
     }
 
-    /// Whether this write may be gone.
-    pub(super) fn has(&self, id: OperationId) -> bool {
-        self.lost.contains(&id)
+    pub(super) fn lost(&self) -> &BTreeSet<OperationId> {
+        &self.lost
     }
 
-    /// Whether no write and no slot has lost its last copy.
+    /// Returns the writes that were ever missing; this includes all that were ever lost.
+    pub(super) fn missing(&self) -> &BTreeSet<OperationId> {
+        &self.missing
+    }
+
+    /// True if no write and no slot has lost its last copy.
     pub(super) fn are_none(&self) -> bool {
         self.lost.is_empty() && !self.slot_lost
     }
-
-    /// All of them.
-    pub(super) fn all(&self) -> &BTreeSet<OperationId> {
-        &self.lost
-    }
-}
-
-/// The nodes that some node that runs does not wait for.
-async fn forgotten(cluster: &Cluster) -> BTreeSet<usize> {
-    let mut forgotten = BTreeSet::new();
-    for at in 0..cluster.addresses.len() {
-        let Some(gateway) = cluster.gateway(at) else {
-            continue;
-        };
-        if let Ok(known) = gateway.standing().await {
-            let members: BTreeSet<Member> = known.iter().map(|it| it.member).collect();
-            let addresses = cluster.addresses.iter().enumerate();
-            let others = addresses.filter(|(_, it)| !members.contains(&Member::at(**it)));
-            forgotten.extend(others.map(|(other, _)| other));
-        }
-    }
-    forgotten
 }

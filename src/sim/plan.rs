@@ -3,14 +3,17 @@
 //! A plan is plain data. Every choice that a run makes is in it or follows from its seed, so leaving out
 //! an event leaves the others what they were.
 
+mod accidents;
 mod disks;
 mod draft;
+mod kind;
 mod sharded;
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+pub use self::kind::Kind;
 use super::network::Weather;
 use crate::config::{Settings, SyncMode};
 use crate::core::id::Address;
@@ -174,123 +177,6 @@ impl Shape {
     }
 }
 
-/// What kind of fault; the names in reports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub enum Kind {
-    /// Messages are lost.
-    Loss,
-    /// Messages arrive twice.
-    Duplication,
-    /// Messages take long, and are overtaken.
-    Reordering,
-    /// Nothing passes one way between two nodes.
-    OneWayCut,
-    /// Nothing passes between two or three groups of nodes.
-    Partition,
-    /// A link is cut and mended again and again.
-    Flapping,
-    /// A node loses its memory and starts again, at once or late.
-    Crash,
-    /// Several nodes are down at the same time.
-    OverlappingCrashes,
-    /// Nothing moves at a node for seconds.
-    Pause,
-    /// A node answers slowly.
-    SlowNode,
-    /// Wall clocks are off.
-    Skew,
-    /// A wall clock jumps, forward or back.
-    ClockJump,
-    /// Many requests at once at one node, whose queues are small.
-    Burst,
-    /// An operator takes nodes out of the view and back in.
-    Operator,
-    /// A node is stopped in order and starts again.
-    GracefulStop,
-    /// Some nodes start late.
-    LateStart,
-    /// A join is cut in the middle.
-    JoinCut,
-    /// A third replica holds the only copy of a write whose maker is gone.
-    LastCopy,
-    /// An operator has a node forgotten, which may be up, down or cut off.
-    Forget,
-    /// Nodes that are down or cut off for some seconds are forgotten by the others.
-    LongAbsence,
-    /// A node that is cut off restarts with its wall clock set back, and serves alone.
-    IsolatedRestart,
-    /// A node restarts again and again.
-    ManyRestarts,
-    /// Many deletes.
-    Deletes,
-    /// So many deletes while a node is down or cut off that it is forgotten for room.
-    TombstonesMax,
-    /// Nothing passes between the members of a shard, or between some of them.
-    CutWithinShard,
-    /// Nothing passes between two shards.
-    CutBetweenShards,
-    /// All members of a shard are down, with their memory lost, or cut off from all others.
-    ShardAway,
-    /// A node is told another number of shards than the others, and restarts with it.
-    WrongCount,
-    /// Nodes that keep no shard are added to some while all else goes on, several at once.
-    AddMember,
-    /// Shards are dealt anew, to more, fewer or as many, twice at once or on two sides of a cut.
-    Reshard,
-    /// A machine loses its power, and what was not synced.
-    PowerCut,
-    /// All nodes are down at once.
-    Blackout,
-    /// A disk is nearly full for a while; then it gets room, or fails and ends its node.
-    FullDisk,
-}
-
-impl Kind {
-    /// All that every plan is made of.
-    pub const ALL: [Self; 18] = [
-        Self::Loss,
-        Self::Duplication,
-        Self::Reordering,
-        Self::OneWayCut,
-        Self::Partition,
-        Self::Flapping,
-        Self::Crash,
-        Self::OverlappingCrashes,
-        Self::Pause,
-        Self::SlowNode,
-        Self::Skew,
-        Self::ClockJump,
-        Self::Burst,
-        Self::Operator,
-        Self::GracefulStop,
-        Self::LateStart,
-        Self::JoinCut,
-        Self::LastCopy,
-    ];
-
-    /// Those about the life and end of origins; where they are asked for, they come on top of the others.
-    pub const OF_ENDS: [Self; 6] = [
-        Self::Forget,
-        Self::LongAbsence,
-        Self::IsolatedRestart,
-        Self::ManyRestarts,
-        Self::Deletes,
-        Self::TombstonesMax,
-    ];
-
-    /// Those about shards; every plan with shards has some of them on top of the others.
-    pub const OF_SHARDS: [Self; 5] = [
-        Self::CutWithinShard,
-        Self::CutBetweenShards,
-        Self::ShardAway,
-        Self::WrongCount,
-        Self::AddMember,
-    ];
-
-    /// Those about disks; all plans with disks have the first one.
-    pub const OF_DISKS: [Self; 3] = [Self::PowerCut, Self::Blackout, Self::FullDisk];
-}
-
 /// One thing that goes wrong, or is put right. Nodes are named by their places.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Fault {
@@ -308,6 +194,14 @@ pub enum Fault {
     PowerCut(usize),
     /// Its disk is so from now on, until the node starts again.
     Disk(usize, DiskState),
+    /// The node crashes, and has an empty disk from now on.
+    Unmount(usize),
+    /// The node crashes, and has its own disk again.
+    Remount(usize),
+    /// A snapshot of the node's disk is taken.
+    Snapshot(usize),
+    /// The node crashes, and its disk is replaced by the snapshot.
+    Restore(usize),
     /// It starts, if it does not run.
     Start(usize),
     /// It is stopped in order.
@@ -379,34 +273,37 @@ pub enum Lineage {
 }
 
 impl Plan {
-    /// Whether members may be forgotten in it, or a node may restart with its clock set back behind an earlier life of its own, and give up
-    /// what it has written when it hears of that.
+    /// True if members may be forgotten in this plan.
     pub fn may_forget(&self) -> bool {
-        let kinds = [
-            Kind::LongAbsence,
-            Kind::TombstonesMax,
-            Kind::ClockJump,
-            Kind::IsolatedRestart,
-        ];
-        let asked = |fault: &Timed<Fault>| match fault.what {
-            Fault::Forget(..) => true,
-            Fault::ClockJump(_, by_ms) => by_ms < 0,
-            _ => false,
-        };
-        kinds.iter().any(|kind| self.kinds.contains(kind)) || self.faults.iter().any(asked)
+        let by_nodes = self.shape.forget_after_ms.or(self.shape.tombstones_max);
+        let mut faults = self.faults.iter();
+        by_nodes.is_some() || faults.any(|it| matches!(it.what, Fault::Forget(..)))
     }
 
-    /// By how much a wall clock is ahead of the simulation's at most.
-    pub fn furthest_ahead_ms(&self) -> u64 {
-        let skews = self.shape.skews_ms.iter().enumerate();
-        let ahead = skews.map(|(node, skew)| {
+    /// True if a disk is discarded in this plan, with whatever only it has.
+    pub fn discards_disks(&self) -> bool {
+        let mut faults = self.faults.iter();
+        faults.any(|it| matches!(it.what, Fault::Unmount(_) | Fault::Restore(_)))
+    }
+
+    /// Returns the most by which the time that a node goes by is ever ahead of the simulation's, as
+    /// far as it can reach closed timestamps: these also follow most of the other clocks.
+    pub fn closed_offset_ms(&self, node: usize) -> i64 {
+        let highest_offset = |node: usize| {
             let jumps = self.faults.iter().filter_map(|fault| match fault.what {
-                Fault::ClockJump(at, by_ms) if at == node => Some(by_ms.max(0)),
+                Fault::ClockJump(at, by_ms) if at == node => Some(by_ms),
                 _ => None,
             });
-            skew + jumps.sum::<i64>()
-        });
-        ahead.max().unwrap_or(0).try_into().unwrap_or(0)
+            let skew = self.shape.skews_ms[node];
+            let offsets = jumps.scan(skew, |offset, by_ms| {
+                *offset += by_ms;
+                Some(*offset)
+            });
+            offsets.fold(skew, i64::max)
+        };
+        let mut all: Vec<i64> = (0..self.shape.skews_ms.len()).map(highest_offset).collect();
+        all.sort_unstable();
+        highest_offset(node).min(all[all.len() / 2])
     }
 
     /// The plan of a seed.
@@ -438,6 +335,12 @@ impl Plan {
     #[must_use]
     pub fn on_disks(self) -> Self {
         disks::on_disks(self)
+    }
+
+    /// The same with disks, and with accidents after which data returns.
+    #[must_use]
+    pub fn with_accidents(self) -> Self {
+        accidents::with_accidents(self.on_disks())
     }
 }
 

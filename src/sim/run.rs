@@ -1,6 +1,7 @@
 //! Runs a plan and judges what came of it.
 
 mod judge;
+mod price;
 mod quiet;
 
 use std::cell::RefCell;
@@ -13,7 +14,7 @@ use tokio::time::Instant;
 
 use super::clients::Clients;
 use super::cluster::Cluster;
-use super::losses::Losses;
+use super::losses::{Copies, Losses};
 use super::network::{Network, Tally};
 use super::plan::{Fault, Plan, Request, Timed};
 use crate::core::id::{Address, ShardId};
@@ -148,7 +149,7 @@ impl Run {
         let (may_forget, mut looked) = (self.plan.may_forget(), Instant::now());
         while may_forget && Instant::now() < time {
             tokio::time::sleep(Duration::from_millis(1)).await;
-            // Right after a decision the floors may rise, and then what is given up looks covered.
+            // Right after a decision the floors may rise, and so the check cannot wait.
             let decisions = self.cluster.decisions();
             if decisions != self.decisions || looked.elapsed() >= LOOK_EVERY {
                 (self.decisions, looked) = (decisions, Instant::now());
@@ -160,15 +161,14 @@ impl Run {
 
     async fn mind_forgotten(&mut self) {
         let made = self.clients.borrow().made().len();
-        if self.losses.is_due(&self.cluster, made).await {
-            self.note_losses(None).await;
+        if self.losses.is_check_due(&self.cluster, made).await {
+            self.check_copies().await;
         }
     }
 
-    async fn note_losses(&mut self, except: Option<usize>) {
+    async fn check_copies(&mut self) {
         let made = self.clients.borrow().made().clone();
-        let except = except.map(|node| (node, self.now_ms()));
-        self.losses.look(&self.cluster, except, &made).await;
+        self.losses.check(&Copies::of(&self.cluster).await, &made);
     }
 
     // --- what happens ---
@@ -204,6 +204,10 @@ impl Run {
             Fault::Crash(node) => self.crash(node, false).await,
             Fault::PowerCut(node) => self.crash(node, true).await,
             Fault::Disk(node, state) => self.cluster.set_disk(node, state),
+            Fault::Unmount(node) => self.change_disk(node, Cluster::unmount).await,
+            Fault::Remount(node) => self.change_disk(node, Cluster::remount).await,
+            Fault::Restore(node) => self.change_disk(node, Cluster::restore).await,
+            Fault::Snapshot(node) => self.cluster.snapshot(node),
             Fault::Start(node) => self.cluster.start(node),
             Fault::Stop(node) => self.stop(node).await,
             Fault::Pause(node, ms) => {
@@ -287,11 +291,25 @@ impl Run {
             if let Some(stream) = digest.and_then(|digest| digest.stream) {
                 self.losses.end(stream);
             }
+            let before = Copies::of(&self.cluster).await;
             self.cluster.crash(node, power_cut);
             // Its last answers are still on their way to its clients.
             tokio::time::sleep(Duration::from_millis(1)).await;
-            self.note_losses(Some(node)).await;
+            self.note_destruction(&before).await;
         }
+    }
+
+    async fn change_disk(&mut self, node: usize, change: fn(&mut Cluster, usize)) {
+        self.crash(node, false).await;
+        let before = Copies::of(&self.cluster).await;
+        change(&mut self.cluster, node);
+        self.note_destruction(&before).await;
+    }
+
+    async fn note_destruction(&mut self, before: &Copies) {
+        let (made, at_ms) = (self.clients.borrow().made().clone(), self.now_ms());
+        let after = Copies::of(&self.cluster).await;
+        self.losses.note_destruction((before, after), at_ms, &made);
     }
 
     async fn stop(&mut self, node: usize) {

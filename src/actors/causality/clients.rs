@@ -12,6 +12,7 @@ use crate::core::name::Group;
 use crate::core::parking::Awaited;
 use crate::core::replica::{Admitted, Subject, Unready};
 use crate::core::stamp::Stamp;
+use crate::core::wall_time::{Support, WallTime};
 use crate::core::write::{Content, Past};
 use crate::messages::causality::{
     Change, ClientReply, ClientRequest, Confirmed, Operation, Outcome, ReadStatus, Refusal,
@@ -23,7 +24,7 @@ use crate::messages::store::{ApplyOwn, Probe, ReadKey, ReadList};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    fn take_request(&mut self, request: ClientRequest) {
+    pub(super) fn take_request(&mut self, request: ClientRequest) {
         if let Some(refusal) = self.closed().or_else(|| self.overload()) {
             return self.refuse(request.reply, refusal);
         }
@@ -34,20 +35,24 @@ impl Causality {
         {
             return self.refuse(request.reply, Refusal::Paused);
         }
+        let wall = self.wall_time();
+        if wall.support == Support::Pending {
+            return self.await_time(request);
+        }
         let subject = request.operation.subject();
         match self.replica.admit(subject, &request.metadata) {
-            Ok(admitted) => self.perform(request, admitted),
-            Err(Unready::Unmet(missing)) => self.park_or_refuse(request, missing),
+            Ok(admitted) => self.perform(request, admitted, wall),
+            Err(Unready::Unmet(missing)) => self.park_or_refuse(request, missing, wall),
             Err(unready) => self.refuse(request.reply, unready.into()),
         }
     }
 
     /// Parks a request, if its client is willing to wait.
-    fn park_or_refuse(&mut self, request: ClientRequest, missing: Past) {
+    fn park_or_refuse(&mut self, request: ClientRequest, missing: Past, wall: WallTime) {
         let rules = &self.parts.rules;
         let latest = missing.latest().ms();
-        let ahead_ms = latest.saturating_sub(self.parts.wall.now_ms());
-        if ahead_ms > rules.max_drift_ms {
+        let ahead_ms = latest.saturating_sub(wall.ms);
+        if ahead_ms > rules.replica.max_drift_ms {
             return self.refuse(request.reply, Refusal::ClockSkew { ahead_ms });
         }
         let wait = request.wait_ms.unwrap_or(rules.wait_default_ms);
@@ -85,7 +90,7 @@ impl Causality {
     }
 
     /// The metadata is met.
-    fn perform(&mut self, request: ClientRequest, admitted: Admitted) {
+    fn perform(&mut self, request: ClientRequest, admitted: Admitted, wall: WallTime) {
         let ClientRequest {
             operation,
             metadata,
@@ -96,7 +101,7 @@ impl Causality {
             self.parts.metrics.lost_named.inc();
             log::info!("a client depends on writes that are lost");
         }
-        let now = self.time_for(&metadata);
+        let now = self.replica.time_for(&metadata, wall);
         let metadata = admitted.past_of_a_write(metadata);
         reply.admit(Admitted { now, ..admitted }, self.replica.shard());
         let edges = &self.parts.edges;
@@ -106,9 +111,9 @@ impl Causality {
                 self.refuse(reply, Refusal::StoreFull);
             }
             Operation::Change(change) if change.value.is_some() && change.unchanged.is_none() => {
-                self.write(change, &metadata, reply);
+                self.write(change, &metadata, reply, wall);
             }
-            Operation::Change(change) => self.probe(change, metadata, reply),
+            Operation::Change(change) => self.probe(change, metadata, reply, wall),
             Operation::List { of, .. } if !self.keeps(of) => self.refuse(reply, Refusal::Moved),
             // During a join effects may be here before their causes are.
             Operation::List { .. } if self.replica.is_joining() => {
@@ -125,18 +130,15 @@ impl Causality {
         }
     }
 
-    fn time_for(&self, metadata: &Metadata) -> Stamp {
-        self.replica.time_for(metadata, self.parts.wall.now_ms())
-    }
-
     fn keeps(&self, group: Group) -> bool {
         let stream = self.replica.stream();
         stream.is_some_and(|stream| stream.group == group)
     }
 
     /// Has the store see what the key has, of which this write makes a condition.
-    fn probe(&self, change: Change, metadata: Metadata, reply: ClientReply) {
-        let (now, turn) = (self.time_for(&metadata), self.replica.turn(&change.key));
+    fn probe(&self, change: Change, metadata: Metadata, reply: ClientReply, wall: WallTime) {
+        let now = self.replica.time_for(&metadata, wall);
+        let turn = self.replica.turn(&change.key);
         self.parts.edges.probe.tell(Probe {
             change,
             metadata,
@@ -146,10 +148,10 @@ impl Causality {
         });
     }
 
-    fn write(&mut self, change: Change, metadata: &Metadata, reply: ClientReply) {
-        let wall_ms = self.parts.wall.now_ms();
+    fn write(&mut self, change: Change, metadata: &Metadata, reply: ClientReply, wall: WallTime) {
+        let wall_ms = wall.ms;
         let end = |ttl_ms| {
-            let now = self.replica.time_for(metadata, wall_ms);
+            let now = self.replica.time_for(metadata, wall);
             Stamp::at(now.ms().saturating_add(ttl_ms))
         };
         let content = match (change.value, change.ttl_ms) {
@@ -158,7 +160,7 @@ impl Causality {
             (Some(value), Some(ttl_ms)) => Content::Expiring(value, end(ttl_ms)),
         };
         let ahead_ms = self.replica.skew(metadata, wall_ms);
-        if ahead_ms > self.parts.rules.max_drift_ms {
+        if ahead_ms > self.parts.rules.replica.max_drift_ms {
             return self.refuse(reply, Refusal::ClockSkew { ahead_ms });
         }
         let Some((write, after)) = self.replica.write(change.key, content, metadata, wall_ms)
@@ -176,7 +178,7 @@ impl Causality {
         self.save();
     }
 
-    fn refuse(&self, reply: ClientReply, refusal: Refusal) {
+    pub(super) fn refuse(&self, reply: ClientReply, refusal: Refusal) {
         let reason = match &refusal {
             Refusal::Unmet { .. } => "unmet",
             Refusal::Starting => "starting",
@@ -221,14 +223,23 @@ impl Causality {
     }
 
     /// Refuses what has waited for long enough, and has this done again when the next is due.
-    fn mind_deadlines(&mut self, ctx: &mut Context<Self>) {
+    pub(super) fn mind_deadlines(&mut self, ctx: &mut Context<Self>) {
         let now = self.now();
         let expired = self.parking.expire(now);
         if !expired.is_empty() {
             self.take_again(expired);
             self.gauge_parked();
         }
-        let Some(due) = self.parking.next_deadline() else {
+        self.release_awaiting_time();
+        let time_known = self.replica.wall_time_pending_until();
+        let time_known = time_known.filter(|_| !self.awaiting_time.is_empty());
+        let Some(due) = self
+            .parking
+            .next_deadline()
+            .into_iter()
+            .chain(time_known)
+            .min()
+        else {
             return;
         };
         if self.alarm.is_some_and(|(alarm, _)| alarm <= due) {
@@ -247,7 +258,8 @@ impl Causality {
     }
 
     pub(super) fn refuse_parked(&mut self) {
-        for (request, _) in self.parking.drain() {
+        let parked = self.parking.drain().into_iter().map(|(request, _)| request);
+        for request in parked.chain(std::mem::take(&mut self.awaiting_time)) {
             let refusal = self.closed().unwrap_or(Refusal::Overloaded);
             self.refuse(request.reply, refusal);
         }
@@ -262,8 +274,8 @@ impl Causality {
         self.gauge_parked();
     }
 
-    fn gauge_parked(&self) {
-        let parked = as_gauge(self.parking.len());
+    pub(super) fn gauge_parked(&self) {
+        let parked = as_gauge(self.parking.len() + self.awaiting_time.len());
         self.parts.metrics.parked_requests.set(parked);
     }
 }
@@ -277,7 +289,7 @@ impl Handler<Mail<ClientRequest>> for Causality {
         if !request.reply.is_closed() {
             self.take_request(request);
         }
-        if !self.parking.is_empty() {
+        if !self.parking.is_empty() || !self.awaiting_time.is_empty() {
             self.release_parked();
             self.mind_deadlines(ctx);
         }
@@ -295,7 +307,8 @@ impl Handler<Mail<Confirmed>> for Causality {
             reply,
             ..
         }) = mail.open();
-        // This replica may have begun anew since the metadata was found to be met, or another map be in force.
+        let wall = self.wall_time();
+        // Another shard map may have become active since the request was admitted.
         let admitted = || self.replica.admit(Subject::Key(&change.key), &metadata);
         let refusal = self
             .closed()
@@ -304,8 +317,10 @@ impl Handler<Mail<Confirmed>> for Causality {
             // A client that has gone is not written for behind its back.
             _ if reply.is_closed() => {}
             Some(refusal) => self.refuse(reply, refusal),
-            None if turn != self.replica.turn(&change.key) => self.probe(change, metadata, reply),
-            None => self.write(change, &metadata, reply),
+            None if turn != self.replica.turn(&change.key) => {
+                self.probe(change, metadata, reply, wall)
+            }
+            None => self.write(change, &metadata, reply, wall),
         }
         self.release_parked();
     }

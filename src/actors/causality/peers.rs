@@ -6,9 +6,8 @@ use std::time::Duration;
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::metadata::Metadata;
 use crate::core::name::Member;
-use crate::core::replica::Due;
+use crate::core::replica::{Due, RepairOutcome, RepairPlan};
 use crate::core::stamp::Stamp;
 use crate::core::wire::{JoinAnswer, JoinRefusal, Page, PushAnswer, PushRefusal, Status};
 use crate::core::write::Write;
@@ -18,7 +17,8 @@ use crate::messages::causality::{
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::FetchJoin;
 use crate::messages::store::{
-    Acknowledge, ApplyWrites, Collect, ReadAll, ReadPage, ReadSummary, Release, TakePage,
+    Acknowledge, ApplyWrites, Collect, ComputeDigest, ReadAll, ReadPage, ReadSummary, Release,
+    TakePage,
 };
 use crate::messages::view::{ForgetLongestDown, MapReady};
 use crate::metrics::as_gauge;
@@ -26,27 +26,38 @@ use crate::metrics::as_gauge;
 impl Causality {
     /// Raises floors, and does what is due by that.
     pub(super) fn progress(&mut self) {
-        let (now, wall_ms) = (self.now(), self.parts.wall.now_ms());
+        let wall = self.wall_time();
         let Due {
+            expire,
+            recent_writers,
+            digest,
+            has_merged,
             collect,
             release,
             leftovers,
             in_force,
-        } = self.replica.progress(now, wall_ms);
+        } = self.replica.progress(self.now(), wall);
         let edges = &self.parts.edges;
         self.collected = self.collected.max(collect);
         edges.collect.tell(Collect {
-            now: self.replica.time_for(&Metadata::default(), wall_ms),
+            expire,
+            recent_writers,
             upto: self.collected,
             leftovers,
         });
+        if let Some((scope, slots)) = digest {
+            edges.digest.tell(ComputeDigest { scope, slots });
+        }
         if !release.is_empty() {
             edges.release.tell(Release { slots: release });
         }
         if let Some(id) = in_force {
             edges.map_ready.tell(MapReady { id });
         }
-        self.mind_tombstones(wall_ms);
+        self.report_merge(has_merged);
+        self.report_differences();
+        self.report_overruling(wall);
+        self.mind_tombstones(wall.ms);
         self.gauge_buffer();
         self.release_parked();
         self.mind_waiters();
@@ -138,7 +149,7 @@ impl Causality {
         let millis = metrics.clock_ahead_ms.with_label_values(&[&peer]);
         let ahead_ms = as_gauge(ahead);
         if ahead_ms > millis.get() {
-            let limit = as_gauge(self.parts.rules.max_drift_ms);
+            let limit = as_gauge(self.parts.rules.replica.max_drift_ms);
             if ahead_ms > limit && millis.get() <= limit {
                 log::warn!(
                     "the clock of {peer} is {ahead_ms} ms ahead of this one's, beyond the drift allowed"
@@ -159,26 +170,27 @@ impl Causality {
             return;
         }
         let now = self.now();
-        let (page, failed) = match result {
-            Ok(Some(page)) => (Some(page), None),
+        let (response, failure) = match result {
+            Ok(Some(response)) => (Some(response), "its response came too late".to_owned()),
             Ok(None) => {
                 self.replica.joined(number, None, now);
                 return;
             }
-            Err(failed) => (None, Some(failed)),
+            Err(failure) => (None, failure),
         };
-        let taken = self.replica.joined(number, page, now);
         let repairs = &self.parts.metrics.repairs;
-        if let Some((page, released)) = taken {
-            repairs.with_label_values(&["ok"]).inc();
-            self.install(Member::at(from), page, released);
-            // The rest of what is lacking.
-            self.join();
-        } else {
-            repairs.with_label_values(&["failed"]).inc();
-            let reason = failed.unwrap_or_else(|| "it came too late".to_owned());
-            log::info!("a join from {from} failed: {reason}");
+        match self.replica.joined(number, response, now) {
+            RepairOutcome::Void => {
+                repairs.with_label_values(&["failed"]).inc();
+                return log::info!("a repair from {from} failed: {failure}");
+            }
+            RepairOutcome::ClockFetch => {}
+            RepairOutcome::Apply(page, released) => {
+                repairs.with_label_values(&["ok"]).inc();
+                self.install(Member::at(from), page, released);
+            }
         }
+        self.join();
     }
 
     fn install(&mut self, from: Member, page: Page, released: Vec<Write>) {
@@ -189,6 +201,7 @@ impl Causality {
         metrics.repaired_keys.inc_by(page.writes.len() as u64);
         self.parts.edges.take.tell(TakePage { page });
         self.apply(released);
+        self.report_merge(false);
         self.mind_joined();
     }
 }
@@ -222,10 +235,13 @@ impl Handler<Mail<Deliver>> for Causality {
 impl Handler<Mail<PeerReported>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<PeerReported>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<PeerReported>, ctx: &mut Context<Self>) {
         let heartbeat = mail.open().heartbeat;
-        self.gauge_clock(heartbeat.from.member, heartbeat.report.wall_ms);
+        self.gauge_clock(heartbeat.from.member, heartbeat.raw_wall_ms);
         self.replica.hear(heartbeat, self.now());
+        if !self.awaiting_time.is_empty() {
+            self.mind_deadlines(ctx);
+        }
         if !self.copies_awaited.is_empty() {
             self.mind_copies();
         }
@@ -247,18 +263,16 @@ impl Handler<Mail<ReadJoin>> for Causality {
 
     fn handle(&mut self, mail: Mail<ReadJoin>, _: &mut Context<Self>) {
         let ReadJoin { request, reply } = mail.open();
-        let refuse = |refusal| JoinAnswer::Refused(refusal);
         if !self.parts.edges.page.has_room() {
-            let _ = reply.send(refuse(JoinRefusal::Busy));
-            return;
+            return drop(reply.send(JoinAnswer::Refused(JoinRefusal::Busy)));
         }
         match self.replica.asked(request, self.now()) {
-            Ok(asked) => self.parts.edges.page.tell(ReadPage {
+            RepairPlan::ReadPage(asked) => self.parts.edges.page.tell(ReadPage {
                 asked,
-                losses: self.replica.losses().clone(),
+                merge_mark: self.replica.pending_merge().unwrap_or_default(),
                 reply,
             }),
-            Err(refusal) => drop(reply.send(refuse(refusal))),
+            RepairPlan::Respond(response) => drop(reply.send(response)),
         }
     }
 }
@@ -270,8 +284,11 @@ impl Handler<Mail<Export>> for Causality {
         let Export { reply } = mail.open();
         // During a join effects may be here before their causes are.
         if self.closed().is_none() && !self.replica.is_joining() {
-            let slots = self.replica.kept();
-            self.parts.edges.read_all.tell(ReadAll { slots, reply });
+            let (slots, now) = (self.replica.kept(), self.expiry_time());
+            self.parts
+                .edges
+                .read_all
+                .tell(ReadAll { slots, now, reply });
         }
     }
 }
@@ -286,7 +303,10 @@ impl Handler<Mail<ReadDigest>> for Causality {
             kept: self.replica.kept(),
             summary: crate::core::store::Summary::default(),
         };
-        let reply = mail.open().reply;
-        self.parts.edges.summary.tell(ReadSummary { report, reply });
+        let (reply, now) = (mail.open().reply, self.expiry_time());
+        self.parts
+            .edges
+            .summary
+            .tell(ReadSummary { report, now, reply });
     }
 }

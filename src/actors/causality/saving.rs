@@ -34,7 +34,8 @@ impl Causality {
         let Some(sync) = self.saving.as_mut().and_then(|saving| saving.begin(now)) else {
             return;
         };
-        let memory = self.replica.memory(self.status(), self.parts.wall.now_ms());
+        let wall_ms = self.wall_time().ms;
+        let memory = self.replica.memory(self.status(), wall_ms);
         self.parts.edges.save.tell(Save { memory, sync });
     }
 

@@ -108,11 +108,11 @@ mod tests {
     use crate::core::name::Life;
     use crate::core::replica::Replica;
     use crate::core::sharding::map::ShardMap;
-    use crate::core::store::{PageLimits, Snapshot};
+    use crate::core::store::PageLimits;
     use crate::core::testing::{RULES, member, write_after};
     use crate::core::wire::Status;
     use crate::disk::Disk;
-    use crate::messages::causality::{Confirmed, StoreFilled, TombstonesFilled};
+    use crate::messages::causality::{Confirmed, DigestComputed, StoreFilled, TombstonesFilled};
     use crate::messages::mailbox::{Depth, Edge};
     use crate::messages::store::ApplyOwn;
     use crate::metrics::Metrics;
@@ -130,8 +130,6 @@ mod tests {
                 Saving::Saved { full: false }
             })
         }
-
-        fn keep_given_up(&self, _: Snapshot) {}
 
         fn finish(&self) -> LocalBoxFuture<'static, ()> {
             Box::pin(async {})
@@ -154,7 +152,13 @@ mod tests {
             })*
         };
     }
-    takes!(Confirmed, StoreFilled, TombstonesFilled, Saved);
+    takes!(
+        Confirmed,
+        DigestComputed,
+        StoreFilled,
+        TombstonesFilled,
+        Saved
+    );
 
     #[actix_rt::test]
     async fn a_client_is_answered_once_its_write_is_saved() {
@@ -170,6 +174,7 @@ mod tests {
             confirm: Edge::new(&causality, &depth),
             filled: Edge::new(&causality, &depth),
             crowded: Edge::new(&causality, &depth),
+            digested: Edge::new(&causality, &depth),
             metrics: Metrics::new(),
         });
         let store = store.start();

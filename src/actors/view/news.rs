@@ -17,9 +17,9 @@ pub(super) fn log(event: Event) {
         Event::Forgotten { address, by } => {
             log::info!("{address} is forgotten: {by} decided so");
         }
-        Event::BeginsAnew => {
+        Event::Renewed => {
             log::warn!(
-                "the others have gone on without this replica: it begins anew, with what they have"
+                "this node was forgotten or superseded: it takes a later generation and merges its data"
             );
         }
         Event::NoRoom(why) => log_no_room(why),
@@ -62,5 +62,7 @@ fn log_forgets(address: Address, reason: ForgetReason) {
         ForgetReason::Age => "it has been down for too long",
         ForgetReason::Room => "too many deletes waited for it",
     };
-    log::warn!("{address} is forgotten: {why}; what only it has is given up");
+    log::warn!(
+        "{address} is forgotten: {why}; writes that only it has are missing until it returns"
+    );
 }

@@ -39,7 +39,7 @@ impl Cluster {
     }
 
     /// Takes over the marks that the other one knows.
-    pub fn learn_removals(&mut self, other: &Self) {
+    pub(super) fn learn_removals(&mut self, other: &Self) {
         for (member, mark) in &other.removals {
             let known = self.removals.entry(*member).or_insert(*mark);
             *known = (*known).max(*mark);

@@ -63,7 +63,9 @@ impl Admitted {
         }
         if let Some(version) = seen {
             metadata.observe(version);
-            let gone = version.gone().filter(|gone| *gone <= self.now);
+            let gone = version
+                .gone()
+                .filter(|_| version.value_at(self.now).is_none());
             metadata.stamp = metadata.stamp.max(gone.unwrap_or_default());
         }
         let is_lost = |stream: &Stream, stamp| {
@@ -103,11 +105,13 @@ impl Replica {
             if missing != Past::default() {
                 return Err(Unready::Unmet(missing));
             }
-            admitted.base_is_lost |= self.losses.has_lost(metadata.past.base);
+            admitted.base_is_lost |= holding.history.has_lost(metadata.past.base);
             let has = &holding.covered.clock;
             let concerned = metadata.past.clock.iter();
             for (stream, stamp) in concerned.filter(|it| self.concerns(it.0.group, holding, slot)) {
-                if let Some(last) = self.losses.last_before(&stream, stamp, has) {
+                // The write is not awaited, so it is lost unless the clock covers it.
+                let last = has.get(&stream);
+                if stamp > last.max(holding.history.untracked_upto) {
                     admitted.lost.insert(stream, (last, stamp));
                 }
             }
@@ -168,7 +172,7 @@ impl Replica {
             !self.cluster.has(name.stream.member)
                 && members.all(|member| floor.get(&member) >= name.stamp)
         };
-        holding.covered.covers(name) || is_past()
+        !holding.covered.awaits(name) || is_past()
     }
 
     /// Whether what a request waits for has come.
@@ -183,12 +187,6 @@ impl Replica {
                 self.has(holding, &name)
             }
         })
-    }
-
-    /// The time by which a client is told what has expired. Not before what it has seen, nor before what the others may have let go.
-    pub fn time_for(&self, metadata: &Metadata, wall_ms: u64) -> Stamp {
-        let known = self.time.max(self.promise).max(metadata.stamp);
-        known.max(Stamp::at(wall_ms))
     }
 
     /// Another one if this key may have been written to since.
@@ -244,7 +242,7 @@ mod tests {
     use super::*;
     use crate::core::cluster::Cluster;
     use crate::core::sharding::map::ShardMap;
-    use crate::core::testing::{RULES, member, stream, write_after};
+    use crate::core::testing::{RULES, member, stream, wall, write_after};
     use crate::core::write::Value;
 
     #[test]
@@ -256,13 +254,17 @@ mod tests {
         version.content = Content::Expiring(Value::new("1").unwrap(), Stamp::at(20));
 
         let fast = Admitted {
-            now: replica.time_for(&Metadata::default(), 30),
+            now: replica.time_for(&Metadata::default(), wall(30)),
             ..Admitted::default()
         };
         assert_eq!(version.value_at(fast.now), None);
         let told = fast.settle(Metadata::default(), Some(&version));
-        assert_eq!(version.value_at(replica.time_for(&told, 10)), None);
+        assert_eq!(version.value_at(replica.time_for(&told, wall(10))), None);
         let nothing = Metadata::default();
-        assert!(version.value_at(replica.time_for(&nothing, 10)).is_some());
+        assert!(
+            version
+                .value_at(replica.time_for(&nothing, wall(10)))
+                .is_some()
+        );
     }
 }

@@ -11,10 +11,7 @@ impl Replica {
     pub fn has_of(&mut self, stream: Stream) -> Stamp {
         let group = self.slots_of(stream.group);
         let concerned = self.holdings.iter().filter(|it| it.slots.meets(&group));
-        let upto = concerned.map(|holding| {
-            let floor = holding.covered.floor.get(&stream.member);
-            holding.covered.clock.get(&stream).max(floor)
-        });
+        let upto = concerned.map(|holding| holding.covered.clock.get(&stream));
         upto.min().unwrap_or_default()
     }
 
@@ -36,7 +33,7 @@ impl Replica {
             was_pushed
                 || heard.is_some_and(|heard| {
                     let mut holdings = heard.latest.report.holdings.iter();
-                    holdings.any(|it| it.slots.has(slot) && it.covered.covers(name))
+                    holdings.any(|it| it.slots.has(slot) && it.covered.clock.covers(name))
                 })
         };
         let (mut have, mut all) = (1, 1);

@@ -7,13 +7,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Replica, Rules};
+use super::{MergeMarks, Replica, Rules};
 use crate::core::Millis;
 use crate::core::clock::Floor;
 use crate::core::cluster::Cluster;
 use crate::core::everybody::Everybody;
 use crate::core::holding::Holdings;
-use crate::core::losses::Losses;
 use crate::core::name::{Life, Member};
 use crate::core::stamp::Stamp;
 use crate::core::wire::{Report, Status};
@@ -33,8 +32,8 @@ pub struct Memory {
     pub stable: Arc<Floor>,
     /// The cluster as it knew it.
     pub cluster: Arc<Cluster>,
-    /// What it remembered of losses.
-    pub losses: Arc<Losses>,
+    /// Its merge marks.
+    pub merge_marks: MergeMarks,
 }
 
 impl Replica {
@@ -59,7 +58,7 @@ impl Replica {
         replica.promise = memory.report.promise;
         replica.stable = memory.stable.clone();
         replica.everybody = Everybody::resumed(Floor::clone(&memory.stable));
-        replica.losses = memory.losses.clone();
+        replica.merge_marks = memory.merge_marks;
         replica.saved = Some(memory.report.clone());
         replica
     }
@@ -88,14 +87,14 @@ impl Replica {
             report: Arc::new(self.report(status, wall_ms)),
             stable: self.stable.clone(),
             cluster: self.cluster.clone(),
-            losses: self.losses.clone(),
+            merge_marks: self.merge_marks,
         }
     }
 
     /// Whether everybody has all that is here, so that nothing but time goes on.
     pub fn is_settled(&self) -> bool {
         let mut held = self.held();
-        held.all(|holding| holding.covered.clock.is_empty())
+        held.all(|holding| holding.unstable_writes().next().is_none())
     }
 
     /// That is saved, and will not be lost with the power.
@@ -111,7 +110,7 @@ mod tests {
     use crate::core::metadata::Metadata;
     use crate::core::replica::Subject;
     use crate::core::sharding::map::{Made, ShardMap};
-    use crate::core::testing::{RULES, member};
+    use crate::core::testing::{RULES, member, wall};
     use crate::core::write::Content;
 
     fn alone(life: Life) -> Replica {
@@ -135,7 +134,7 @@ mod tests {
     fn a_replica_says_only_what_it_has_saved() {
         let mut replica = alone(Life::starting(1_000, 0));
         write(&mut replica);
-        let said = |replica: &Replica| replica.heartbeat(Status::Serving, 20).report;
+        let said = |replica: &Replica| replica.heartbeat(Status::Serving, wall(20)).report;
         assert_eq!(said(&replica).holdings, []);
         let memory = replica.memory(Status::Serving, 20);
         write(&mut replica);
@@ -150,14 +149,14 @@ mod tests {
         let mut cluster = Cluster::new(own, life, &members, map.clone());
         let mut replica = Replica::new(own, life, Arc::new(cluster.clone()), RULES, 0);
         replica.has_saved(replica.memory(Status::Serving, 20).report);
-        assert!(replica.heartbeat(Status::Serving, 20).report.ready);
+        assert!(replica.heartbeat(Status::Serving, wall(20)).report.ready);
         let made = Made {
             by: own,
             wall_ms: 30,
         };
         cluster.take_map(&map.with_member(own, ShardId(0), made).unwrap());
         replica.set_cluster(Arc::new(cluster), [own].into(), 30);
-        assert!(!replica.heartbeat(Status::Serving, 30).report.ready);
+        assert!(!replica.heartbeat(Status::Serving, wall(30)).report.ready);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! What is done with every heartbeat: promise, raise the floors, let go what nobody needs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Replica;
@@ -7,14 +8,24 @@ use crate::core::Millis;
 use crate::core::clock::Floor;
 use crate::core::everybody::{Heard, has_all};
 use crate::core::holding::Holding;
+use crate::core::name::Stream;
 use crate::core::sharding::map::MapId;
 use crate::core::slots::Slots;
 use crate::core::stamp::Stamp;
-use crate::core::wire::{Heartbeat, Report, Status};
+use crate::core::wall_time::WallTime;
+use crate::core::wire::{DigestScope, Heartbeat, Report, Status};
 
 /// What is due after a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Due {
+    /// Values whose deadline is at most this time can be removed.
+    pub expire: Stamp,
+    /// The writers whose collected tombstones the store has to remember.
+    pub recent_writers: BTreeSet<Stream>,
+    /// The store has to compute a digest of these slots.
+    pub digest: Option<(DigestScope, Slots)>,
+    /// True if the full repairs of a merge have just completed.
+    pub has_merged: bool,
     /// Tombstones up to there can go.
     pub collect: Stamp,
     /// These slots can go: those who keep them have them.
@@ -27,21 +38,21 @@ pub struct Due {
 
 impl Replica {
     /// Raises floors as far as the others have got, and says what is due.
-    pub fn progress(&mut self, now: Millis, wall_ms: u64) -> Due {
-        let slowest = self
-            .everybody
-            .slowest_clock()
-            .unwrap_or(wall_ms)
-            .min(wall_ms);
-        let promise = Stamp::at(slowest.saturating_sub(self.rules.margin_ms));
-        self.promise = self.promise.max(promise);
+    pub fn progress(&mut self, now: Millis, wall: WallTime) -> Due {
+        self.update_voters(now);
+        self.advance_closed_timestamp(wall);
         self.buffer.drop_upto(self.promise);
         self.raise_floors();
-        self.cut_clocks();
-        if self.losses.is_too_much(wall_ms) {
-            Arc::make_mut(&mut self.losses).limit(wall_ms);
-        }
+        self.raise_horizons();
+        self.compact_clocks();
+        self.register_own_clocks(now);
+        self.stable_clocks.prune(now);
+        let recent = self.held().flat_map(|it| it.covered.clock.recent().iter());
         Due {
+            recent_writers: recent.map(|(writer, _)| writer).collect(),
+            expire: self.expired_upto(now, wall),
+            has_merged: self.settle_merge(),
+            digest: (self.digest_due(now, wall.ms)).map(|scope| (scope, self.holdings.slots())),
             collect: self.collectable(),
             release: self.releasable(now),
             leftovers: self.leftovers.slots(),
@@ -58,14 +69,14 @@ impl Replica {
         let floor: Floor = self.cluster.known().map(|member| (member, stamp)).collect();
         for holding in self.holdings.iter_mut().filter(|holding| holding.joined) {
             if holding.covered.floor.is_empty() {
-                Arc::make_mut(&mut self.losses).note_nothing_before(stamp);
+                holding.history.origin = stamp;
             }
             holding.covered.floor.merge(&floor);
         }
     }
 
-    /// What everybody has is named no more.
-    fn cut_clocks(&mut self) {
+    /// Raises the stable watermark, and the GC horizons with it.
+    fn raise_horizons(&mut self) {
         let own = (self.own, self.floor());
         let stable = self.everybody.stable(own, &self.cluster);
         if *stable != *self.stable {
@@ -74,13 +85,28 @@ impl Replica {
         for holding in self.holdings.iter_mut().chain(self.leftovers.iter_mut()) {
             let Holding { covered, cut, .. } = holding;
             cut.merge(&covered.floor.common(&self.stable));
-            covered.clock.retain(|stream, last| {
-                let stays = last > cut.get(&stream.member);
-                if !stays {
-                    Arc::make_mut(&mut self.losses).note(*stream, last);
-                }
-                stays
-            });
+        }
+    }
+
+    /// Moves ended writers below the GC horizon into the stable part of each clock, and unites the
+    /// range states that have become alike.
+    fn compact_clocks(&mut self) {
+        if std::mem::take(&mut self.has_foreign_writers) {
+            let slots = self.holdings.slots();
+            for holding in self.holdings.iter_mut() {
+                holding.covered.clock.restrict_to(&slots);
+            }
+        }
+        let cluster = &self.cluster;
+        let is_current = |writer: &Stream| {
+            cluster.has(writer.member)
+                && writer.since >= cluster.life(writer.member)
+                && cluster.map().group_of(writer.member) == Some(writer.group)
+        };
+        let horizon = self.collectable();
+        for holding in self.holdings.iter_mut() {
+            let clock = &mut holding.covered.clock;
+            clock.stabilize(|writer, last| last <= horizon && !is_current(writer));
         }
         self.holdings.unite();
         self.leftovers.unite();
@@ -164,7 +190,8 @@ impl Replica {
     }
 
     /// What it says to everybody.
-    pub fn heartbeat(&self, status: Status, wall_ms: u64) -> Heartbeat {
+    pub fn heartbeat(&self, status: Status, wall: WallTime) -> Heartbeat {
+        let wall_ms = wall.ms;
         let report = match &self.saved {
             Some(saved) => Report {
                 status,
@@ -179,6 +206,8 @@ impl Replica {
             from: self.stranger(),
             cluster: self.cluster.clone(),
             report: Arc::new(report),
+            raw_wall_ms: wall.raw_ms,
+            digest: self.comparisons.own_digest(),
         }
     }
 
@@ -200,7 +229,7 @@ mod tests {
     use super::*;
     use crate::core::cluster::Cluster;
     use crate::core::sharding::map::Made;
-    use crate::core::testing::{member, replica};
+    use crate::core::testing::{member, replica, wall};
 
     #[test]
     fn a_map_is_in_force_once_all_who_are_up_have_their_slots() {
@@ -215,14 +244,14 @@ mod tests {
         for replica in [&mut one, &mut other] {
             replica.set_cluster(Arc::new(cluster.clone()), both.into(), 0);
         }
-        let beat = |replica: &Replica| Arc::new(replica.heartbeat(Status::Serving, 20));
+        let beat = |replica: &Replica| Arc::new(replica.heartbeat(Status::Serving, wall(20)));
         one.next_join(20);
         one.hear(beat(&other), 20);
-        assert_eq!(one.progress(20, 20).in_force, None);
+        assert_eq!(one.progress(20, wall(20)).in_force, None);
 
         other.next_join(20);
         other.hear(beat(&one), 20);
         one.hear(beat(&other), 20);
-        assert_eq!(one.progress(20, 20).in_force, Some(map.id()));
+        assert_eq!(one.progress(20, wall(20)).in_force, Some(map.id()));
     }
 }

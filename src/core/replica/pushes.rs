@@ -63,10 +63,11 @@ impl Replica {
         let slot = slot_of(&pushed.write.key);
         let mut is_done = true;
         for holding in self.holdings.iter_mut() {
-            if holding.covered.covers(&name) || !holding.slots.meets(&group) {
+            // A write below the watermark is left to a repair, which sets the merge mark.
+            if !holding.covered.awaits(&name) || !holding.slots.meets(&group) {
                 continue;
             }
-            let follows = previous.is_none_or(|previous| holding.covered.covers(&previous));
+            let follows = previous.is_none_or(|previous| holding.covered.clock.covers(&previous));
             if !follows || !has_causes(holding, &pushed.write) {
                 is_done = false;
                 continue;
@@ -81,25 +82,25 @@ impl Replica {
     }
 }
 
-/// Whether the writes of the same group are covered that this one depends on.
+/// True if none of the write's dependencies in its own shard range is awaited.
 fn has_causes(holding: &Holding, write: &Write) -> bool {
     let group = write.name().stream.group;
     let causes = write.version.past.clock.iter();
     let mut causes = causes.filter(|(stream, _)| stream.group == group);
-    causes.all(|(stream, stamp)| holding.covered.covers(&Name { stamp, stream }))
+    causes.all(|(stream, stamp)| !holding.covered.awaits(&Name { stamp, stream }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::core::stamp::Stamp;
-    use crate::core::testing::{replica, stream, write_after};
+    use crate::core::testing::{replica, stream, wall, write_after};
 
     #[test]
     fn a_push_is_taken_only_above_the_promise() {
         for (ms, taken) in [(99, 0), (100, 0), (101, 1)] {
             let mut replica = replica(1, &[2]);
-            replica.progress(0, 100);
+            replica.progress(0, wall(100));
             let delivery = replica.deliver(Batch {
                 stream: stream(2),
                 after: Stamp::ZERO,

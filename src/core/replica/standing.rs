@@ -46,16 +46,15 @@ impl Replica {
         group.map(Group::shard)
     }
 
-    /// Who has least, of those who belong: deletes wait for it.
+    /// Returns the down member with the earliest closed timestamp: tombstones wait for it.
     pub fn held_back_by(&self) -> Option<Member> {
         let floor_of = |member: &Member| {
             let heard = self.everybody.heard(*member, &self.cluster);
             heard.map_or(Stamp::ZERO, |heard| heard.latest.report.promise)
         };
         let others = self.cluster.members().filter(|member| *member != self.own);
-        let least = others.min_by_key(floor_of)?;
-        // Who is up is no more behind than this one.
-        (floor_of(&least) < self.promise && !self.up.contains(&least)).then_some(least)
+        let down = others.filter(|member| !self.up.contains(member));
+        down.min_by_key(floor_of)
     }
 
     /// How far each node is, sorted by address.

@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use crate::core::clock::Clock;
 use crate::core::id::Key;
 use crate::core::name::Name;
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of_text};
@@ -82,6 +83,8 @@ pub struct Changes {
     pub bytes: Vec<u8>,
     /// All of these slots is among them.
     pub whole: Slots,
+    /// Each writer's latest collected tombstone after these changes.
+    pub collected: Clock,
 }
 
 /// Bytes that are no changes; what was read before them has been done.
@@ -168,9 +171,10 @@ impl Store {
         // The next ones will hardly take more room.
         let next = Changes {
             bytes: Vec::with_capacity(unsaved.changes.bytes.len()),
-            whole: Slots::none(),
+            ..Changes::default()
         };
-        let changes = std::mem::replace(&mut unsaved.changes, next);
+        let mut changes = std::mem::replace(&mut unsaved.changes, next);
+        changes.collected = self.collected.clone();
         self.unsaved = Some(unsaved);
         changes
     }

@@ -80,7 +80,7 @@ impl Index {
 impl Snapshot {
     /// The keys for an index.
     pub fn index(&self) -> BTreeSet<Key> {
-        let shelves = self.0.iter();
+        let shelves = self.shelves.iter();
         let keys = shelves.flat_map(|shelf| shelf.winners.keys());
         keys.cloned().collect()
     }

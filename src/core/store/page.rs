@@ -1,16 +1,20 @@
-//! What somebody lacks, a page at a time.
+//! The store's side of a repair: reading a page for a peer, and applying a peer's page.
 //!
-//! A page has all of some slots, so that it can be taken over as it is, and the rest is asked for anew. It is made of what is here at the
-//! moment; nothing is kept for whoever asks.
+//! A page is complete for its slots and is read in one step, so the store keeps no state for the
+//! peer. A *full* page also names the versions that the peer's clock covers. The peer then drops
+//! every other version that this replica's clock covers: it was overwritten or deleted.
 
 use super::Store;
-use crate::core::clock::Covered;
 use crate::core::holding::Holding;
 use crate::core::sharding::placement::Slot;
 use crate::core::slots::Slots;
 use crate::core::stamp::Stamp;
+use crate::core::vector_clock::VectorClock;
 use crate::core::wire::{Page, Part};
 use crate::core::write::Write;
+
+/// The most that a write ID takes in a page.
+const WRITE_ID_BYTES: usize = 48;
 
 /// How much is in a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,71 +24,80 @@ pub struct PageLimits {
 }
 
 impl PageLimits {
-    /// How many winners are looked at for one page, if it does not get full: other actors of this thread wait meanwhile.
+    /// The number of versions that are examined for one page, while the thread's other actors wait.
     fn steps(self) -> usize {
-        (self.bytes / 64).max(1)
+        (self.bytes / 16).max(1)
     }
 }
 
-/// What is here of some slots, and what the asker has.
+/// One range state that a peer wants to repair from.
 #[derive(Debug, Clone)]
 pub struct Asked {
-    /// What is here.
+    /// This replica's range state.
     pub holding: Holding,
-    /// What the asker has.
-    pub had: Covered,
+    /// A lower bound of the peer's clock.
+    pub had: VectorClock,
+    /// True if the peer wants a full repair in any case.
+    pub full: bool,
 }
 
 impl Asked {
-    /// Whether tombstones may be gone that the asker lacks: then it gets all there is, and throws away what it has beyond.
-    fn is_whole(&self) -> bool {
-        !self.had.floor.reaches(&self.holding.cut)
-    }
-
-    /// The asker has everything up to there, whoever has written it.
-    fn settled(&self) -> Stamp {
-        let known = self.holding.covered.floor.iter();
-        let had = known.map(|(member, _)| self.had.floor.get(&member));
-        had.min().unwrap_or_default()
+    /// Returns the timestamp up to which the peer has all writes of this replica, given that it
+    /// covers the stable part of the clock.
+    fn complete_upto(&self) -> Stamp {
+        let recent = self.holding.covered.clock.recent();
+        let behind = self.had.behind_on(recent, &self.holding.slots);
+        let had = behind.map(|writer| self.had.get(&writer));
+        had.min().unwrap_or(Stamp::MAX)
     }
 }
 
 impl Store {
-    /// The first page of what is lacking.
+    /// Reads the first page of what a peer lacks.
     pub fn page(&self, asked: Vec<Asked>, limits: PageLimits) -> Page {
         let (mut page, mut bytes, mut steps) = (Page::default(), 0, 0);
         for asked in asked {
-            let (whole, settled) = (asked.is_whole(), asked.settled());
-            let mut slots = Slots::none();
+            let mut part = Part {
+                collected: asked.holding.covered.clock.recent().common(&self.collected),
+                holding: asked.holding.clone(),
+                whole: asked.full,
+            };
+            part.whole |= part.has_collected_beyond(&asked.had, &asked.holding.slots);
+            part.holding.slots = Slots::none();
+            let complete_upto = asked.complete_upto();
             for slot in asked.holding.slots.iter() {
                 if bytes >= limits.bytes || steps >= limits.steps() {
                     break;
                 }
-                slots.insert(slot);
-                let kept = &self.shelves[usize::from(slot)];
-                if !whole && kept.newest <= settled {
-                    continue;
+                part.holding.slots.insert(slot);
+                let shelf = &self.shelves[usize::from(slot)];
+                if part.whole || shelf.newest > complete_upto {
+                    steps += shelf.winners.len();
+                    bytes += self.read_slot(slot, (&asked.had, part.whole), &mut page);
                 }
-                steps += kept.winners.len();
-                let lacking = self
-                    .shelf(slot)
-                    .filter(|write| whole || !asked.had.covers(&write.name()));
-                let before = page.writes.len();
-                page.writes.extend(lacking);
-                bytes += page.writes[before..]
-                    .iter()
-                    .map(Write::weight)
-                    .sum::<usize>();
             }
-            if !slots.is_empty() {
-                let holding = Holding {
-                    slots,
-                    ..asked.holding
-                };
-                page.parts.push(Part { holding, whole });
+            if !part.holding.slots.is_empty() {
+                page.parts.push(part);
             }
         }
         page
+    }
+
+    /// Adds one slot to a page, and returns the bytes that this takes.
+    fn read_slot(&self, slot: Slot, (had, full): (&VectorClock, bool), page: &mut Page) -> usize {
+        let mut bytes = 0;
+        for (key, version) in &self.shelves[usize::from(slot)].winners {
+            if !had.covers(&version.name) {
+                let (key, version) = (key.clone(), version.clone());
+                let write = Write { key, version };
+                bytes += write.weight();
+                page.writes.push(write);
+            } else if full {
+                bytes += WRITE_ID_BYTES;
+                page.retained.push(version.name);
+            }
+        }
+        bytes
     }
 
     pub(super) fn shelf(&self, slot: Slot) -> impl Iterator<Item = Write> + '_ {
@@ -95,28 +108,24 @@ impl Store {
         })
     }
 
-    /// Takes over a page of which nothing is here yet, or has taken another write's place.
-    pub fn take(&mut self, page: Page) {
-        for Part { holding, .. } in page.parts.iter().filter(|part| part.whole) {
-            self.throw_away(holding, &page.writes);
+    /// Applies a page whose `writes` the replica's clock did not cover.
+    pub fn take(&mut self, mut page: Page) {
+        page.retained.sort_unstable();
+        for part in &page.parts {
+            self.collected.merge(&part.collected);
+            let is_deleted = |write: &Write| {
+                let id = write.name();
+                part.holding.covered.clock.covers(&id) && page.retained.binary_search(&id).is_err()
+            };
+            for slot in part.holding.slots.iter().filter(|_| part.whole) {
+                let deleted: Vec<Write> = self.shelf(slot).filter(is_deleted).collect();
+                for write in deleted {
+                    self.remove(&write.key);
+                }
+            }
         }
         for write in page.writes {
             self.apply(write);
-        }
-    }
-
-    /// What the other one covers and does not have was deleted, and the tombstones are gone.
-    fn throw_away(&mut self, theirs: &Holding, writes: &[Write]) {
-        let mut kept: Vec<_> = writes.iter().map(Write::name).collect();
-        kept.sort_unstable();
-        let is_gone = |write: &Write| {
-            theirs.covered.covers(&write.name()) && kept.binary_search(&write.name()).is_err()
-        };
-        for slot in theirs.slots.iter() {
-            let gone: Vec<Write> = self.shelf(slot).filter(is_gone).collect();
-            for write in gone {
-                self.remove(&write.key);
-            }
         }
     }
 }

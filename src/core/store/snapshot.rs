@@ -5,48 +5,60 @@ use std::sync::Arc;
 
 use super::{Shelf, Store};
 use crate::core::slots::Slots;
+use crate::core::stamp::Stamp;
 
 /// See the module. What changes meanwhile is kept twice.
 #[derive(Debug)]
-pub struct Snapshot(pub(super) Vec<Arc<Shelf>>);
+pub struct Snapshot {
+    pub(super) shelves: Vec<Arc<Shelf>>,
+    /// Values whose deadline is at most this time are left out.
+    now: Stamp,
+    /// The number of those values.
+    hidden: u64,
+}
 
 impl Store {
-    /// What is here now.
+    /// Returns a snapshot of all slots, including expired values that are not removed yet.
     pub fn snapshot(&self) -> Snapshot {
-        Snapshot(self.shelves.clone())
+        self.snapshot_of(&Slots::all(), Stamp::ZERO)
     }
 
-    /// The same of these slots.
-    pub fn snapshot_of(&self, slots: &Slots) -> Snapshot {
+    /// Returns a snapshot of the values in these slots that have not expired by `now`.
+    pub fn snapshot_of(&self, slots: &Slots, now: Stamp) -> Snapshot {
         let shelves = slots.iter().map(|slot| &self.shelves[usize::from(slot)]);
-        Snapshot(shelves.cloned().collect())
+        Snapshot {
+            shelves: shelves.cloned().collect(),
+            now,
+            hidden: self.hidden(slots, now),
+        }
     }
 }
 
 impl Snapshot {
     /// How many keys exist.
     pub fn keys(&self) -> u64 {
-        self.0.iter().map(|shelf| shelf.summary.keys).sum()
+        let keys = self.shelves.iter().map(|shelf| shelf.summary.keys);
+        keys.sum::<u64>() - self.hidden
     }
 
     /// A line of JSON for each key, in pieces: all but the last have `bytes` or more, and none is empty.
     pub fn lines(self, bytes: usize) -> impl Iterator<Item = String> {
-        let mut shelves = self.0.into_iter();
+        let (mut shelves, now) = (self.shelves.into_iter(), self.now);
         std::iter::from_fn(move || {
             let mut lines = String::new();
             while lines.len() < bytes
                 && let Some(shelf) = shelves.next()
             {
-                push_lines(&mut lines, &shelf);
+                push_lines(&mut lines, &shelf, now);
             }
             (!lines.is_empty()).then_some(lines)
         })
     }
 }
 
-fn push_lines(lines: &mut String, shelf: &Shelf) {
+fn push_lines(lines: &mut String, shelf: &Shelf, now: Stamp) {
     for (key, version) in &shelf.winners {
-        let Some(value) = version.content.value() else {
+        let Some(value) = version.value_at(now) else {
             continue;
         };
         let key = serde_json::Value::from(key.as_str());

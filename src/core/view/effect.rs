@@ -38,8 +38,8 @@ pub enum Event {
         /// By whom.
         by: Member,
     },
-    /// This node has to begin anew: the others go on without the life that it has lived.
-    BeginsAnew,
+    /// This node's generation was forgotten or superseded, so it has taken a later one.
+    Renewed,
     /// There are too many tombstones, and nobody may be forgotten for them. Derived anew whenever room is asked for.
     NoRoom(NoRoom),
     /// Another shard map holds from now on.
@@ -91,7 +91,7 @@ impl ForgetReason {
 /// The membership as the other actors need to know it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Known {
-    /// The life that this node lives. A later one than before begins with nothing.
+    /// This node's generation. The node keeps its data when it takes a later one.
     pub life: Life,
     /// Who belongs, and who keeps what.
     pub cluster: Arc<Cluster>,

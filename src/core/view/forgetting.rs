@@ -1,7 +1,8 @@
 //! Forgetting: by an operator's word, by age, to make room for deletes.
 //!
-//! A member that is forgotten and not up is no member any more. Where two sides of a cut have forgotten each other, neither
-//! would announce itself to the other any more: so the forgotten are still announced to, one in each round.
+//! A node that is forgotten and down is not a member any more. If the two sides of a partition have
+//! forgotten each other, neither would call the other again. So a node still announces itself to
+//! one forgotten address in each round, except to those that an operator has retired.
 
 use super::{Effect, Event, ForgetReason, Membership, NoRoom, RemoveOutcome};
 use crate::core::Millis;
@@ -35,14 +36,11 @@ impl Membership {
         if self.cluster.forgets(own, self.life()) && address != self.own {
             return (RemoveOutcome::NoSay, Vec::new());
         }
-        if is_peer && !self.cluster.removes(member, life) {
+        if !self.cluster.removes(member, life) {
             self.cluster.decide_removal(member, life, true, wall);
         }
-        if !is_forgotten {
+        if !is_forgotten || !self.cluster.is_retired(member) {
             self.decide(address, ForgetReason::Operator, now, wall);
-        }
-        if let Some(peer) = self.peers.get_mut(&address) {
-            peer.stop_waiting();
         }
         let effects = self.settle(now);
         debug_assert!(
@@ -141,11 +139,10 @@ impl Membership {
     }
 
     fn decide(&mut self, address: Address, reason: ForgetReason, now: Millis, wall: u64) {
-        let up = self.peers.values().filter(|peer| peer.up).count() + 1;
         let decision = Decision {
             at: Stamp::at(wall),
             by: Member::at(self.own),
-            up: u16::try_from(up).unwrap_or(u16::MAX),
+            by_operator: reason == ForgetReason::Operator,
         };
         self.cluster.forget(Member::at(address), decision);
         self.patient_since = now;
@@ -178,7 +175,7 @@ impl Membership {
         let forgotten = self
             .cluster
             .known()
-            .filter(|member| !self.cluster.has(*member));
+            .filter(|member| !self.cluster.has(*member) && !self.cluster.is_retired(*member));
         let mut rest = forgotten.filter(|member| Some(*member) > self.announced_last);
         // After the last one the round begins anew.
         let next = rest.next();

@@ -201,29 +201,13 @@ impl Draft {
             }
             Kind::JoinCut => self.add_join_cut(),
             Kind::LastCopy => self.add_last_copy(),
-            Kind::Loss
-            | Kind::Duplication
-            | Kind::Reordering
-            | Kind::Skew
-            | Kind::LateStart
-            | Kind::LongAbsence
-            | Kind::TombstonesMax
-            | Kind::PowerCut
-            | Kind::Blackout
-            | Kind::FullDisk
-            | Kind::Burst => {}
             Kind::Forget => self.add_forgetting(),
             Kind::IsolatedRestart => self.add_isolated_restart(),
             Kind::ManyRestarts => self.add_many_restarts(),
             Kind::Deletes => self.add_deletes(),
-            Kind::CutWithinShard
-            | Kind::CutBetweenShards
-            | Kind::ShardAway
-            | Kind::WrongCount
-            | Kind::AddMember
-            | Kind::Reshard => {
-                self.add_of_shards(kind);
-            }
+            Kind::Reshard => self.add_of_shards(kind),
+            _ if Kind::OF_SHARDS.contains(&kind) => self.add_of_shards(kind),
+            _ => unreachable!("{kind:?} is added once for the whole plan"),
         }
     }
 
@@ -314,7 +298,7 @@ impl Draft {
         self.deletes(at, at + 4_000);
     }
 
-    fn deletes(&mut self, from_ms: u64, to_ms: u64) {
+    pub(super) fn deletes(&mut self, from_ms: u64, to_ms: u64) {
         for _ in 0..80 {
             let (node, at) = (self.node(), self.rng.random_range(from_ms..to_ms));
             self.request_at(at, node);

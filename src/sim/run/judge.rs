@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::clients::{Made, Told, key_name};
-use super::super::clock::EPOCH_MS;
 use super::super::plan::{Fault, OnDisk, Timed};
 use super::super::rest;
 use super::super::samples::{counted, samples};
@@ -18,35 +17,31 @@ use crate::core::wire::{KvsMethod, KvsRequest};
 /// So many of all metadata that was handed out every node is asked with in the end.
 const RECALLED: usize = 100;
 
-/// Nobody settles what is not older than this, in milliseconds.
-const SETTLED_MS: u64 = 2_000;
-
 /// Who has not heard of a write for so long after it was answered is cut off.
 const KNOWN_MS: u64 = 1_000;
 
 impl Run {
     pub(super) async fn judge(mut self) -> Verdict {
-        self.note_losses(None).await;
         {
             let clients = self.clients.borrow();
             self.losses.note_late(clients.operations(), clients.made());
         }
+        self.check_copies().await;
         let final_states = self.final_states().await;
         let answers: Vec<_> = self.clients.borrow().violations().collect();
         self.violations.extend(answers);
         let winners = self.winners(&final_states);
         self.judge_disks();
-        self.judge_losses(&winners);
+        let out_of_reach = self.out_of_reach();
+        let undone = self.undone(&out_of_reach, &final_states);
+        self.judge_losses(&winners, &undone);
+        self.judge_digests();
         self.recall(&winners).await;
         let at_rest = rest::judge(&self.cluster).await;
         self.violations.extend(at_rest);
-        let operations = self.clients.borrow().operations().to_vec();
-        let is_forgiven =
-            |o: &&checker::Operation| o.outcome == Outcome::Unknown || self.may_be_lost(o.id);
-        let forgiven = operations.iter().filter(is_forgiven);
         let history = History {
-            forgiven: forgiven.map(|operation| operation.id).collect(),
-            operations: operations.clone(),
+            forgiven: out_of_reach.union(&undone).copied().collect(),
+            operations: self.clients.borrow().operations().to_vec(),
             final_states,
         };
         let report = checker::check(&history);
@@ -54,7 +49,7 @@ impl Run {
             self.violation(violation.kind.name(), violation.to_string());
         }
         Verdict {
-            counts: self.counts(),
+            counts: self.counts(undone.len()),
             network: self.network.tally(),
             events: self.network.history(),
             simulated_ms: self.now_ms(),
@@ -167,17 +162,16 @@ impl Run {
         }
     }
 
-    /// All who had it have lost their memory, or its maker was cut off, and its clock behind what the others had settled by theirs.
-    fn may_be_lost(&self, id: OperationId) -> bool {
-        let clients = self.clients.borrow();
-        let ahead_ms = self.plan.furthest_ahead_ms();
-        let is_late = |made: &Made| {
-            let asked_ms = clients.operations()[usize::try_from(id.0).unwrap_or(0)].start_ms;
-            let fastest_ms = EPOCH_MS.unsigned_abs() + asked_ms + ahead_ms;
-            made.name.stamp.ms() + SETTLED_MS < fastest_ms
-        };
-        let is_late = self.plan.may_forget() && clients.made().get(&id).is_some_and(is_late);
-        is_late || self.losses.has(id)
+    /// The digest comparison is only a safety net: it must never find a difference.
+    fn judge_digests(&mut self) {
+        if self
+            .counts(0)
+            .get("digest_mismatches")
+            .is_some_and(|it| *it > 0)
+        {
+            let text = "two replicas had the same clocks and different values".to_owned();
+            self.violation("digests differed", text);
+        }
     }
 
     /// What was acknowledged is never lost while the disk lives that has it.
@@ -188,20 +182,29 @@ impl Run {
             Some(OnDisk::Interval) => !self.plan.faults.iter().any(is_cut),
             None => false,
         };
-        let lost = self.losses.all().first().copied();
-        if let Some(id) = lost.filter(|_| is_safe && !self.plan.may_forget()) {
+        let lost = self.losses.lost().first().copied();
+        if let Some(id) = lost.filter(|_| is_safe && !self.plan.discards_disks()) {
             let text = format!("nobody has {id}, and no disk");
             self.violation("lost with its disk alive", text);
         }
     }
 
-    /// Every acknowledged write is there, or a later one, unless all who had it have lost their memory.
-    fn judge_losses(&mut self, winners: &BTreeMap<String, Option<Name>>) {
+    /// Every acknowledged write is there, or a later one, unless a fault destroyed its last copy or
+    /// it is among those that a returning write has `undone`.
+    fn judge_losses(
+        &mut self,
+        winners: &BTreeMap<String, Option<Name>>,
+        undone: &BTreeSet<OperationId>,
+    ) {
         let clients = self.clients.clone();
         for (id, made) in clients.borrow().made() {
-            if !self.may_be_lost(*id) && self.is_gone((id, made), winners) {
+            let is_excused = self.losses.lost().contains(id) || undone.contains(id);
+            if !is_excused && self.is_gone((id, made), winners) {
                 let (key, name) = (made.key.as_str(), made.name);
-                let text = format!("{id} was acknowledged as {name}, and {key} has {winners:?}");
+                let text = format!(
+                    "{id} was acknowledged as {name}, and {key} has {:?}",
+                    winners[key]
+                );
                 return self.violation("lost write", text);
             }
         }
@@ -226,7 +229,7 @@ impl Run {
             let clock = &metadata.past.clock;
             let names = |it: &&(&OperationId, &Made)| {
                 let name = it.1.name;
-                self.losses.has(*it.0)
+                self.losses.lost().contains(it.0)
                     && clock.get(&name.stream) == name.stamp
                     && self.is_gone(**it, winners)
             };
@@ -237,10 +240,7 @@ impl Run {
                 return;
             };
             let (json, told_of) = (metadata.to_json(), &told.lost);
-            if let Some((id, made)) = lost.filter(|_| told.lost.is_empty())
-                && !self.plan.may_forget()
-                && self.joins_are_whole()
-            {
+            if let Some((id, made)) = lost.filter(|_| told.lost.is_empty()) {
                 let text = format!("{id} {} is lost; {json} was told {told_of:?}", made.name);
                 return self.violation("lost in silence", text);
             }
@@ -248,7 +248,7 @@ impl Run {
             let shard = |key: &str| Key::new(key).map(|key| map.shard_of(&key));
             let is_false = |it: &(&OperationId, &Made)| {
                 let concerns = shard(it.1.key.as_str()) == shard(&key);
-                told.tells_lost(&it.1.name) && concerns && !self.may_be_lost(*it.0)
+                told.tells_lost(&it.1.name) && concerns && !self.losses.lost().contains(it.0)
             };
             // Who began with nothing where somebody had died cannot tell what else is gone.
             let is_false = |it: &(&OperationId, &Made)| self.losses.are_none() && is_false(it);
@@ -262,12 +262,7 @@ impl Run {
         }
     }
 
-    /// Whether all that a node has fits into one answer: where the only one who has a write dies in the middle of a join, that is not told.
-    fn joins_are_whole(&self) -> bool {
-        !self.plan.shape.tight && self.plan.shape.shards.is_none()
-    }
-
-    fn counts(&self) -> BTreeMap<String, u64> {
+    fn counts(&self, undone: usize) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         for text in self.cluster.metrics() {
             for (name, value) in samples(&text) {
@@ -281,7 +276,13 @@ impl Run {
         note("operations", clients.operations().len() as u64);
         note(
             "writes lost with all who had them",
-            self.losses.all().len() as u64,
+            self.losses.lost().len() as u64,
+        );
+        let returned = self.losses.missing().difference(self.losses.lost());
+        note("writes that returned", returned.count() as u64);
+        note(
+            "writes that a returning write may have undone",
+            undone as u64,
         );
         for (name, value) in clients
             .counts()

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::super::clients::TTL_MAX_MS;
 use super::super::network::Weather;
 use super::super::samples::{family, samples};
-use super::Run;
+use super::{Cluster, Run};
 use crate::core::holding::Holding;
 use crate::core::name::Member;
 use crate::core::replica::Standing;
@@ -27,10 +27,15 @@ const FLOORS_AT_MOST: Duration = Duration::from_secs(6);
 /// What gauges of a node show at rest: nothing is on its way, and every link is steady.
 const AT_REST: [(&str, u64); 2] = [("causet_outbox_writes", 0), ("causet_link_state", 2)];
 
+const MERGED: (&str, u64) = ("causet_merge_pending", 0);
+
 impl Run {
     pub(super) async fn put_all_right(&mut self) {
         self.network.heal();
         self.network.set_weather(Weather::FAIR);
+        for node in self.cluster.unmounted() {
+            self.change_disk(node, Cluster::remount).await;
+        }
         for node in 0..self.cluster.addresses.len() {
             self.cluster.start(node);
         }
@@ -54,17 +59,13 @@ impl Run {
             }
         }
         self.wait_for_floors().await;
+        if let Some(why) = self.differing_values().await {
+            self.violation("replicas differ", why);
+        }
     }
 
     /// What is not yet as it must be.
     async fn disagreement(&self) -> Option<String> {
-        let mut digests = Vec::new();
-        for node in 0..self.cluster.addresses.len() {
-            let Some(digest) = self.cluster.digest(node).await else {
-                return Some(format!("n{node} does not answer"));
-            };
-            digests.push(digest);
-        }
         let first = self.cluster.gateway(0)?.topology().map.id();
         for (node, running) in self.cluster.running() {
             let map = running.gateway().topology().map.id();
@@ -81,18 +82,30 @@ impl Run {
                 return Some(format!("n{node} says {other:?}"));
             }
         }
-        for members in self.cluster.shards() {
-            let mut pairs = members.windows(2).map(|pair| (pair[0], pair[1]));
-            // Keys that will expire are let go by each in its own time.
-            let differ = |(one, other): &(usize, usize)| {
-                digests[*one].summary.hash != digests[*other].summary.hash
-            };
-            if let Some((one, other)) = pairs.find(differ) {
-                let (its, theirs) = (&digests[one], &digests[other]);
-                return Some(format!("n{one} has {its:?}, n{other} {theirs:?}"));
-            }
+        // Values may differ until a merge has settled, which takes as long as the watermarks.
+        if self.busy_gauge(&[MERGED]).is_none()
+            && let Some(why) = self.differing_values().await
+        {
+            return Some(why);
         }
         self.busy_gauge(&AT_REST)
+    }
+
+    /// Describes two owners of a shard that hold different values, apart from those that expire.
+    async fn differing_values(&self) -> Option<String> {
+        let mut digests = Vec::new();
+        for node in 0..self.cluster.addresses.len() {
+            let Some(digest) = self.cluster.digest(node).await else {
+                return Some(format!("n{node} does not answer"));
+            };
+            digests.push(digest);
+        }
+        let shards = self.cluster.shards();
+        let mut pairs = shards.iter().flat_map(|members| members.windows(2));
+        let hash = |node: usize| digests[node].summary.hash;
+        let pair = pairs.find(|pair| hash(pair[0]) != hash(pair[1]))?;
+        let (one, other) = (&digests[pair[0]], &digests[pair[1]]);
+        Some(format!("n{} has {one:?}, n{} {other:?}", pair[0], pair[1]))
     }
 
     fn busy_gauge(&self, at_rest: &[(&str, u64)]) -> Option<String> {
@@ -108,7 +121,7 @@ impl Run {
         None
     }
 
-    /// Clocks are empty and tombstones go once the slowest wall clock has passed all stamps.
+    /// Ended writers leave the recent part of the clocks, merges settle and tombstones go, once the slowest wall clock has passed all stamps.
     async fn wait_for_floors(&mut self) {
         loop {
             let latest = self.latest_stamp().await;
@@ -148,15 +161,19 @@ impl Run {
         for node in 0..self.cluster.addresses.len() {
             let digest = self.cluster.digest(node).await;
             let holdings = digest.into_iter().flat_map(|digest| digest.holdings);
-            let stamps = holdings.flat_map(|it| it.covered.clock.iter().collect::<Vec<_>>());
-            latest = stamps.fold(latest, |latest, (_, stamp)| latest.max(stamp));
+            let stamps = holdings.map(|it| it.covered.clock.recent().highest());
+            latest = stamps.fold(latest, Stamp::max);
         }
         latest
     }
 
     async fn left_over(&self, latest: Stamp) -> Option<String> {
         // A client may wait for a write that is lost, until the floors have passed that.
-        let gone = [("causet_parked_requests", 0), ("causet_keys_left_over", 0)];
+        let gone = [
+            ("causet_parked_requests", 0),
+            ("causet_keys_left_over", 0),
+            MERGED,
+        ];
         if let Some(why) = self.busy_gauge(&gone) {
             return Some(why);
         }
@@ -165,9 +182,14 @@ impl Run {
             let DigestReport {
                 holdings, summary, ..
             } = &digest;
-            let is_settled =
-                |it: &Holding| it.covered.clock.is_empty() && it.covered.floor.highest() >= latest;
-            let is_settled = holdings.iter().all(is_settled) && holdings.len() <= 1;
+            let is_settled = |it: &Holding| {
+                it.unstable_writes().next().is_none()
+                    && it.covered.clock.recent().len() <= self.cluster.addresses.len()
+                    && it.covered.floor.highest() >= latest
+            };
+            // Slots that have lost writes which others have kept remain a range state of their own.
+            let is_united = holdings.len() <= 1 || !self.losses.are_none();
+            let is_settled = holdings.iter().all(is_settled) && is_united;
             if summary.tombstones > 0 || !is_settled {
                 let least = self.cluster.gateway(node)?.standing().await.ok();
                 let known: Option<Vec<Member>> =

@@ -54,7 +54,7 @@ pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
         if let Some(digest) = cluster.digest(node).await {
             note("holdings", digest.holdings.len());
             for holding in &digest.holdings {
-                note("clock entries", holding.covered.clock.len());
+                note("clock entries", holding.covered.clock.recent().len());
                 note("floors", holding.covered.floor.len());
             }
         }

@@ -1,0 +1,51 @@
+//! Reports merges and differing replicas in the log and the metrics.
+
+use actix::{Context, Handler};
+
+use super::Causality;
+use crate::messages::causality::DigestComputed;
+use crate::messages::mailbox::Mail;
+use crate::metrics::as_gauge;
+
+impl Causality {
+    /// Shows whether a merge is under way; `has_merged` is true if one has just completed.
+    pub(super) fn report_merge(&mut self, has_merged: bool) {
+        let (metrics, is_pending) = (&self.parts.metrics, self.replica.pending_merge().is_some());
+        if is_pending && metrics.merge_pending.get() == 0 {
+            log::info!("merging data that has returned; all owners will be compared in full");
+        }
+        metrics.merge_pending.set(i64::from(is_pending));
+        let entries = as_gauge(self.replica.clock_entries());
+        metrics.clock_entries.set(entries);
+        if has_merged {
+            log::info!("the merge is complete");
+            metrics.merges.inc();
+            self.save();
+        }
+    }
+
+    /// Shows the peers whose digests differ from this replica's.
+    pub(super) fn report_differences(&mut self) {
+        let (metrics, differing) = (&self.parts.metrics, self.replica.differing_peers());
+        let gauge = &metrics.replica_differs;
+        for peer in differing.difference(&self.differing) {
+            log::error!("{peer} has applied the same writes but holds other values; repairing");
+            metrics.digest_mismatches.inc();
+            gauge.with_label_values(&[&peer.to_string()]).set(1);
+        }
+        for peer in self.differing.difference(differing) {
+            // The series is gone already if the peer has left the cluster.
+            let _ = gauge.remove_label_values(&[&peer.to_string()]);
+        }
+        self.differing.clone_from(differing);
+    }
+}
+
+impl Handler<Mail<DigestComputed>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<DigestComputed>, _: &mut Context<Self>) {
+        let DigestComputed(digest) = mail.open();
+        self.replica.set_digest(digest);
+    }
+}

@@ -1,0 +1,77 @@
+//! Values with a deadline.
+//!
+//! A value is *hidden* from the moment that a request's time reaches its deadline. It is *removed*
+//! later, when the cluster agrees that the deadline has passed, and leaves a tombstone with the same
+//! write ID. Counts and digests account for the values in between.
+
+use std::sync::Arc;
+
+use super::Store;
+use crate::core::id::Key;
+use crate::core::sharding::placement::slot_of;
+use crate::core::slots::Slots;
+use crate::core::stamp::Stamp;
+use crate::core::write::{Content, Version, Write, fingerprint};
+
+/// The most values that are removed in one step, while the thread's other actors wait.
+const EXPIRING_AT_ONCE: usize = 10_000;
+
+impl Store {
+    /// Replaces the values whose deadline is at most `upto` by tombstones, or the first of them if
+    /// there are many.
+    pub fn expire(&mut self, upto: Stamp) {
+        for _ in 0..EXPIRING_AT_ONCE {
+            let due = self.expiring.pop_first();
+            let Some((end, key)) = due else {
+                return;
+            };
+            if end > upto {
+                self.expiring.insert((end, key));
+                return;
+            }
+            let slot = slot_of(&key);
+            let kept = Arc::make_mut(&mut self.shelves[usize::from(slot)]);
+            let winner = kept.winners.get_mut(&key);
+            let Some(winner) = winner.filter(|it| it.expires() == Some(end)) else {
+                continue;
+            };
+            let expired = Arc::new(Version {
+                content: Content::Expired(end),
+                ..Version::clone(winner)
+            });
+            let version = std::mem::replace(winner, expired.clone());
+            let [before, after] = [version, expired].map(|version| Write {
+                key: key.clone(),
+                version,
+            });
+            self.discount(slot, &before);
+            self.count(slot, &after);
+        }
+    }
+
+    /// Returns the number of values in `slots` that are hidden at `now` but not removed yet.
+    pub fn hidden(&self, slots: &Slots, now: Stamp) -> u64 {
+        self.expiring_before(now.next(), slots).count() as u64
+    }
+
+    /// Returns a hash of the values in `slots`, omitting those that expire before the given time.
+    pub fn digest(&self, slots: &Slots, expiring_before: Stamp) -> u64 {
+        let summary = self.summary_of(slots);
+        let all = summary.hash.wrapping_add(summary.expiring_hash);
+        let omitted = self.expiring_before(expiring_before, slots);
+        let omitted = omitted.map(|(key, version)| fingerprint(key, Some(version.name)));
+        omitted.fold(all, u64::wrapping_sub)
+    }
+
+    fn expiring_before(
+        &self,
+        time: Stamp,
+        slots: &Slots,
+    ) -> impl Iterator<Item = (&Key, &Version)> {
+        let due = self.expiring.iter().take_while(move |(end, _)| *end < time);
+        due.filter_map(|(end, key)| {
+            let version = self.get(key).filter(|it| it.expires() == Some(*end))?;
+            slots.has(slot_of(key)).then_some((key, &**version))
+        })
+    }
+}

@@ -1,0 +1,163 @@
+//! Reads the checkpoints of format 1, and migrates the last one.
+//!
+//! Format 1 dropped a writer's clock entry once the watermark had passed it, and remembered only
+//! the last write of each writer for a week. The migration rebuilds the clock from those and from
+//! the write IDs of the stored keys. The types here mirror the stored bytes and must not change.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::core::clock::{Clock, Floor};
+use crate::core::cluster::{Cluster, Decision, Removal};
+use crate::core::holding::{Covered, Holding};
+use crate::core::id::Address;
+use crate::core::losses::HistoryBounds;
+use crate::core::name::{Life, Member};
+use crate::core::replica::{Memory, MergeMarks};
+use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::placement::slot_of;
+use crate::core::slots::Slots;
+use crate::core::stamp::Stamp;
+use crate::core::store::Store;
+use crate::core::wire::{Report, Status};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    pub(super) whole: Slots,
+    pub(super) changes: Bytes,
+    member: Member,
+    pub(super) life: Life,
+    time: Stamp,
+    report: StoredReport,
+    stable: Floor,
+    /// `None` if unchanged since the previous checkpoint of the segment.
+    cluster: Option<StoredCluster>,
+    /// `None` if unchanged since the previous checkpoint of the segment.
+    losses: Option<StoredLosses>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredReport {
+    status: Status,
+    wall_ms: u64,
+    closed: Stamp,
+    watermark: Floor,
+    ranges: Vec<StoredRange>,
+    ready: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredRange {
+    slots: Slots,
+    watermark: Floor,
+    clock: Clock,
+    horizon: Floor,
+    joined: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredCluster {
+    /// Each member's generation, and whether it is forgotten.
+    generations: BTreeMap<Address, (Life, bool)>,
+    /// Time, decider and weight of each decision to forget.
+    decisions: BTreeMap<Member, (Stamp, Member, u16)>,
+    removals: BTreeMap<Member, Removal>,
+    maps: (ShardMap, ShardMap),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredLosses {
+    /// The last write of each writer that has left the clocks.
+    last: Clock,
+    /// Writers that ended up to this timestamp may be missing from `last`.
+    since: Stamp,
+    origin: Stamp,
+}
+
+impl Checkpoint {
+    /// Fills in the parts that are unchanged since the previous checkpoint.
+    pub(super) fn after(mut self, previous: Option<Self>) -> Self {
+        if let Some(previous) = previous {
+            self.cluster = self.cluster.or(previous.cluster);
+            self.losses = self.losses.or(previous.losses);
+        }
+        self
+    }
+
+    /// Converts the last checkpoint of a directory, given the keys that the directory holds.
+    pub(super) fn migrate(self, store: &mut Store) -> Option<Memory> {
+        let (cluster, losses) = self.cluster.zip(self.losses)?;
+        let ranges = self.report.ranges.into_iter();
+        let holdings: Vec<Holding> = ranges.map(|it| it.migrate(&losses, store)).collect();
+        // Which tombstones were collected is unknown: any write up to the GC horizon may be one.
+        for holding in &holdings {
+            let entries = holding.covered.clock.recent().iter();
+            let horizon = holding.cut.highest();
+            store.note_collected(&entries.map(|(it, to)| (it, to.min(horizon))).collect());
+        }
+        let report = Report {
+            status: self.report.status,
+            wall_ms: self.report.wall_ms,
+            promise: self.report.closed,
+            floor: self.report.watermark,
+            holdings,
+            ready: self.report.ready,
+        };
+        Some(Memory {
+            member: self.member,
+            life: self.life,
+            time: self.time,
+            report: Arc::new(report),
+            stable: Arc::new(self.stable),
+            cluster: Arc::new(cluster.migrate()),
+            merge_marks: MergeMarks::default(),
+        })
+    }
+}
+
+impl StoredRange {
+    fn migrate(self, losses: &StoredLosses, store: &Store) -> Holding {
+        let keys = store.writes().filter(|it| self.slots.has(slot_of(&it.key)));
+        let keys = keys.map(|write| (write.name().stream, write.name().stamp));
+        let passed = losses.last.iter().chain(keys);
+        let passed = passed.filter(|(writer, to)| *to <= self.watermark.get(&writer.member));
+        let clock: Clock = passed.chain(self.clock.iter()).collect();
+        let has_history = !self.watermark.is_empty();
+        Holding {
+            slots: self.slots,
+            covered: Covered {
+                floor: self.watermark,
+                clock: clock.into(),
+            },
+            cut: self.horizon,
+            joined: self.joined,
+            history: HistoryBounds {
+                origin: Some(losses.origin)
+                    .filter(|_| has_history)
+                    .unwrap_or_default(),
+                untracked_upto: losses.since,
+            },
+        }
+    }
+}
+
+impl StoredCluster {
+    fn migrate(self) -> Cluster {
+        let generations = self.generations.into_iter();
+        let generations = generations.map(|(address, state)| (Member::at(address), state));
+        let decisions = self.decisions.into_iter().map(|(member, (at, by, _))| {
+            // Only an operator's decision comes with a removal mark.
+            let by_operator = self.removals.contains_key(&member);
+            let decision = Decision {
+                at,
+                by,
+                by_operator,
+            };
+            (member, decision)
+        });
+        Cluster::from_parts(generations, decisions.collect(), self.removals, self.maps)
+    }
+}

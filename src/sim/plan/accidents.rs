@@ -1,0 +1,157 @@
+//! Accidents after which data returns: disks, snapshots and forgotten nodes. Also wrong clocks.
+
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::draft::Draft;
+use super::{Fault, Kind, Plan};
+
+/// Adds one to three accidents to a plan with disks. They are drawn from a source of their own, so
+/// the rest of the plan stays the same.
+pub(super) fn with_accidents(plan: Plan) -> Plan {
+    let mut draft = Draft::on(ChaCha8Rng::seed_from_u64(plan.seed ^ 0xACC1), plan);
+    let mut kinds = Kind::OF_ACCIDENTS.to_vec();
+    kinds.shuffle(&mut draft.rng);
+    kinds.truncate(draft.rng.random_range(1..=3));
+    for kind in kinds {
+        draft.plan.kinds.insert(kind);
+        draft.add_accident(kind);
+    }
+    draft.sort();
+    draft.plan
+}
+
+impl Draft {
+    fn add_accident(&mut self, kind: Kind) {
+        let at = self.time(30_000);
+        let end = at + self.rng.random_range(4_000..18_000);
+        self.deletes(at.saturating_sub(900), end);
+        match kind {
+            Kind::EmptyStart => self.add_empty_start(at, end),
+            Kind::OldSnapshot => self.add_old_snapshot(at, end),
+            Kind::ForgottenShard => self.add_forgotten_shard(at, end),
+            Kind::MutualForgetting => self.add_mutual_forgetting(at, end),
+            Kind::CrashDuringMerge => self.add_crash_during_merge(at, end),
+            _ => self.add_wrong_clock(at, end),
+        }
+    }
+
+    fn all_nodes(&self) -> Vec<usize> {
+        (0..usize::from(self.plan.shape.nodes)).collect()
+    }
+
+    fn one_node_or_all(&mut self) -> Vec<usize> {
+        if self.rng.random_bool(0.5) {
+            vec![self.node()]
+        } else {
+            self.all_nodes()
+        }
+    }
+
+    /// Applies a fault that ends each node, `every_ms` apart, and starts each node again.
+    fn restart_each(
+        &mut self,
+        nodes: &[usize],
+        (at, every_ms): (u64, u64),
+        how: fn(usize) -> Fault,
+    ) {
+        for (turn, node) in (0..).zip(nodes) {
+            self.fault(at + turn * every_ms, how(*node));
+            let down_ms = self.rng.random_range(50..400);
+            self.fault(at + turn * every_ms + down_ms, Fault::Start(*node));
+        }
+    }
+
+    fn add_empty_start(&mut self, at: u64, end: u64) {
+        let nodes = self.one_node_or_all();
+        self.restart_each(&nodes, (at, 0), Fault::Unmount);
+        let every_ms = self.rng.random_range(0..1_300);
+        self.restart_each(&nodes, (end, every_ms), Fault::Remount);
+    }
+
+    fn add_old_snapshot(&mut self, at: u64, end: u64) {
+        let nodes = self.one_node_or_all();
+        for node in &nodes {
+            let later = at + self.rng.random_range(0..3_000);
+            self.fault(later, Fault::Snapshot(*node));
+        }
+        let every_ms = self.rng.random_range(0..2) * self.rng.random_range(0..1_300);
+        self.restart_each(&nodes, (end, every_ms), Fault::Restore);
+    }
+
+    /// All owners of a shard are off and are forgotten. Without shards, all nodes but one are.
+    fn add_forgotten_shard(&mut self, at: u64, end: u64) {
+        let owners: Vec<usize> = match &self.plan.shape.shards {
+            Some(shards) => {
+                let shard = self.rng.random_range(0..shards.count);
+                shards.members(shard).collect()
+            }
+            None => self.all_nodes().split_off(1),
+        };
+        let others = self.all_but(&owners);
+        for owner in &owners {
+            self.fault(at, Fault::Crash(*owner));
+            let back = end + self.rng.random_range(0..2_000);
+            self.fault(back, Fault::Start(*owner));
+        }
+        self.forget_all(&others, &owners, (at + 1_000, end));
+    }
+
+    fn add_mutual_forgetting(&mut self, at: u64, end: u64) {
+        let mut side = self.all_nodes();
+        side.shuffle(&mut self.rng);
+        side.truncate(self.rng.random_range(1..side.len()));
+        let others = self.all_but(&side);
+        self.isolate(&side, at, end);
+        self.forget_all(&side, &others, (at + 1_000, end));
+        self.forget_all(&others, &side, (at + 1_000, end));
+    }
+
+    /// A forgotten node returns with writes of its own, and nodes lose power while these merge.
+    fn add_crash_during_merge(&mut self, at: u64, end: u64) {
+        let away = [self.node()];
+        let others = self.all_but(&away);
+        self.isolate(&away, at, end);
+        self.forget_all(&others, &away, (at + 1_000, end));
+        for _ in 0..self.rng.random_range(1..=3) {
+            let (node, later) = (self.node(), end + self.rng.random_range(0..6_000));
+            self.restart_each(&[node], (later, 0), Fault::PowerCut);
+        }
+    }
+
+    /// One clock is wrong by more than twice the allowed drift, and is then corrected.
+    fn add_wrong_clock(&mut self, at: u64, end: u64) {
+        let (node, by_ms) = (self.node(), self.rng.random_range(130_000..200_000));
+        let by_ms = if self.rng.random_bool(0.7) {
+            by_ms
+        } else {
+            -by_ms
+        };
+        self.fault(at, Fault::ClockJump(node, by_ms));
+        self.requests_at(node, at, at + 600);
+        self.fault(end, Fault::ClockJump(node, -by_ms));
+    }
+
+    fn all_but(&self, nodes: &[usize]) -> Vec<usize> {
+        let mut others = self.all_nodes();
+        others.retain(|node| !nodes.contains(node));
+        others
+    }
+
+    fn isolate(&mut self, side: &[usize], at: u64, end: u64) {
+        let nodes = self.all_nodes().into_iter();
+        let groups = nodes.map(|node| u8::from(side.contains(&node))).collect();
+        self.fault(at, Fault::Split(groups));
+        self.fault(end, Fault::Heal);
+    }
+
+    /// An operator has one of `deciders` forget all `targets`, and later adds them again.
+    fn forget_all(&mut self, deciders: &[usize], targets: &[usize], (at, end): (u64, u64)) {
+        let decider = deciders[self.rng.random_range(0..deciders.len())];
+        for target in targets {
+            self.fault(at, Fault::Forget(decider, *target));
+            self.fault(end, Fault::Add(decider, *target));
+        }
+    }
+}
