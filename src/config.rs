@@ -189,7 +189,7 @@ impl Default for Membership {
 pub struct Storage {
     /// In this directory; `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
-    /// The cluster that the directory has to belong to, in lower case.
+    /// The cluster's name in lower case. Peers and a directory with another name are refused.
     pub cluster_name: Option<String>,
     /// What an answer to a write means.
     pub sync: SyncMode,

@@ -34,16 +34,18 @@ use crate::actors::peer_link::{PeerLink, PeerLinkParts};
 use crate::actors::store::{Store, StoreParts};
 use crate::actors::view::{View, ViewParts};
 use crate::config::Settings;
+use crate::core::envelope::{ENVELOPE_MAX_BYTES, NodeIdentity};
 use crate::core::id::Address;
 use crate::core::name::Member;
 use crate::core::sharding::routing::Topology;
 use crate::core::store::PageLimits;
-use crate::core::swim::Identity;
+use crate::core::swim::{DATAGRAM_MAX, Identity};
 use crate::core::view::Membership;
 use crate::disk::{self, Disk, DiskError, Kept};
 use crate::http;
 use crate::http::forward::Forwarder;
 use crate::http::gateway::{Gateway, GatewayParts};
+use crate::http::identity::InboundDatagram;
 use crate::messages::causality::{Await, Drain, Everywhere};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Depth, Edge, Reply};
@@ -63,8 +65,8 @@ const ACCEPT_QUEUE: i32 = 2_048;
 /// Files that are open besides those for clients.
 const OTHER_FILES: usize = 512;
 
-/// The longest datagram that is read; SWIM's are at most 1,400 bytes.
-const DATAGRAM_MAX_BYTES: usize = 2_048;
+/// The receive buffer. It exceeds the longest valid datagram, so a truncated one is too long.
+const DATAGRAM_MAX_BYTES: usize = DATAGRAM_MAX + ENVELOPE_MAX_BYTES + 1;
 
 /// The world around one replica.
 #[derive(Debug)]
@@ -130,6 +132,7 @@ impl Node {
         let (edges, counted) = (graph.of_gateway(), metrics.clone());
         let gateway = Gateway::new(GatewayParts {
             edges,
+            identity: NodeIdentity::new(settings.storage.cluster_name.as_deref(), settings.address),
             routes: topology.clone(),
             directory: beginning.id.map(Into::into),
             limits,
@@ -139,6 +142,7 @@ impl Node {
             metrics: counted,
             uptime,
         });
+        let transport = gateway.seal(world.transport);
 
         store.run(Store::new(StoreParts {
             winners: beginning.winners,
@@ -157,7 +161,7 @@ impl Node {
         let links = PeerLinkParts {
             rules: link_rules(&settings.replication),
             edges: graph.of_links(),
-            transport: world.transport.clone(),
+            transport: transport.clone(),
             metrics: metrics.clone(),
             uptime,
         };
@@ -178,7 +182,7 @@ impl Node {
             topology,
             uptime,
             wall: world.wall.clone(),
-            transport: world.transport.clone(),
+            transport: transport.clone(),
             links: graph.to_broadcaster(),
             called: graph.to_broadcaster(),
             changed: graph.to_causality(),
@@ -197,12 +201,7 @@ impl Node {
             uptime,
             wall: world.wall,
         }));
-        graph.of_node(
-            gateway,
-            world.transport,
-            beginning.disk,
-            &settings.replication,
-        )
+        graph.of_node(gateway, transport, beginning.disk, &settings.replication)
     }
 
     /// Ends all actors at once, as a crash would.
@@ -222,10 +221,18 @@ impl Node {
         Forwarder::new(self.gateway.clone(), self.transport.clone())
     }
 
-    /// A SWIM datagram has arrived. Where too much waits it is dropped: datagrams may get lost.
-    pub fn datagram(&self, bytes: Bytes) {
-        if self.datagrams.offer(SwimDatagram { bytes }).is_err() {
-            log::debug!("a datagram was dropped");
+    /// Handles an inbound datagram; under overload it is dropped. If it is meant for another node
+    /// or cluster, returns the rejection to send back to its source.
+    pub fn datagram(&self, bytes: &Bytes) -> Option<Bytes> {
+        match self.gateway.open_datagram(bytes) {
+            InboundDatagram::Deliver(bytes) => {
+                if self.datagrams.offer(SwimDatagram { bytes }).is_err() {
+                    log::debug!("a datagram was dropped");
+                }
+                None
+            }
+            InboundDatagram::Respond(rejection) => Some(rejection),
+            InboundDatagram::Discard => None,
         }
     }
 
@@ -349,7 +356,7 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     let entrance = move || {
         // Each thread has connections of its own to the other nodes.
         let transport = HttpUdp::without_datagrams(peer_max).connecting_within(connecting);
-        Forwarder::new(gateway.clone(), Rc::new(transport))
+        Forwarder::new(gateway.clone(), gateway.seal(Rc::new(transport)))
     };
     let server = http::server::serve(listener, &settings, entrance).map_err(failed("TCP"))?;
     log::info!("{} listens on {listen}", settings.address);
@@ -433,7 +440,14 @@ async fn receive_datagrams(socket: UdpSocket, node: Rc<Node>) {
     let mut buffer = vec![0; DATAGRAM_MAX_BYTES];
     loop {
         match socket.recv_from(&mut buffer).await {
-            Ok((length, _)) => node.datagram(Bytes::copy_from_slice(&buffer[..length])),
+            Ok((length, source)) => {
+                let bytes = Bytes::copy_from_slice(&buffer[..length]);
+                if let Some(rejection) = node.datagram(&bytes)
+                    && let Err(error) = socket.send_to(&rejection, source).await
+                {
+                    log::debug!("datagram to {source}: {error}");
+                }
+            }
             // The kernel reports here that an earlier datagram was not taken by its receiver.
             Err(error) => log::debug!("a datagram was lost: {error}"),
         }

@@ -6,6 +6,7 @@
 
 use std::fmt::Debug;
 
+use causet::core::envelope::{NodeIdentity, Opened, Rejection};
 use causet::core::metadata::Metadata;
 use causet::core::name::Life;
 use causet::core::swim::Datagram;
@@ -48,11 +49,19 @@ fn check_write(write: Write) {
     }
 }
 
+/// The sender of a rejected message can read the rejection.
+fn check_envelope(bytes: &[u8]) {
+    let address = "10.0.0.1:8090".parse().expect("an address");
+    if let Ok(Opened::Rejected(rejection)) = NodeIdentity::new(Some("prod"), address).open(bytes) {
+        assert_eq!(Rejection::decode(&rejection.encode()), Ok(rejection));
+    }
+}
+
 fuzz_target!(|input: &[u8]| {
     let Some((kind, bytes)) = input.split_first() else {
         return;
     };
-    match kind % 10 {
+    match kind % 11 {
         0 => drop(passes_on::<Heartbeat>(bytes)),
         1 => drop(passes_on::<HeartbeatAnswer>(bytes)),
         2 => check_batch(bytes),
@@ -62,6 +71,7 @@ fuzz_target!(|input: &[u8]| {
         6 => drop(passes_on::<Write>(bytes).map(check_write)),
         7 => drop(passes_on::<Forward>(bytes)),
         8 => drop(passes_on::<ForwardAnswer>(bytes)),
-        _ => drop(Datagram::parse(bytes)),
+        9 => drop(Datagram::parse(bytes)),
+        _ => check_envelope(bytes),
     }
 });

@@ -10,6 +10,7 @@ use std::time::Duration;
 use actix_rt::{System, SystemRunner};
 use bytes::Bytes;
 use causet::config::Settings;
+use causet::core::envelope::{NodeIdentity, Opened};
 use causet::core::id::Address;
 use causet::core::swim::Datagram;
 use causet::core::wire;
@@ -51,6 +52,14 @@ impl Peers {
     }
 }
 
+/// The payload of a message, as its receiver opens it.
+fn payload(to: Address, bytes: &[u8]) -> &[u8] {
+    match NodeIdentity::new(None, to).open(bytes) {
+        Ok(Opened::Accepted(payload)) => payload,
+        other => panic!("not accepted by its receiver: {other:?}"),
+    }
+}
+
 /// What a node sends is understood by every other.
 fn check_sent(call: Call, body: &[u8]) {
     match call {
@@ -67,12 +76,12 @@ fn check_sent(call: Call, body: &[u8]) {
 impl PeerTransport for Peers {
     fn call(
         &self,
-        _: Address,
+        to: Address,
         call: Call,
         body: Bytes,
         _: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
-        check_sent(call, &body);
+        check_sent(call, payload(to, &body));
         let answer = self.0.borrow_mut()[call as usize].pop_front();
         async move {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -81,8 +90,8 @@ impl PeerTransport for Peers {
         .boxed_local()
     }
 
-    fn datagram(&self, _: Address, bytes: Bytes) {
-        Datagram::parse(&bytes).expect("a datagram");
+    fn datagram(&self, to: Address, bytes: Bytes) {
+        Datagram::parse(payload(to, &bytes)).expect("a datagram");
     }
 
     fn disconnect(&self, _: Address) {}

@@ -71,7 +71,7 @@ impl ReplicaArgs {
 const IDLE: [&str; 2] = ["join-sessions-max", "join-session-ms"];
 
 /// Settings about what is on disk.
-const OF_DISKS: [&str; 3] = ["cluster-name", "sync", "sync-interval-ms"];
+const OF_DISKS: [&str; 2] = ["sync", "sync-interval-ms"];
 
 /// Runs until a signal (or the end of standard input, where that is asked for) and the graceful stop after it.
 pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {

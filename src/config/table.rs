@@ -179,7 +179,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Origins of web pages whose scripts may ask this replica, such as https://example.org, comma-separated; * for all"),
     text!("log", "CAUSET_LOG", Log, "What to log: LEVEL or MODULE=LEVEL, comma-separated; levels off, error, warn, info, debug, trace"),
     text!("data-dir", "CAUSET_DATA_DIR", Directory, "Directory in which this replica keeps what it has; it is made if there is none"),
-    text!("cluster-name", "CAUSET_CLUSTER_NAME", ClusterName, "Name that the data directory keeps, such as staging; a directory with another name is refused"),
+    text!("cluster-name", "CAUSET_CLUSTER_NAME", ClusterName, "Name of the cluster, such as staging; peers and data directories with another name are refused"),
     text!("sync", "CAUSET_SYNC", Sync, "When a write counts as saved: always (the disk has it), interval (the system has it, the disk soon), never (the system has it)"),
     number!("sync-interval-ms", "SYNC_INTERVAL_MS", Millis, 1..=DAY_MS, Wide storage.sync_interval_ms, "How much a power cut may take with sync = interval"),
 

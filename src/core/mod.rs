@@ -8,6 +8,7 @@
 pub mod causal_buffer;
 pub mod clock;
 pub mod cluster;
+pub mod envelope;
 pub mod everybody;
 pub mod holding;
 mod host;

@@ -16,6 +16,7 @@ const EVERY_MS: Millis = 60_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Message,
+    Datagram,
     Member,
 }
 
@@ -40,6 +41,13 @@ impl Complaints {
         if self.may_make(Kind::Message, peer, self.uptime.now()) {
             let (name, peer) = (call.name(), name_of(peer));
             log::warn!("a {name} from {peer} is not understood: {error}");
+        }
+    }
+
+    /// A datagram had no valid envelope.
+    pub(super) fn about_datagram(&self, total: u64, error: &WireError) {
+        if self.may_make(Kind::Datagram, None, self.uptime.now()) {
+            log::warn!("{total} SWIM datagrams refused so far, the last because: {error}");
         }
     }
 

@@ -2,6 +2,7 @@
 //!
 //! A simulation uses the same gateway in place of HTTP.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +15,11 @@ use super::answer::Problem;
 use super::budget::Budget;
 use super::complaints::Complaints;
 use super::forward;
+use super::identity::{IdentityCheck, InboundDatagram};
 use super::internal::PeerProblem;
 use super::shard;
 use crate::config::Limits;
+use crate::core::envelope::NodeIdentity;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::metadata::Metadata;
 use crate::core::name::Name;
@@ -38,7 +41,8 @@ use crate::messages::view::{
 };
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::Uptime;
-use crate::transport::Call;
+use crate::transport::sealed::SealedTransport;
+use crate::transport::{Call, PeerTransport};
 
 /// Edges into the actor graph from outside.
 #[derive(Debug, Clone)]
@@ -80,6 +84,8 @@ pub struct GatewayEdges {
 pub struct GatewayParts {
     /// Into the actor graph.
     pub edges: GatewayEdges,
+    /// The cluster and address that peer messages must name.
+    pub identity: NodeIdentity,
     /// What requests are routed by.
     pub routes: ShownTopology,
     /// Tells this replica's data directory from all others but its copies, if it has one.
@@ -107,6 +113,7 @@ pub struct Gateway {
     client_bodies: Budget,
     peer_bodies: Budget,
     complaints: Complaints,
+    identity: IdentityCheck,
 }
 
 #[expect(clippy::missing_errors_doc, reason = "an error names itself")]
@@ -118,6 +125,11 @@ impl Gateway {
             client_bodies: Budget::with_limit(parts.limits.bodies_max_bytes),
             peer_bodies: Budget::with_limit(parts.limits.bodies_max_bytes),
             complaints: Complaints::new(parts.uptime),
+            identity: IdentityCheck::new(
+                parts.identity.clone(),
+                parts.metrics.clone(),
+                parts.uptime,
+            ),
             parts,
         }
     }
@@ -301,11 +313,33 @@ impl Gateway {
         self.ask(&self.parts.edges.standing, read).await
     }
 
-    /// Answers a peer's message.
+    /// Wraps a transport so that its messages carry this node's envelope.
+    pub(crate) fn seal(&self, transport: Rc<dyn PeerTransport>) -> Rc<dyn PeerTransport> {
+        let sender = Rc::new(self.identity.clone());
+        Rc::new(SealedTransport::new(transport, sender))
+    }
+
+    /// Checks the envelope of a datagram.
+    pub(crate) fn open_datagram(&self, bytes: &Bytes) -> InboundDatagram {
+        self.identity.open_datagram(bytes).unwrap_or_else(|error| {
+            let malformed = &self.parts.metrics.peer_messages_malformed;
+            let malformed = malformed.with_label_values(&["swim"]);
+            malformed.inc();
+            self.complaints.about_datagram(malformed.get(), &error);
+            InboundDatagram::Discard
+        })
+    }
+
+    /// Answers a peer's message, which is still in its envelope.
     ///
     /// # Errors
     /// [`PeerProblem`]; the message has changed nothing.
     pub async fn peer_call(&self, call: Call, body: &[u8]) -> Result<Bytes, PeerProblem> {
+        let body = self.identity.open_call(body).inspect_err(|problem| {
+            if matches!(problem, PeerProblem::NotUnderstood(_)) {
+                self.count_malformed(call);
+            }
+        })?;
         match call {
             Call::Heartbeat => {
                 let heartbeat: Heartbeat = self.understand(call, body)?;
@@ -390,6 +424,7 @@ impl Gateway {
             let gauge = self.parts.metrics.body_bytes.with_label_values(&[whose]);
             gauge.set(as_gauge(budget.held()));
         }
+        self.identity.update_gauge();
         self.parts.metrics.to_text()
     }
 }

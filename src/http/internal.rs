@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::answer::Problem;
 use super::gateway::Gateway;
+use crate::core::envelope::Rejection;
 use crate::core::wire::WireError;
 use crate::messages::mailbox::Refused;
 use crate::transport::Call;
@@ -15,6 +16,9 @@ pub enum PeerProblem {
     /// It is no message of this protocol.
     #[error(transparent)]
     NotUnderstood(#[from] WireError),
+    /// It is meant for another node or cluster.
+    #[error("{0}")]
+    Rejected(Box<Rejection>),
     /// Nobody has taken it.
     #[error(transparent)]
     Refused(#[from] Refused),
@@ -38,6 +42,9 @@ pub(super) async fn answer(
             gateway.complaints().about_message(call, peer, &error);
             let detail = error.to_string();
             Err(Problem::BadPeerMessage { detail })
+        }
+        Err(PeerProblem::Rejected(rejection)) => {
+            Ok(HttpResponse::MisdirectedRequest().body(rejection.encode()))
         }
         Err(PeerProblem::Refused(refused)) => Err(refused.into()),
     }

@@ -12,6 +12,7 @@ mod cors;
 mod export;
 pub mod forward;
 pub mod gateway;
+pub(crate) mod identity;
 pub mod internal;
 mod kvs;
 mod list;

@@ -18,6 +18,7 @@ use self::state::State;
 use self::transport::Transport;
 use crate::core::id::Address;
 use crate::http::forward::Forwarder;
+use crate::http::internal::PeerProblem;
 use crate::node::Node;
 use crate::transport::{Call, CallError, PeerTransport};
 
@@ -241,7 +242,10 @@ impl Network {
             // Its process is gone: nobody can tell what it has done.
             return Err(CallError::BrokenOff("connection reset".to_owned()));
         }
-        answer.map_err(|_| CallError::Refused(503))
+        answer.map_err(|problem| match problem {
+            PeerProblem::Rejected(rejection) => CallError::Rejected(rejection),
+            PeerProblem::NotUnderstood(_) | PeerProblem::Refused(_) => CallError::Refused(503),
+        })
     }
 
     async fn call(
@@ -275,9 +279,12 @@ impl Network {
 
     async fn send(self, from: Address, to: Address, bytes: Bytes) {
         self.travel(from, to, "datagram", &bytes).await;
-        if let Some(node) = self.node(to) {
-            node.datagram(bytes);
-        }
+        let Some(rejection) = self.node(to).and_then(|node| node.datagram(&bytes)) else {
+            return;
+        };
+        self.travel(to, from, "datagram", &rejection).await;
+        let response = self.node(from).and_then(|node| node.datagram(&rejection));
+        assert!(response.is_none(), "a rejection is never answered");
     }
 }
 

@@ -13,6 +13,7 @@ use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
 
 use super::{Call, CallError, PeerTransport};
+use crate::core::envelope::Rejection;
 use crate::core::id::Address;
 
 /// Idle connections are closed by this side before the peer's server would, or a request would now
@@ -24,6 +25,9 @@ const CONNECTING: Duration = Duration::from_secs(5);
 
 /// A host may have moved; a name is looked up again when so much time has passed.
 const LOOKED_UP_EVERY: Duration = Duration::from_secs(1);
+
+/// 421 Misdirected Request: the status of a response whose body is a [`Rejection`].
+const MISDIRECTED: u16 = 421;
 
 /// Where a host was found.
 #[derive(Debug, Clone, Copy)]
@@ -137,6 +141,10 @@ impl PeerTransport for HttpUdp {
             let bytes = bytes.map_err(|error| CallError::BrokenOff(error.to_string()))?;
             match answer.status().as_u16() {
                 200 => Ok(bytes),
+                MISDIRECTED => Err(match Rejection::decode(&bytes) {
+                    Ok(rejection) => CallError::Rejected(Box::new(rejection)),
+                    Err(_) => CallError::Refused(MISDIRECTED),
+                }),
                 status => Err(CallError::Refused(status)),
             }
         };

@@ -4,6 +4,7 @@
 //! run over a simulated one. The node's own implementation is HTTP for calls and UDP for datagrams.
 
 pub mod http_udp;
+pub mod sealed;
 
 use std::fmt;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 
+use crate::core::envelope::Rejection;
 use crate::core::id::Address;
 
 /// What a call asks of a peer; names the route below `/internal/v1/`.
@@ -56,13 +58,16 @@ pub enum CallError {
     /// The peer answered with this HTTP status; it has not acted on the call.
     #[error("refused with status {0}")]
     Refused(u16),
+    /// The call reached another node or cluster than it was meant for; nothing was applied.
+    #[error("rejected: {0}")]
+    Rejected(Box<Rejection>),
 }
 
 impl CallError {
     /// Whether the peer may have acted on the call all the same.
     pub fn may_have_acted(&self) -> bool {
         match self {
-            Self::Unreachable(_) | Self::Refused(_) => false,
+            Self::Unreachable(_) | Self::Refused(_) | Self::Rejected(_) => false,
             Self::BrokenOff(_) | Self::TimedOut(_) => true,
         }
     }

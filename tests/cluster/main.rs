@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod cut_and_heal;
+mod identity;
 mod keys;
 mod killed;
 mod made_up;

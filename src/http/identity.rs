@@ -1,0 +1,127 @@
+//! Opens the envelopes of inbound peer messages, and reports rejections in the log and the metrics.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+
+use super::internal::PeerProblem;
+use crate::core::envelope::{
+    Direction, NodeIdentity, Opened, RecentRejections, RejectedPeer, Rejection,
+};
+use crate::core::wire::WireError;
+use crate::metrics::Metrics;
+use crate::time::Uptime;
+use crate::transport::sealed::Sender;
+
+/// What to do with an inbound datagram.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum InboundDatagram {
+    /// Pass this payload to the membership protocol.
+    Deliver(Bytes),
+    /// Send this rejection back to the datagram's source.
+    Respond(Bytes),
+    /// Nothing.
+    Discard,
+}
+
+/// The identity check of one node. Clones share their state.
+#[derive(Debug, Clone)]
+pub(super) struct IdentityCheck {
+    identity: NodeIdentity,
+    metrics: Metrics,
+    uptime: Uptime,
+    reports: Arc<Mutex<Reports>>,
+}
+
+#[derive(Debug, Default)]
+struct Reports {
+    recent: RecentRejections,
+    /// The series that the gauge has now.
+    exported: BTreeSet<RejectedPeer>,
+}
+
+impl IdentityCheck {
+    pub(super) fn new(identity: NodeIdentity, metrics: Metrics, uptime: Uptime) -> Self {
+        Self {
+            identity,
+            metrics,
+            uptime,
+            reports: Arc::default(),
+        }
+    }
+
+    /// Returns the payload of a call that is meant for this node.
+    pub(super) fn open_call<'a>(&self, body: &'a [u8]) -> Result<&'a [u8], PeerProblem> {
+        match self.identity.open(body)? {
+            Opened::Accepted(payload) => Ok(payload),
+            Opened::Rejected(rejection) => {
+                self.note(&rejection, Direction::Inbound);
+                Err(PeerProblem::Rejected(Box::new(rejection)))
+            }
+            Opened::Returned(_) | Opened::Stray => {
+                Err(WireError::Inconsistent("a rejection in place of a call").into())
+            }
+        }
+    }
+
+    pub(super) fn open_datagram(&self, bytes: &Bytes) -> Result<InboundDatagram, WireError> {
+        Ok(match self.identity.open(bytes)? {
+            Opened::Accepted(payload) => InboundDatagram::Deliver(bytes.slice_ref(payload)),
+            Opened::Rejected(rejection) => {
+                self.note(&rejection, Direction::Inbound);
+                InboundDatagram::Respond(rejection.encode().into())
+            }
+            Opened::Returned(rejection) => {
+                self.note_returned(&rejection);
+                InboundDatagram::Discard
+            }
+            Opened::Stray => InboundDatagram::Discard,
+        })
+    }
+
+    /// Brings `causet_peer_refused` up to date. Called before each scrape, so it needs no timer.
+    pub(super) fn update_gauge(&self) {
+        let mut reports = self.reports();
+        let reported = reports.recent.reported(self.uptime.now());
+        let gauge = &self.metrics.peer_refused;
+        for ended in reports.exported.difference(&reported) {
+            // The series is gone either way.
+            let _ = gauge.remove_label_values(&labels(ended));
+        }
+        for peer in &reported {
+            gauge.with_label_values(&labels(peer)).set(1);
+        }
+        reports.exported = reported;
+    }
+
+    fn note(&self, rejection: &Rejection, direction: Direction) {
+        let now = self.uptime.now();
+        if !self.reports().recent.record(rejection, direction, now) {
+            return;
+        }
+        match direction {
+            Direction::Inbound => log::warn!("refused a peer message: {rejection}"),
+            Direction::Outbound => log::warn!("a message of this node was refused: {rejection}"),
+        }
+    }
+
+    fn reports(&self) -> MutexGuard<'_, Reports> {
+        // The reports are only diagnostics, so they stay usable after a panic.
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Sender for IdentityCheck {
+    fn identity(&self) -> &NodeIdentity {
+        &self.identity
+    }
+
+    fn note_returned(&self, rejection: &Rejection) {
+        self.note(rejection, Direction::Outbound);
+    }
+}
+
+fn labels(rejected: &RejectedPeer) -> [&str; 3] {
+    [&rejected.peer, rejected.reason.name(), &rejected.found]
+}

@@ -1,0 +1,69 @@
+//! A transport that puts every outgoing call and datagram into an envelope.
+
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
+use futures::{FutureExt, TryFutureExt};
+
+use super::{Call, CallError, PeerTransport};
+use crate::core::envelope::{NodeIdentity, Rejection};
+use crate::core::id::Address;
+
+/// The node on whose behalf a [`SealedTransport`] sends.
+pub trait Sender: fmt::Debug {
+    /// The identity that its envelopes carry.
+    fn identity(&self) -> &NodeIdentity;
+
+    /// Reports that one of its messages was rejected.
+    fn note_returned(&self, rejection: &Rejection);
+}
+
+/// Seals messages and passes them to another transport. Clones share that transport.
+#[derive(Debug, Clone)]
+pub struct SealedTransport {
+    inner: Rc<dyn PeerTransport>,
+    sender: Rc<dyn Sender>,
+}
+
+impl SealedTransport {
+    /// Sends over `inner` in the name of `sender`.
+    pub fn new(inner: Rc<dyn PeerTransport>, sender: Rc<dyn Sender>) -> Self {
+        Self { inner, sender }
+    }
+
+    fn seal(&self, to: Address, payload: &[u8]) -> Bytes {
+        self.sender.identity().seal(to, payload).into()
+    }
+}
+
+impl PeerTransport for SealedTransport {
+    fn call(
+        &self,
+        to: Address,
+        call: Call,
+        body: Bytes,
+        timeout: Duration,
+    ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
+        let response = self.inner.call(to, call, self.seal(to, &body), timeout);
+        let transport = self.clone();
+        let note = move |error: &CallError| {
+            if let CallError::Rejected(rejection) = error {
+                transport.sender.note_returned(rejection);
+                // A pooled connection would keep leading to the wrong node after DNS is corrected.
+                transport.disconnect(to);
+            }
+        };
+        response.inspect_err(note).boxed_local()
+    }
+
+    fn datagram(&self, to: Address, bytes: Bytes) {
+        self.inner.datagram(to, self.seal(to, &bytes));
+    }
+
+    fn disconnect(&self, to: Address) {
+        self.inner.disconnect(to);
+    }
+}
