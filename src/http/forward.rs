@@ -18,17 +18,19 @@ use futures::FutureExt;
 use tokio::time::Instant;
 
 use super::answer::{Problem, json};
+use super::conditional::{asks_conditionally, is_conditional};
 use super::gateway::Gateway;
 use super::kvs;
 use super::list;
 use super::pieces;
 use crate::core::id::{Address, ShardId};
 use crate::core::sharding::map::MapId;
-use crate::core::sharding::routing::Topology;
+use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::wire::{
     self, Asked, Forward, ForwardAnswer, KvsAnswer, KvsRequest, ListRequest, Status,
 };
 use crate::messages::causality::{DigestReport, Refusal};
+use crate::messages::mailbox::Refused;
 use crate::transport::{Call, CallError, PeerTransport};
 
 /// How often the map may turn out to be another one while one request is on its way.
@@ -49,12 +51,18 @@ const BEHIND_MS: u64 = 500;
 /// How long a request that is on its way to another node when this one stops may still be answered, in milliseconds.
 const LAST_FORWARDS_MS: u64 = 100;
 
+/// How long a conditional write waits at its owner for dependencies if the client stated no wait.
+/// It cannot fail over to an owner that has them, so it waits for a push that is still in flight.
+const CONDITIONAL_WAIT_MS: u64 = 100;
+
 /// What asking one node has come to.
 enum Attempt {
     /// This is the answer.
     Answered(ForwardAnswer),
     /// It was not done there; somebody else may be asked.
     NotDone,
+    /// The node is too busy to take the call; nothing was applied.
+    Overloaded,
     /// Nobody can tell whether it was done there.
     Unknown,
 }
@@ -91,6 +99,10 @@ impl Forwarder {
         let wait_ms = request.wait_ms.unwrap_or(limits.wait_default_ms);
         // However often it is routed anew, its client waits once.
         let until = Instant::now() + Duration::from_millis(wait_ms.min(limits.wait_max_ms));
+        let conditional_wait_ms = match request.wait_ms {
+            Some(_) => 0,
+            None => CONDITIONAL_WAIT_MS.min(limits.wait_max_ms),
+        };
         let mut own = None;
         for _ in 0..MAPS_MAX {
             let topology = self.gateway.topology();
@@ -114,7 +126,13 @@ impl Forwarder {
         if self.gateway.topology().is_removed() {
             return Err(Problem::Refused(Refusal::Removed));
         }
-        let answered = self.ask_in_turn(&Asked::Kvs(request), until).await;
+        let answered = if is_conditional(&request) {
+            let wait_ms = || left_ms(until).max(conditional_wait_ms);
+            let question = || Asked::Kvs(request.clone()).waiting(wait_ms());
+            self.ask_members(OwnerChoice::First, question).await
+        } else {
+            self.ask_in_turn(&Asked::Kvs(request), until).await
+        };
         let answered = answered.and_then(relayed);
         // If nobody else can answer, that is what is to be told.
         answered.map_err(|problem| match (problem, own) {
@@ -130,7 +148,9 @@ impl Forwarder {
         until: Instant,
     ) -> Result<ForwardAnswer, Problem> {
         let ask = |until: Option<Instant>| {
-            self.ask_members(move || request.clone().waiting(until.map_or(0, left_ms)))
+            self.ask_members(self.next_turn(), move || {
+                request.clone().waiting(until.map_or(0, left_ms))
+            })
         };
         // First somebody who can do it at once is looked for.
         match ask(None).await? {
@@ -153,14 +173,25 @@ impl Forwarder {
                 return Ok(report.summary.keys);
             }
         }
-        match self.ask_members(|| Asked::KeyCount(shard)).await? {
+        match self
+            .ask_members(self.next_turn(), || Asked::KeyCount(shard))
+            .await?
+        {
             ForwardAnswer::Keys(keys) => Ok(keys),
             _ => Err(Problem::CannotForward { unknown: false }),
         }
     }
 
+    fn next_turn(&self) -> OwnerChoice {
+        OwnerChoice::Rotating(self.turn.replace(self.turn.get().wrapping_add(1)))
+    }
+
     /// Asks members of a shard until this node stops.
-    async fn ask_members(&self, question: impl Fn() -> Asked) -> Result<ForwardAnswer, Problem> {
+    async fn ask_members(
+        &self,
+        choice: OwnerChoice,
+        question: impl Fn() -> Asked,
+    ) -> Result<ForwardAnswer, Problem> {
         let stopping = Problem::Refused(Refusal::Stopping);
         if *self.gateway.stopping().get() {
             return Err(stopping);
@@ -168,7 +199,7 @@ impl Forwarder {
         let is_repeatable = question().is_repeatable();
         tokio::select! {
             biased;
-            answer = self.ask_each_member(question) => answer,
+            answer = self.ask_each_member(choice, question) => answer,
             () = self.until_stopped() => Err(if is_repeatable {
                 stopping
             } else {
@@ -186,10 +217,9 @@ impl Forwarder {
     /// it was given time has the last word, or the client would wait as long for each. `question` is made anew for each, since time passes.
     async fn ask_each_member(
         &self,
+        choice: OwnerChoice,
         question: impl Fn() -> Asked,
     ) -> Result<ForwardAnswer, Problem> {
-        let turn = self.turn.get();
-        self.turn.set(turn.wrapping_add(1));
         let mut tried = BTreeSet::new();
         let mut refusal = None;
         let mut other_maps = 0;
@@ -201,7 +231,7 @@ impl Forwarder {
                 return Err(Problem::Refused(Refusal::Moved));
             }
             let shard = shard_of(&ask, &topology);
-            let mut candidates = topology.candidates(shard, turn).into_iter();
+            let mut candidates = topology.candidates(shard, choice).into_iter();
             let Some(node) = candidates.find(|node| !tried.contains(node)) else {
                 break;
             };
@@ -209,7 +239,7 @@ impl Forwarder {
             match self.attempt(node, &ask, &topology).await {
                 Attempt::Answered(ForwardAnswer::Kvs(answer)) if is_refusal(&answer) => {
                     refusal.get_or_insert(ForwardAnswer::Kvs(answer));
-                    if wait_of(&ask) > 0 {
+                    if wait_of(&ask) > 0 || !choice.fails_over_on_refusal() {
                         break;
                     }
                 }
@@ -226,7 +256,11 @@ impl Forwarder {
                         tried.clear();
                     }
                 }
+                Attempt::Overloaded if !choice.fails_over_on_refusal() => {
+                    return Err(Problem::OVERLOADED);
+                }
                 Attempt::Answered(ForwardAnswer::NotServing | ForwardAnswer::NotKept)
+                | Attempt::Overloaded
                 | Attempt::NotDone => {}
                 Attempt::Answered(answer) => return Ok(answer),
                 Attempt::Unknown if ask.is_repeatable() => {}
@@ -260,7 +294,7 @@ impl Forwarder {
                 self.gateway.count_malformed(Call::Forward);
                 ("malformed", Attempt::Unknown)
             }
-            // Too much waits there.
+            Err(CallError::Refused(503)) => ("refused", Attempt::Overloaded),
             Err(CallError::Refused(_)) => ("refused", Attempt::NotDone),
             Err(error) => {
                 log::debug!("forwarding to {node}: {error}");
@@ -376,6 +410,10 @@ pub(super) async fn answer(forward: Forward, gateway: &Gateway) -> ForwardAnswer
     }
     match gateway.status().await {
         Ok(Status::Serving) => {}
+        // `NotServing` would send the write to the next owner, while this one takes others.
+        Err(Refused::Full) if asks_conditionally(&forward.ask) => {
+            return ForwardAnswer::Kvs(to_answer(Problem::OVERLOADED.into_response()));
+        }
         Ok(_) | Err(_) => return ForwardAnswer::NotServing,
     }
     let repeatable = forward.ask.is_repeatable();

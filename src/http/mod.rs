@@ -7,6 +7,7 @@ mod answer;
 mod body;
 mod budget;
 mod complaints;
+mod conditional;
 mod connection;
 mod cors;
 mod export;

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod conditional;
 mod cut_and_heal;
 mod identity;
 mod keys;

@@ -19,6 +19,24 @@ pub struct Topology {
     pub silent: Vec<Address>,
 }
 
+/// How a forwarded request chooses among the owners of its shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OwnerChoice {
+    /// Any owner will do. Requests start at different owners by this counter, to spread the load.
+    Rotating(usize),
+    /// The first reachable owner in address order. An owner checks a conditional write against its
+    /// own versions only, so racing conditional writes have one winner only if they meet there.
+    First,
+}
+
+impl OwnerChoice {
+    /// Whether the next owner is tried after a serving owner has refused the request, for unmet
+    /// dependencies or overload. An unreachable or non-serving owner is always skipped.
+    pub fn fails_over_on_refusal(self) -> bool {
+        matches!(self, Self::Rotating(_))
+    }
+}
+
 impl Topology {
     /// The members of a shard that are in the view, sorted; `None` if there is no such shard.
     pub fn members(&self, shard: ShardId) -> Option<Vec<Address>> {
@@ -37,13 +55,14 @@ impl Topology {
         self.map.keeps(Member::at(self.own), shard)
     }
 
-    /// Whom to ask about a shard that others keep, in this order, which begins with a different one for each `turn`, so that askers
-    /// spread. Who does not answer is not asked.
-    pub fn candidates(&self, shard: ShardId, turn: usize) -> Vec<Address> {
+    /// The reachable owners of a shard other than this node, in the order in which to try them.
+    pub fn candidates(&self, shard: ShardId, choice: OwnerChoice) -> Vec<Address> {
         let members = self.members(shard).unwrap_or_default().into_iter();
         let others = members.filter(|node| *node != self.own && self.answers(*node));
         let mut candidates: Vec<Address> = others.collect();
-        if !candidates.is_empty() {
+        if let OwnerChoice::Rotating(turn) = choice
+            && !candidates.is_empty()
+        {
             let first = turn % candidates.len();
             candidates.rotate_left(first);
         }
@@ -90,18 +109,29 @@ mod tests {
     #[test]
     fn askers_take_turns_and_never_ask_the_silent_or_themselves() {
         let topology = topology(&[1, 2, 3, 4, 5, 6, 7], &[4]);
-        let asked = |turn| topology.candidates(S1, turn);
+        let asked = |turn| topology.candidates(S1, OwnerChoice::Rotating(turn));
         assert_eq!(asked(0), addresses(&[2, 6]));
         assert_eq!(asked(1), addresses(&[6, 2]));
         assert_eq!(asked(2), asked(0));
-        assert_eq!(topology.candidates(S0, 0), addresses(&[3, 5, 7]));
+        assert_eq!(
+            topology.candidates(S0, OwnerChoice::Rotating(0)),
+            addresses(&[3, 5, 7])
+        );
         assert!(topology.answers(member(2).address()) && !topology.answers(member(4).address()));
+    }
+
+    #[test]
+    fn conditional_writes_try_the_reachable_owners_in_address_order() {
+        let all = [1, 2, 3, 4, 5, 6, 7];
+        let asked = |silent| topology(&all, silent).candidates(S1, OwnerChoice::First);
+        assert_eq!(asked(&[]), addresses(&[2, 4, 6]));
+        assert_eq!(asked(&[2]), addresses(&[4, 6]));
     }
 
     #[test]
     fn a_shard_that_nobody_in_the_view_keeps_has_nobody_to_ask() {
         let topology = topology(&[1, 3], &[]);
-        assert!(topology.candidates(S1, 7).is_empty());
+        assert!(topology.candidates(S1, OwnerChoice::Rotating(7)).is_empty());
         assert!(!topology.answers(member(2).address()));
     }
 }

@@ -1,0 +1,84 @@
+//! Conditional writes that one node forwards meet at one owner.
+//!
+//! In these clusters node 0 is the entry node, and nodes 1, 3 and 5 own the other shard.
+
+use std::time::Duration;
+
+use causet::core::id::Key;
+use causet::core::wire::{KvsMethod, KvsRequest};
+use futures::future::join_all;
+
+use crate::keys::{keys_of, settle, with_keys};
+use crate::simulation::{Cluster, request, run};
+
+/// A PUT that is done only if the key is as it was `read`.
+fn put_if(key: &str, read: &str) -> KvsRequest {
+    KvsRequest {
+        body: format!(r#"{{"value":2,"if-unchanged":{read}}}"#).into(),
+        ..request(KvsMethod::Put, key, "null")
+    }
+}
+
+/// Four clients race to create each of 20 keys of the other shard; exactly one must win each race.
+async fn race(cluster: &Cluster) {
+    let topology = cluster.nodes[0].gateway().topology();
+    let is_remote = |key: &String| !topology.is_own(topology.map.shard_of(&Key::new(key).unwrap()));
+    let entry = cluster.nodes[0].forwarder();
+    for key in (0..).map(|n| format!("race{n}")).filter(is_remote).take(20) {
+        let responses = join_all((0..4).map(|_| entry.kvs(put_if(&key, "null")))).await;
+        let mut statuses: Vec<u16> = responses.iter().map(|it| it.status).collect();
+        statuses.sort_unstable();
+        assert_eq!(statuses, [201, 409, 409, 409], "{key}");
+    }
+}
+
+#[test]
+fn racing_creates_through_one_node_have_one_winner() {
+    run(async { race(&with_keys(2).await.0).await });
+}
+
+#[test]
+fn with_the_first_owner_down_the_next_one_decides() {
+    run(async {
+        let (mut cluster, _) = with_keys(2).await;
+        cluster.crash(1);
+        race(&cluster).await;
+    });
+}
+
+#[test]
+fn a_refusal_by_the_first_owner_is_final_only_for_conditional_writes() {
+    run(async {
+        let (cluster, _) = with_keys(2).await;
+        let key = keys_of(&cluster, 1).remove(0);
+        cluster.part(1, 3);
+        cluster.part(1, 5);
+        let (_, written) = cluster.ask_for(3, KvsMethod::Put, &key, "null").await;
+        let (status, body) = cluster.answer(0, put_if(&key, &written)).await;
+        assert_eq!(status, 503, "{body}");
+        assert!(body.get("missing").is_some(), "{body}");
+        let (status, written) = cluster.ask_for(0, KvsMethod::Put, &key, &written).await;
+        assert_eq!(status, 200);
+
+        cluster.network.heal();
+        settle().await;
+        assert_eq!(cluster.answer(0, put_if(&key, &written)).await.0, 200);
+    });
+}
+
+#[test]
+fn a_conditional_write_waits_for_a_push_in_flight_unless_the_client_declines() {
+    run(async {
+        let (cluster, _) = with_keys(2).await;
+        let key = keys_of(&cluster, 1).remove(0);
+        let delay = Duration::from_millis(40);
+        cluster.network.slow_down(cluster.addresses[3], delay);
+        let (_, written) = cluster.ask_for(3, KvsMethod::Put, &key, "null").await;
+        let impatient = KvsRequest {
+            wait_ms: Some(0),
+            ..put_if(&key, &written)
+        };
+        assert_eq!(cluster.answer(0, impatient).await.0, 503);
+        assert_eq!(cluster.answer(0, put_if(&key, &written)).await.0, 200);
+    });
+}
