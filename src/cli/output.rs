@@ -39,6 +39,9 @@ pub(super) enum Tone {
 pub(super) struct Colours(bool);
 
 impl Colours {
+    #[cfg(test)]
+    pub(super) const NONE: Self = Self(false);
+
     /// On a terminal that knows them, unless `NO_COLOR` is set.
     pub(super) fn of_stdout(variables: &Variables) -> Self {
         let dumb = variables

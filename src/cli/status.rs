@@ -7,6 +7,7 @@ mod found;
 mod look;
 mod metrics;
 mod reach;
+mod refusals;
 mod show;
 mod verdict;
 
@@ -42,7 +43,7 @@ pub(super) struct StatusArgs {
 }
 
 const AFTER: &str = "\
-The first line says whether all is well, and if not, what to do next. DELETES are those that are kept for replicas that may lack them; STORE is what keys and values take, MEMORY all that the process does.
+The first line says whether all is well, and if not, what to do next. A line that starts with \"warning:\" does not change that. DELETES are those that are kept for replicas that may lack them; STORE is what keys and values take, MEMORY all that the process does.
 
 Exit codes: 0 all is well, 1 it is not, or nobody answers, 2 bad arguments.";
 

@@ -5,6 +5,7 @@
 mod cluster;
 mod demo;
 mod export;
+mod foreign_cluster;
 mod forget;
 mod health;
 mod help;

@@ -3,7 +3,7 @@
 use super::look::{Answers, Told};
 use super::metrics::Metrics;
 use super::reach::{Lack, now_ms};
-use super::verdict::{Problem, problems};
+use super::verdict::{Problem, problems, warnings};
 use crate::cli::ask::{Member, Standing};
 use crate::core::id::Address;
 
@@ -24,6 +24,8 @@ pub(super) struct Found {
     pub(super) stable_age: Option<u64>,
     /// What is not well, the worst first.
     pub(super) problems: Vec<Problem>,
+    /// Conditions that deserve attention but leave the cluster well.
+    pub(super) warnings: Vec<Problem>,
 }
 
 /// One replica, as far as it is known.
@@ -96,16 +98,18 @@ impl From<Answers> for Found {
             from_afar: replicas.iter().any(seen) && !others.any(answer),
             stable_age,
             problems: Vec::new(),
+            warnings: Vec::new(),
             replicas,
         };
         found.problems = problems(&found);
+        found.warnings = warnings(&found);
         found
     }
 }
 
 impl Answers {
     /// What the replica at this address has said, if it did.
-    fn of(&self, address: Address) -> Option<&Told> {
+    pub(super) fn of(&self, address: Address) -> Option<&Told> {
         let mut all = self.standing.nodes.iter().zip(&self.told);
         let (_, told) = all.find(|(member, _)| member.socket_address == address)?;
         told.as_ref()

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::found::Found;
 use super::metrics::Metrics;
 use super::reach::{Digest, Lack};
+use super::refusals::foreign_peers;
 use crate::cli::ask::{Member, Standing, ask, parsed, read, shown};
 use crate::cli::probe::Answer;
 use crate::verify::Node;
@@ -60,6 +61,7 @@ pub(super) async fn look(node: &Node) -> Result<Found, String> {
     let members = standing.nodes.iter().zip(&nodes);
     let told = join_all(members.map(|(member, node)| tell(member, node.as_ref()))).await;
     let mut answers = Answers { standing, told };
+    answers.discard_foreign();
     if answers.told.iter().any(Option::is_none) {
         sleep_until(began + OTHERS_KNOW_AFTER).await;
         answers.hear_again(node).await?;
@@ -113,6 +115,19 @@ impl Told {
 }
 
 impl Answers {
+    /// Discards responses from addresses at which the first replica has met another cluster: the
+    /// node that responds there is not the member.
+    fn discard_foreign(&mut self) {
+        let asked = self.standing.this_node.socket_address;
+        let own = self.of(asked).map(|own| foreign_peers(&own.metrics));
+        let foreign = own.unwrap_or_default();
+        for (member, told) in self.standing.nodes.iter().zip(&mut self.told) {
+            if member.socket_address != asked && foreign.contains(&member.socket_address) {
+                *told = None;
+            }
+        }
+    }
+
     /// Takes over what the first replica says now of who is up. Whoever has joined since then is looked at the next time.
     async fn hear_again(&mut self, node: &Node) -> Result<(), String> {
         let later: Standing = read(node, "/shard/status").await?;

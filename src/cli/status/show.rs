@@ -5,6 +5,7 @@ use std::fmt::Write;
 use serde_json::{Value, json};
 
 use super::found::{Found, Replica, State};
+use super::verdict::Problem;
 use crate::cli::output::{Colours, Table, Tone, count, size, span};
 
 /// What is shown of each replica that was asked: in the table, in JSON, in the metrics.
@@ -31,6 +32,9 @@ pub(super) fn as_text(found: &Found, colours: Colours) -> String {
     if found.problems.is_empty() {
         let well = colours.paint("well:", Tone::Good);
         let _ = writeln!(text, "{well} {}", well_because(found));
+    }
+    for warning in &found.warnings {
+        let _ = writeln!(text, "warning: {}; {}", warning.what, warning.next);
     }
     text.push('\n');
     text += &table(found).text(colours);
@@ -108,13 +112,14 @@ fn state(replica: &Replica) -> (String, Tone) {
 
 /// In one line, so that `--watch` makes lines.
 pub(super) fn as_json(found: &Found) -> Value {
-    let problems = found.problems.iter();
-    let problems: Vec<Value> = problems
-        .map(|problem| json!({"what": problem.what, "next": problem.next}))
-        .collect();
+    let listed = |problems: &[Problem]| -> Vec<Value> {
+        let one = |problem: &Problem| json!({"what": problem.what, "next": problem.next});
+        problems.iter().map(one).collect()
+    };
     json!({
         "well": found.problems.is_empty(),
-        "problems": problems,
+        "problems": listed(&found.problems),
+        "warnings": listed(&found.warnings),
         "asked": found.asked.to_string(),
         "shard-count": found.shards,
         "settled": found.copying.is_none(),

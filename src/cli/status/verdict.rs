@@ -1,15 +1,22 @@
 //! What is not well, and what to do next.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 
 use super::found::{Found, Replica, State};
+use super::refusals::{foreign_clusters, misdirected};
 use crate::cli::output::{list, span};
+use crate::core::id::Address;
 use crate::core::sharding::map::NODES_MIN;
 
 /// Below that PUTs are refused.
 const ROOM_BYTES: u64 = 64 << 20;
 /// What all have is a few seconds old where nobody lags behind.
 const STABLE_WITHIN: u64 = 10;
+/// A vector clock with more entries gets a warning.
+const CLOCK_ENTRIES_WARNED: u64 = 100_000;
 
 /// Something that is not well.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,12 +29,11 @@ pub(super) struct Problem {
 
 /// All of them, the worst first.
 pub(super) fn problems(found: &Found) -> Vec<Problem> {
-    let mut problems = Vec::new();
+    let mut problems = unserved_shards(found);
+    // Refusals come before the members that are down, because they may be the cause.
+    problems.extend(foreign_clusters(&found.replicas));
+    problems.extend(misdirected(&found.replicas));
     let mut add = |what: String, next: String| problems.push(Problem { what, next });
-    if let Some(shard) = unserved(found) {
-        let next = "start them again; its keys can neither be read nor written until then";
-        add(format!("no replica of {shard} is up"), next.to_owned());
-    }
     let all = found.replicas.len();
     let in_state = |state: State| -> Vec<&Replica> {
         let replicas = found.replicas.iter();
@@ -63,11 +69,14 @@ pub(super) fn problems(found: &Found) -> Vec<Problem> {
         .map(|n| format!("s{n}"))
     {
         let keeps = |replica: &&Replica| replica.shard.as_ref() == Some(&shard);
-        if found.replicas.iter().filter(keeps).count() < NODES_MIN {
+        // A shard without any owner is already reported as unserved.
+        if (1..NODES_MIN).contains(&found.replicas.iter().filter(keeps).count()) {
             let next = format!("causet add-member {shard} HOST:PORT, or causet reshard");
             add(format!("{shard} has fewer than two replicas"), next);
         }
     }
+    problems.extend(differing_pairs(&found.replicas));
+    problems.extend(pending_merge(&found.replicas));
     let age = found.stable_age.unwrap_or_default();
     if found.from_afar && problems.is_empty() && age > STABLE_WITHIN {
         problems.push(Problem {
@@ -89,17 +98,76 @@ fn name_and_absence(replica: &Replica) -> String {
     }
 }
 
-/// A shard that nobody serves.
-fn unserved(found: &Found) -> Option<&String> {
-    let mut served: BTreeMap<&String, bool> = BTreeMap::new();
-    for replica in &found.replicas {
-        if let Some(shard) = &replica.shard {
-            *served.entry(shard).or_default() |=
-                matches!(replica.state, State::Up | State::SeenByOthers);
+/// Conditions that leave the cluster well.
+pub(super) fn warnings(found: &Found) -> Vec<Problem> {
+    let large_clock = |replica: &Replica| {
+        let entries = replica.metrics.of("causet_clock_entries")?;
+        (entries > CLOCK_ENTRIES_WARNED).then(|| Problem {
+            what: format!(
+                "the vector clock of {} has {entries} entries",
+                replica.address
+            ),
+            next: "each start of a node that then takes writes adds one for good: look for a \
+                   node that restarts in a loop"
+                .to_owned(),
+        })
+    };
+    found.replicas.iter().filter_map(large_clock).collect()
+}
+
+/// The shards with no owner up. Forgotten owners are not listed, so this goes by the shard count.
+fn unserved_shards(found: &Found) -> Vec<Problem> {
+    let unserved = |shard: String| {
+        let owns = |replica: &&Replica| replica.shard.as_ref() == Some(&shard);
+        let owners: Vec<&Replica> = found.replicas.iter().filter(owns).collect();
+        let is_up = |owner: &&Replica| matches!(owner.state, State::Up | State::SeenByOthers);
+        let next = if owners.is_empty() {
+            format!(
+                "its replicas were forgotten: start one with its data to get its keys back, or \
+                 run causet add-member {shard} HOST:PORT to go on without them"
+            )
+        } else {
+            "start them again; its keys can neither be read nor written until then".to_owned()
+        };
+        let what = format!("no replica of {shard} is up");
+        (!owners.iter().any(is_up)).then_some(Problem { what, next })
+    };
+    let shards = (0..found.shards).map(|n| format!("s{n}"));
+    shards.filter_map(unserved).collect()
+}
+
+/// Each pair of replicas whose values differ, by their own comparison or by this command's.
+fn differing_pairs(replicas: &[Replica]) -> Vec<Problem> {
+    const REPAIRING: &str =
+        "a full repair starts by itself: look again; if it stays, read their logs";
+    const UNCONFIRMED: &str =
+        "keys that expire explain it for a moment: look again; if it stays, it is a bug to report";
+    let mut pairs: BTreeMap<(Address, Address), &str> = BTreeMap::new();
+    for replica in replicas {
+        let pair = |other: Address| (replica.address.min(other), replica.address.max(other));
+        if let Some(other) = replica.contradicts {
+            pairs.entry(pair(other)).or_insert(UNCONFIRMED);
         }
+        let series = replica.metrics.raised("causet_replica_differs");
+        let peers = series.filter_map(|labels| labels.get("peer")?.parse().ok());
+        pairs.extend(peers.map(|peer| (pair(peer), REPAIRING)));
     }
-    let mut unserved = served.into_iter().filter(|(_, served)| !served);
-    unserved.next().map(|(shard, _)| shard)
+    let problem = |((one, other), next): ((Address, Address), &str)| Problem {
+        what: format!("{one} and {other} have the same writes, but other values"),
+        next: next.to_owned(),
+    };
+    pairs.into_iter().map(problem).collect()
+}
+
+fn pending_merge(replicas: &[Replica]) -> Option<Problem> {
+    let is_merging = |replica: &&Replica| replica.metrics.of("causet_merge_pending") == Some(1);
+    let merging = replicas.iter().filter(is_merging);
+    let merging: Vec<Address> = merging.map(|replica| replica.address).collect();
+    (!merging.is_empty()).then(|| Problem {
+        what: format!("returning data is being merged at {}", list(&merging)),
+        next: "it finishes by itself within seconds once all members are up or forgotten"
+            .to_owned(),
+    })
 }
 
 /// What is not well with a replica that answers.
@@ -107,9 +175,7 @@ fn of_one(replica: &Replica, add: &mut impl FnMut(String, String)) {
     let address = replica.address;
     if let State::NotReady(why) = &replica.state {
         let next = if why.contains("removed") {
-            format!(
-                "causet view add {address} takes it back; if it was forgotten, it empties itself then"
-            )
+            format!("causet view add {address} takes it back; it keeps its data, which then merges")
         } else {
             "look again in a few seconds, and if that stays read its log".to_owned()
         };
@@ -128,11 +194,13 @@ fn of_one(replica: &Replica, add: &mut impl FnMut(String, String)) {
             next.to_owned(),
         );
     }
-    if let Some(other) = replica.contradicts {
-        let next = "keys that expire explain it for a moment: look again; if it stays, it is a bug to report";
+    let overruled = replica.metrics.signed("causet_clock_overruled_seconds");
+    if let Some(seconds) = overruled.filter(|seconds| *seconds != 0) {
+        let side = if seconds > 0 { "ahead of" } else { "behind" };
+        let by = span(seconds.unsigned_abs());
         add(
-            format!("{address} and {other} have the same writes, but other values"),
-            next.to_owned(),
+            format!("the clock of {address} is {by} {side} the majority, which overrules it"),
+            "set the clock of that machine, and check its NTP service".to_owned(),
         );
     }
     let free = replica.metrics.of("causet_directory_free_bytes");

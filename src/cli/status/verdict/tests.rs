@@ -1,0 +1,134 @@
+use super::super::metrics::Metrics;
+use super::super::show::{as_json, as_text};
+use super::*;
+use crate::cli::output::Colours;
+
+fn address(n: usize) -> Address {
+    format!("10.0.0.{}:1", n + 1).parse().unwrap()
+}
+
+/// A cluster with one replica of `s0` for each metrics text, all of them up.
+fn cluster(metrics: &[&str]) -> Found {
+    let replica = |(n, text): (usize, &&str)| Replica {
+        address: address(n),
+        state: State::Up,
+        shard: Some("s0".to_owned()),
+        missed_for: None,
+        metrics: Metrics::new((*text).to_owned()),
+        lack: None,
+        does_not_see: Vec::new(),
+        contradicts: None,
+    };
+    Found {
+        asked: address(0),
+        replicas: metrics.iter().enumerate().map(replica).collect(),
+        shards: 1,
+        copying: None,
+        from_afar: false,
+        stable_age: Some(1),
+        problems: Vec::new(),
+        warnings: Vec::new(),
+    }
+}
+
+#[track_caller]
+fn only_problem(found: &Found) -> Problem {
+    let problems = problems(found);
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    problems[0].clone()
+}
+
+#[test]
+fn gauges_at_rest_are_well() {
+    let text = "causet_replica_differs{peer=\"10.0.0.2:1\"} 0\ncauset_merge_pending 0\n\
+                causet_clock_overruled_seconds 0\ncauset_clock_entries 100000\n\
+                causet_peer_refused{found=\"a\",peer=\"10.0.0.9:1\",reason=\"cluster\"} 0\n";
+    let found = cluster(&[text, ""]);
+    assert_eq!((problems(&found), warnings(&found)), (vec![], vec![]));
+}
+
+#[test]
+fn a_differing_pair_is_reported_once_from_all_sources() {
+    let first = "causet_replica_differs{peer=\"10.0.0.2:1\"} 1\n";
+    let second = "causet_replica_differs{peer=\"10.0.0.1:1\"} 1\n";
+    let alone = only_problem(&cluster(&["", second]));
+    let what = "10.0.0.1:1 and 10.0.0.2:1 have the same writes, but other values";
+    assert_eq!(alone.what, what);
+    assert!(alone.next.contains("full repair"), "{alone:?}");
+    for metrics in [[first, second], ["", ""]] {
+        let mut found = cluster(&metrics);
+        found.replicas[0].contradicts = Some(address(1));
+        found.replicas[1].contradicts = Some(address(0));
+        let problem = only_problem(&found);
+        assert_eq!(problem.what, what);
+        assert_eq!(problem == alone, !metrics[0].is_empty());
+    }
+}
+
+#[test]
+fn a_merge_is_one_problem_that_names_its_replicas() {
+    let merging = "causet_merge_pending 1\n";
+    let problem = only_problem(&cluster(&[merging, "", merging]));
+    let what = "returning data is being merged at 10.0.0.1:1 and 10.0.0.3:1";
+    assert_eq!(problem.what, what);
+}
+
+#[test]
+fn every_shard_without_an_owner_up_is_named_even_if_its_owners_are_forgotten() {
+    let mut found = cluster(&["", ""]);
+    found.shards = 2;
+    let problem = only_problem(&found);
+    assert_eq!(problem.what, "no replica of s1 is up");
+    assert!(problem.next.contains("forgotten"), "{problem:?}");
+    for replica in &mut found.replicas {
+        replica.state = State::Down;
+    }
+    let all = problems(&found);
+    assert_eq!(all[0].what, "no replica of s0 is up");
+    assert!(all[0].next.starts_with("start them again"), "{all:?}");
+    assert_eq!(all[1], problem);
+}
+
+#[test]
+fn a_foreign_cluster_is_named_once() {
+    let text = r#"causet_peer_refused{found="a, \"b\"",peer="10.0.0.9:1",reason="cluster"} 1"#;
+    let problem = only_problem(&cluster(&[text, text]));
+    let what =
+        r#"messages to or from 10.0.0.9:1 are refused: another cluster, "a, \"b\"", is there"#;
+    assert_eq!(problem.what, what);
+}
+
+#[test]
+fn misdirected_messages_are_reported_with_both_addresses() {
+    let text = r#"causet_peer_refused{found="b:1",peer="a:1",reason="receiver"} 1"#;
+    let Problem { what, next } = only_problem(&cluster(&[text, text]));
+    assert!(what.contains("a:1 are misdirected") && what.ends_with("b:1"));
+    assert!(next.contains("DNS"), "{next}");
+}
+
+#[test]
+fn an_overruled_clock_is_reported_in_either_direction() {
+    for (seconds, words) in [(86_400, "24 h ahead of"), (-90, "90 s behind")] {
+        let text = format!("causet_clock_overruled_seconds {seconds}\n");
+        let problem = only_problem(&cluster(&["", &text]));
+        let start = format!("the clock of 10.0.0.2:1 is {words} the majority");
+        assert!(problem.what.starts_with(&start), "{problem:?}");
+    }
+}
+
+#[test]
+fn a_large_vector_clock_is_a_warning_and_stays_well() {
+    let mut found = cluster(&["causet_clock_entries 100001\n", ""]);
+    (found.problems, found.warnings) = (problems(&found), warnings(&found));
+    let what = "the vector clock of 10.0.0.1:1 has 100001 entries";
+    let json = as_json(&found);
+    assert_eq!(json["well"], true);
+    assert_eq!(json["warnings"][0]["what"], what);
+    let text = as_text(&found, Colours::NONE);
+    let lines: Vec<&str> = text.lines().collect();
+    assert!(lines[0].starts_with("well: "), "{text}");
+    assert!(
+        lines[1].starts_with(&format!("warning: {what}; ")),
+        "{text}"
+    );
+}
