@@ -1,4 +1,4 @@
-//! `causet forget`: has a cluster no longer wait for a replica, after it has said what that gives up.
+//! `causet forget`: explains what forgetting means, then stops the cluster waiting for a replica.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
@@ -18,6 +18,9 @@ use crate::verify::Node;
 /// 503, and deleted keys leave tombstones that are kept for it. A replica that is forgotten is waited for no
 /// longer, at any of the others. One that is down for ten days is forgotten by itself, if more than half of all are up
 /// (--forget-after-ms of `causet replica`).
+///
+/// Forgetting destroys no data. Writes that only the forgotten replica has are missing until it
+/// returns; it then keeps its data and merges. To discard its writes, start it empty.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER)]
 pub(super) struct ForgetArgs {
@@ -67,7 +70,7 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
     }
 }
 
-/// What is given up, and how the replica stands now.
+/// The replica's present state, and the effects of forgetting it.
 fn consequences(address: Address, node: &Node, up: bool) -> String {
     let stands = if up {
         format!("{address} is up, as {node} sees it. It will answer no client any more.")
@@ -76,9 +79,10 @@ fn consequences(address: Address, node: &Node, up: bool) -> String {
     };
     format!(
         "{stands} To forget it means:
-- Writes that only it holds are given up, also if it returns with its memory. Its log names their keys then.
-- Deletes are no longer kept for it. When it is taken back, it empties itself and takes over what the others have.
-- It is out of all views until it restarts, or `causet view add` names it."
+- No member waits for it any more. Its address is not called again until it calls, as after a restart, or `causet view add` names it.
+- Writes that only it has are missing, and reported as \"lost\", until it returns.
+- When it returns, it keeps its data and merges. Such a write can then undo a later delete or expiry of its key.
+- To discard its writes instead, start it empty."
     )
 }
 

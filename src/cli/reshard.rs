@@ -124,7 +124,7 @@ async fn put(node: &Node, what: &Done) -> Result<String, String> {
     let standing: Standing = read(node, "/shard/status").await?;
     if let Some(shard) = standing.shard_down() {
         return Err(format!(
-            "no replica of {shard} is up, so its keys cannot be copied; start one, or give its keys up by causet forget for each"
+            "no replica of {shard} is up, so its keys cannot be copied; start one, or go on without its keys by causet forget for each"
         ));
     }
     let to = node.to_string();

@@ -105,7 +105,7 @@ async fn change(node: &Node, method: &str, address: Address, json: bool) -> Resu
         }
         (_, 404) => {
             return Err(format!(
-                "{address} is not in the view of {node}: causet view shows who is, and causet forget gives up one that is down"
+                "{address} is not in the view of {node}: causet view shows who is, and causet forget ends the wait for one that is down"
             ));
         }
         _ => return Err(format!("nothing was changed: {}", shown(&answer))),

@@ -63,9 +63,12 @@ async fn a_replica_that_is_down_is_forgotten_after_it_was_said_what_that_means()
     let address = loopback(dead);
     assert_eq!(ended.stdout, format!("{address} is forgotten\n"));
     for words in [
-        "Writes that only it holds",
-        "Deletes are no longer kept",
-        "out of all views",
+        "No member waits for it",
+        "not called again until it calls",
+        "reported as \"lost\", until it returns",
+        "keeps its data and merges",
+        "undo a later delete or expiry",
+        "start it empty",
     ] {
         assert!(ended.stderr.contains(words), "{words}: {}", ended.stderr);
     }
@@ -162,6 +165,7 @@ async fn its_help_has_an_example_and_the_exit_codes() {
         "[default: http://127.0.0.1:8090]",
         "--yes",
         "causet forget 10.10.0.4:8090 --node http://127.0.0.1:8082",
+        "Forgetting destroys no data",
         "Exit codes: 0",
     ] {
         assert!(help.stdout.contains(said), "{said}: {}", help.stdout);
