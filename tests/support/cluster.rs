@@ -3,6 +3,7 @@
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
+use super::metadata::stamp_in;
 use super::replica::{Launch, Replica};
 use super::waiting::{PATIENCE, eventually};
 use super::wire::Wire;
@@ -35,8 +36,13 @@ impl Cluster {
     /// `count` replicas that reach each other only over wires that [`Wire::cut`] cuts, all at once.
     /// Clients reach them all the time.
     pub(crate) fn on_a_wire(count: usize) -> (Self, Wire) {
+        Self::on_a_wire_with(count, &[])
+    }
+
+    /// Like [`Cluster::on_a_wire`], with settings.
+    pub(crate) fn on_a_wire_with(count: usize, settings: &[(&str, &str)]) -> (Self, Wire) {
         let launches: Vec<Launch> = (0..count)
-            .map(|_| Launch::new().at(OUTER, Some(INNER)))
+            .map(|_| Launch::new().at(OUTER, Some(INNER)).settings(settings))
             .collect();
         let ports = launches.iter().map(|launch| launch.address().port());
         let wire = Wire::between(OUTER.into(), INNER.into(), ports);
@@ -59,6 +65,15 @@ impl Cluster {
     /// All of them.
     pub(crate) fn iter(&self) -> std::slice::Iter<'_, Replica> {
         self.replicas.iter()
+    }
+
+    /// Stops all nodes at once with SIGTERM and asserts that they exit cleanly.
+    #[track_caller]
+    pub(crate) fn stop_all(&mut self) {
+        self.iter().for_each(Replica::terminate);
+        for replica in &mut self.replicas {
+            assert_eq!(replica.await_exit(PATIENCE).code(), Some(0));
+        }
     }
 
     /// The addresses of all, as a view shows them.
@@ -117,6 +132,26 @@ impl Cluster {
         });
     }
 
+    /// Waits until every node's watermarks for all nodes have passed the time of this call.
+    #[track_caller]
+    pub(crate) fn await_watermarks(&self) {
+        self.await_watermarks_of(&(0..self.replicas.len()).collect::<Vec<_>>());
+    }
+
+    /// Like [`Cluster::await_watermarks`], among these nodes only.
+    #[track_caller]
+    pub(crate) fn await_watermarks_of(&self, nodes: &[usize]) {
+        let (present, names) = (stamp_in(1), self.names_of(nodes));
+        eventually(2 * PATIENCE, &format!("watermarks pass {present}"), || {
+            nodes.iter().try_for_each(|&node| {
+                let watermarks = self[node].digest()["floors"].take();
+                let passed = |name: &String| watermarks[name].as_u64() >= Some(present);
+                let all = names.iter().all(passed);
+                all.then_some(()).ok_or((self[node].name(), watermarks))
+            })
+        });
+    }
+
     /// Waits until all that keep one shard, which without shards is everybody, hold the same: nothing is under way any more.
     #[track_caller]
     pub(crate) fn await_agreement(&self, within: Duration) {
@@ -134,6 +169,12 @@ impl Cluster {
                 Err(states)
             }
         });
+    }
+}
+
+impl From<Vec<Replica>> for Cluster {
+    fn from(replicas: Vec<Replica>) -> Self {
+        Self { replicas }
     }
 }
 

@@ -7,13 +7,16 @@
 //! must forge a dependency.
 
 pub(crate) mod cluster;
+pub(crate) mod contents;
 pub(crate) mod exposition;
+pub(crate) mod fake_clock;
 pub(crate) mod folder;
 pub(crate) mod http;
 pub(crate) mod metadata;
 pub(crate) mod ports;
 pub(crate) mod replica;
 pub(crate) mod said;
+pub(crate) mod sockets;
 pub(crate) mod waiting;
 pub(crate) mod wire;
 

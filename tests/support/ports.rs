@@ -30,15 +30,27 @@ pub(crate) fn take() -> u16 {
     port
 }
 
-fn lock(port: u16) -> Option<File> {
+/// Waits until no other test uses this fixed port, and holds it until the result is dropped.
+pub(crate) fn reserve(port: u16) -> File {
+    assert!(port < FIRST, "`take` hands out the ports from {FIRST} up");
+    let file = lock_file(port);
+    file.lock().expect("the lock of a fixed port");
+    file
+}
+
+fn lock_file(port: u16) -> File {
     let directory = std::env::temp_dir().join("causet-test-ports");
     std::fs::create_dir_all(&directory).expect("the directory of port locks");
-    let file = File::options()
+    File::options()
         .create(true)
         .truncate(false)
         .write(true)
         .open(directory.join(port.to_string()))
-        .expect("a port's lock file");
+        .expect("a port's lock file")
+}
+
+fn lock(port: u16) -> Option<File> {
+    let file = lock_file(port);
     match file.try_lock() {
         Ok(()) if is_free(port) => Some(file),
         Ok(()) | Err(TryLockError::WouldBlock) => None,

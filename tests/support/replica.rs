@@ -23,18 +23,24 @@ pub(crate) struct Launch {
     listen: Option<IpAddr>,
     view: Option<String>,
     flags: Vec<String>,
+    variables: Vec<(String, String)>,
 }
 
 impl Launch {
     /// A replica at 127.0.0.1 and a port of its own, alone.
     pub(crate) fn new() -> Self {
-        let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
+        Self::fixed((Ipv4Addr::LOCALHOST, ports::take()).into())
+    }
+
+    /// A replica at exactly this address, whose port the caller holds by [`ports::reserve`].
+    pub(crate) fn fixed(address: SocketAddr) -> Self {
         Self {
-            port: ports::take(),
-            ip: local,
-            listen: Some(local),
+            port: address.port(),
+            ip: address.ip(),
+            listen: Some(address.ip()),
             view: None,
             flags: Vec::new(),
+            variables: Vec::new(),
         }
     }
 
@@ -59,6 +65,14 @@ impl Launch {
         self
     }
 
+    /// Adds environment variables.
+    pub(crate) fn variables(mut self, variables: &[(&str, &str)]) -> Self {
+        for &(name, value) in variables {
+            self.variables.push((name.to_owned(), value.to_owned()));
+        }
+        self
+    }
+
     /// Its `SOCKET_ADDRESS`.
     pub(crate) fn address(&self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
@@ -73,8 +87,8 @@ impl Launch {
 
     /// Starts it without waiting.
     pub(crate) fn spawn(self) -> Replica {
-        let log =
-            PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("replica-{}.log", self.port));
+        let name = format!("replica-{}-{}.log", self.ip, self.port);
+        let log = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
         let mut replica = Replica {
             launch: self,
             child: None,
@@ -91,6 +105,7 @@ impl Launch {
         if let Some(view) = &self.view {
             command.env("VIEW", view);
         }
+        command.envs(self.variables.iter().cloned());
         command.arg("replica");
         if let Some(listen) = self.listen {
             command.arg(format!("--listen={listen}"));
@@ -218,6 +233,18 @@ impl Replica {
         status
     }
 
+    /// Stops it with SIGTERM and asserts that it exits cleanly.
+    #[track_caller]
+    pub(crate) fn stop(&mut self) {
+        self.terminate();
+        assert_eq!(self.await_exit(PATIENCE).code(), Some(0));
+    }
+
+    /// The ID of its running process.
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.as_ref().expect("it runs").id()
+    }
+
     /// Holds it: it keeps its sockets and does nothing.
     pub(crate) fn freeze(&self) {
         self.signal("STOP");
@@ -229,7 +256,7 @@ impl Replica {
     }
 
     fn signal(&self, signal: &str) {
-        let pid = self.child.as_ref().expect("it runs").id().to_string();
+        let pid = self.pid().to_string();
         let status = Command::new("sh")
             .args(["-c", "kill -s \"$0\" \"$1\"", signal, &pid])
             .status();
@@ -339,7 +366,7 @@ impl Replica {
     /// Its resident memory in bytes.
     #[cfg(target_os = "linux")]
     pub(crate) fn memory(&self) -> u64 {
-        let process = self.child.as_ref().expect("it runs").id();
+        let process = self.pid();
         let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());

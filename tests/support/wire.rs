@@ -4,14 +4,18 @@
 //! passes on what comes, TCP and UDP. While the wire is cut datagrams are lost and bytes of
 //! connections are held, as a kernel holds what it cannot send; mended, the held bytes arrive late,
 //! which a replica must bear with.
+//!
+//! [`Wire::isolate`] cuts only the traffic to and from one replica.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::Duration;
 
+use super::replica::Replica;
+use super::sockets;
 use super::waiting::pause;
 
 const WHOLE: u8 = 0;
@@ -23,12 +27,40 @@ const LOOK: Duration = Duration::from_millis(20);
 
 /// All wires of one cluster. Dropped, they end.
 #[derive(Debug)]
-pub(crate) struct Wire(Arc<AtomicU8>);
+pub(crate) struct Wire {
+    state: Arc<AtomicU8>,
+    isolated: Arc<Mutex<Option<Endpoint>>>,
+}
+
+/// Identifies a replica's traffic: datagrams by its port, outgoing connections by its process.
+#[derive(Debug, Clone, Copy)]
+struct Endpoint {
+    port: u16,
+    pid: u32,
+}
+
+/// The dialing side of a relayed connection.
+#[derive(Debug)]
+struct Dialer {
+    from: SocketAddr,
+    to: SocketAddr,
+    /// Whether the isolated replica dialed; looked up once, when a replica is isolated.
+    is_isolated: OnceLock<bool>,
+}
+
+impl Dialer {
+    /// A closed socket has no owner. It counts as any process's, so that no bytes leak.
+    fn may_belong_to(&self, pid: u32) -> bool {
+        let look_up = || sockets::is_owner(pid, self.from, self.to).unwrap_or(true);
+        *self.is_isolated.get_or_init(look_up)
+    }
+}
 
 impl Wire {
     /// Relays from `outer` to `inner` at each of the ports.
     pub(crate) fn between(outer: IpAddr, inner: IpAddr, ports: impl Iterator<Item = u16>) -> Self {
         let state = Arc::new(AtomicU8::new(WHOLE));
+        let isolated = Arc::new(Mutex::new(None));
         for port in ports {
             let (from, to) = (SocketAddr::new(outer, port), SocketAddr::new(inner, port));
             let listener = TcpListener::bind(from).expect("the wire's TCP port");
@@ -36,28 +68,37 @@ impl Wire {
             let relay = Relay {
                 to,
                 state: state.clone(),
+                isolated: isolated.clone(),
             };
             let second = relay.clone();
             thread::spawn(move || relay.accept(&listener));
             thread::spawn(move || second.pass_datagrams(&socket));
         }
-        Self(state)
+        Self { state, isolated }
     }
 
     /// Nothing passes from now on.
     pub(crate) fn cut(&self) {
-        self.0.store(CUT, Ordering::SeqCst);
+        self.state.store(CUT, Ordering::SeqCst);
+    }
+
+    /// Partitions `replica` from all others, which still reach each other. Needs Linux and `ss`, and
+    /// supports one isolated process in the lifetime of a wire.
+    pub(crate) fn isolate(&self, replica: &Replica) {
+        let (port, pid) = (replica.address().port(), replica.pid());
+        *self.isolated.lock().expect("no relay panics") = Some(Endpoint { port, pid });
     }
 
     /// Everything passes again.
     pub(crate) fn mend(&self) {
-        self.0.store(WHOLE, Ordering::SeqCst);
+        *self.isolated.lock().expect("no relay panics") = None;
+        self.state.store(WHOLE, Ordering::SeqCst);
     }
 }
 
 impl Drop for Wire {
     fn drop(&mut self) {
-        self.0.store(GONE, Ordering::SeqCst);
+        self.state.store(GONE, Ordering::SeqCst);
     }
 }
 
@@ -65,11 +106,18 @@ impl Drop for Wire {
 struct Relay {
     to: SocketAddr,
     state: Arc<AtomicU8>,
+    isolated: Arc<Mutex<Option<Endpoint>>>,
 }
 
 impl Relay {
     fn is(&self, state: u8) -> bool {
         self.state.load(Ordering::SeqCst) == state
+    }
+
+    /// Whether the isolated replica is this relay's receiver, or the sender by `is_sender`.
+    fn is_partitioned(&self, is_sender: impl FnOnce(Endpoint) -> bool) -> bool {
+        let isolated = *self.isolated.lock().expect("no relay panics");
+        isolated.is_some_and(|it| it.port == self.to.port() || is_sender(it))
     }
 
     fn accept(&self, listener: &TcpListener) {
@@ -88,7 +136,16 @@ impl Relay {
     }
 
     fn connect(&self, near: TcpStream) {
-        self.hold();
+        let (Ok(from), Ok(to)) = (near.peer_addr(), near.local_addr()) else {
+            return;
+        };
+        let is_isolated = OnceLock::new();
+        let dialer = Arc::new(Dialer {
+            from,
+            to,
+            is_isolated,
+        });
+        self.hold(&dialer);
         let Ok(far) = TcpStream::connect(self.to) else {
             return;
         };
@@ -103,18 +160,18 @@ impl Relay {
         let (Ok(near_too), Ok(far_too)) = (near.try_clone(), far.try_clone()) else {
             return;
         };
-        let relay = self.clone();
-        thread::spawn(move || relay.pump(far_too, near_too));
-        self.pump(near, far);
+        let (relay, dialer_too) = (self.clone(), dialer.clone());
+        thread::spawn(move || relay.pump(far_too, near_too, &dialer_too));
+        self.pump(near, far, &dialer);
     }
 
-    fn pump(&self, mut from: TcpStream, mut to: TcpStream) {
+    fn pump(&self, mut from: TcpStream, mut to: TcpStream, dialer: &Dialer) {
         let mut buffer = vec![0; 64 << 10];
         while !self.is(GONE) {
             match from.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(count) => {
-                    self.hold();
+                    self.hold(dialer);
                     if to.write_all(&buffer[..count]).is_err() {
                         break;
                     }
@@ -123,7 +180,7 @@ impl Relay {
                 Err(_) => break,
             }
         }
-        self.hold();
+        self.hold(dialer);
         // The end of one direction ends both: no replica half-closes a connection.
         let _ = to.shutdown(std::net::Shutdown::Both);
         let _ = from.shutdown(std::net::Shutdown::Both);
@@ -134,8 +191,9 @@ impl Relay {
         timeout.expect("a socket with a timeout");
         let mut buffer = vec![0; 64 << 10];
         while !self.is(GONE) {
-            if let Ok(count) = socket.recv(&mut buffer)
+            if let Ok((count, from)) = socket.recv_from(&mut buffer)
                 && self.is(WHOLE)
+                && !self.is_partitioned(|it| it.port == from.port())
             {
                 // A datagram that cannot be sent is a datagram lost.
                 let _ = socket.send_to(&buffer[..count], self.to);
@@ -143,9 +201,10 @@ impl Relay {
         }
     }
 
-    /// Waits while the wire is cut.
-    fn hold(&self) {
-        while self.is(CUT) {
+    /// Waits while the wire is cut, or either end of the connection is isolated.
+    fn hold(&self, dialer: &Dialer) {
+        let partitioned = || self.is_partitioned(|it| dialer.may_belong_to(it.pid));
+        while self.is(CUT) || (self.is(WHOLE) && partitioned()) {
             pause();
         }
     }

@@ -1,0 +1,34 @@
+//! Finds the process behind a loopback TCP connection, with `ss` and Linux's `/proc`.
+//!
+//! All replicas dial from 127.0.0.1, so the source address does not identify them. `/proc/net/tcp`
+//! is too slow for this: it lists thousands of closed connections, and heartbeats would time out.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// Whether process `pid` owns the socket at `from` that is connected to `to`. `None` if that socket
+/// has been closed.
+pub(crate) fn is_owner(pid: u32, from: SocketAddr, to: SocketAddr) -> Option<bool> {
+    // The descriptors are read first: a socket that is closed in between then counts as closed,
+    // not as another process's.
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
+    let open: Vec<PathBuf> = descriptors
+        .filter_map(|entry| fs::read_link(entry.path()).ok())
+        .collect();
+    let socket = PathBuf::from(format!("socket:[{}]", inode(from, to)?));
+    Some(open.contains(&socket))
+}
+
+fn inode(from: SocketAddr, to: SocketAddr) -> Option<u64> {
+    let output = Command::new("ss")
+        .args(["-4Htne", "state", "established"])
+        .args(["src", &from.to_string(), "dst", &to.to_string()])
+        .output()
+        .expect("`ss` runs (Debian package `iproute2`)");
+    assert!(output.status.success(), "`ss` failed: {output:?}");
+    let row = String::from_utf8_lossy(&output.stdout);
+    let mut fields = row.split_whitespace();
+    fields.find_map(|field| field.strip_prefix("ino:")?.parse().ok())
+}
