@@ -15,6 +15,7 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod accidents;
 mod adding;
 mod beyond;
 mod bodies;
