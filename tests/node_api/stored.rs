@@ -2,15 +2,26 @@
 //!
 //! `tests/fixtures/directory-1` has the directories of three replicas as the first version left them, and the metadata that a client had then.
 //! They belong to no version of the protocol between replicas: all were stopped, and all are started by this one.
+//!
+//! `tests/fixtures/directory-1-resharded` has six directories with a longer history; see its README.
 
 use std::fs;
 use std::path::Path;
 
+use crate::support::contents::{Contents, assert_absent, assert_serves, await_settled};
 use crate::support::folder::Folder;
 use crate::support::waiting::PATIENCE;
-use crate::support::{Cluster, Launch, V};
+use crate::support::{Cluster, Launch, V, ports};
 
 const FIRST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
+
+const RESHARDED: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/fixtures/directory-1-resharded"
+);
+
+/// The shard map in [`RESHARDED`] names this port at 127.0.40.1 to 127.0.40.6.
+const RESHARDED_PORT: u16 = 11_040;
 
 const KEYS: [(&str, &str); 4] = [
     ("plain", "2"),
@@ -48,4 +59,69 @@ fn what_the_first_version_has_stored_is_all_there_for_whoever_has_seen_it() {
         gone.expect_error(404, "Key does not exist");
     }
     cluster.await_agreement(PATIENCE);
+}
+
+/// Starts the first `count` nodes of [`RESHARDED`] on copies of their directories.
+fn start_resharded(folder: &Folder, count: u8) -> Cluster {
+    let launch = |n: u8| {
+        let name = format!("node-{n}");
+        copy(&Path::new(RESHARDED).join(&name), &folder.path(&name));
+        let directory = folder.text(&name);
+        let settings = [("data-dir", directory.as_str()), ("shard-count", "2")];
+        Launch::fixed(([127, 0, 40, n], RESHARDED_PORT).into()).settings(&settings)
+    };
+    let cluster = Cluster::launch((1..=count).map(launch).collect());
+    cluster.await_whole();
+    cluster
+}
+
+/// The final state of the client that wrote [`RESHARDED`].
+struct Expected {
+    contents: Contents,
+    deleted: Vec<String>,
+    metadata: V,
+}
+
+impl Expected {
+    fn read() -> Self {
+        let read = |name: &str| fs::read_to_string(Path::new(RESHARDED).join(name)).unwrap();
+        let all: Contents = serde_json::from_str(&read("expected.json")).unwrap();
+        let (deleted, contents): (Contents, Contents) =
+            all.into_iter().partition(|(_, value)| value.is_null());
+        Self {
+            contents,
+            deleted: deleted.into_keys().collect(),
+            metadata: V::raw(read("metadata.json").trim()),
+        }
+    }
+
+    #[track_caller]
+    fn assert_served_by(&self, cluster: &Cluster) {
+        for replica in cluster.iter() {
+            assert_serves(replica, &self.contents, &self.metadata);
+            assert_absent(replica, &self.deleted, &self.metadata);
+            for key in self.contents.keys().filter(|key| key.starts_with("ttl-")) {
+                let found = replica.get_waiting(key, &self.metadata).json();
+                assert!(found["ttl"].is_number(), "{key} has lost its TTL: {found}");
+            }
+        }
+    }
+}
+
+#[test]
+fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node() {
+    let (_port, folder) = (ports::reserve(RESHARDED_PORT), Folder::new());
+    let (cluster, expected) = (start_resharded(&folder, 5), Expected::read());
+    // With its metadata the client sees the deletes that node 4 missed, even before a repair.
+    expected.assert_served_by(&cluster);
+    await_settled(&cluster, &expected.contents);
+    expected.assert_served_by(&cluster);
+}
+
+#[test]
+fn resharded_directories_open_with_exactly_their_keys_when_the_forgotten_node_returns() {
+    let (_port, folder) = (ports::reserve(RESHARDED_PORT), Folder::new());
+    let (cluster, expected) = (start_resharded(&folder, 6), Expected::read());
+    await_settled(&cluster, &expected.contents);
+    expected.assert_served_by(&cluster);
 }
