@@ -412,11 +412,6 @@ impl Gateway {
         latency.observe(took.as_secs_f64());
     }
 
-    /// How often this replica had to begin anew.
-    pub fn renewals(&self) -> u64 {
-        self.parts.metrics.begun_anew.get()
-    }
-
     /// Everything that is counted, in Prometheus text.
     pub fn metrics_text(&self) -> String {
         let budgets = [("client", &self.client_bodies), ("peer", &self.peer_bodies)];

@@ -13,7 +13,6 @@ use super::plan::{self, DiskState, Shape};
 use crate::core::holding::Holding;
 use crate::core::id::Address;
 use crate::core::name::Member;
-use crate::core::view::ForgetReason;
 use crate::http::gateway::Gateway;
 use crate::messages::causality::DigestReport;
 use crate::node::{Node, World};
@@ -187,16 +186,6 @@ impl Cluster {
             its.map(|(at, _)| at).collect()
         };
         map.shards().map(members).collect()
-    }
-
-    /// How often the nodes that run have decided by themselves to forget somebody.
-    pub(super) fn decisions(&self) -> u64 {
-        let of = |node: &Node| {
-            let forgotten = &node.gateway().metrics().members_forgotten;
-            [ForgetReason::Age, ForgetReason::Room]
-                .map(|why| forgotten.with_label_values(&[why.name()]).get())
-        };
-        self.running().flat_map(|(_, node)| of(node)).sum()
     }
 
     /// How often a node was started.

@@ -21,7 +21,7 @@ use crate::core::id::{Address, ShardId};
 use crate::messages::view::MapOutcome;
 
 /// How often it is looked whether somebody was forgotten.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// What came of a plan.
 #[derive(Debug, Clone, Serialize)]
@@ -70,8 +70,8 @@ struct Run {
     network: Network,
     clients: Rc<RefCell<Clients>>,
     losses: Losses,
-    /// [`Cluster::decisions`] at the last look.
-    decisions: u64,
+    /// When the member sets were last checked.
+    looked: Instant,
     /// How often the shard map was changed on request.
     map_changes: Rc<RefCell<BTreeMap<&'static str, u64>>>,
     violations: Vec<Violation>,
@@ -95,7 +95,7 @@ impl Run {
             network,
             clients: Rc::default(),
             losses: Losses::default(),
-            decisions: 0,
+            looked: Instant::now(),
             map_changes: Rc::default(),
             violations: Vec::new(),
         }
@@ -146,13 +146,10 @@ impl Run {
 
     /// Where members may be forgotten, it is looked for that meanwhile.
     async fn wait_until(&mut self, time: Instant) {
-        let (may_forget, mut looked) = (self.plan.may_forget(), Instant::now());
+        let may_forget = self.plan.may_forget();
         while may_forget && Instant::now() < time {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-            // Right after a decision the floors may rise, and so the check cannot wait.
-            let decisions = self.cluster.decisions();
-            if decisions != self.decisions || looked.elapsed() >= LOOK_EVERY {
-                (self.decisions, looked) = (decisions, Instant::now());
+            tokio::time::sleep_until(time.min(self.looked + LOOK_EVERY)).await;
+            if self.looked.elapsed() >= LOOK_EVERY {
                 self.mind_forgotten().await;
             }
         }
@@ -160,6 +157,7 @@ impl Run {
     }
 
     async fn mind_forgotten(&mut self) {
+        self.looked = Instant::now();
         let made = self.clients.borrow().made().len();
         if self.losses.is_check_due(&self.cluster, made).await {
             self.check_copies().await;

@@ -106,7 +106,13 @@ impl Replica {
         let horizon = self.collectable();
         for holding in self.holdings.iter_mut() {
             let clock = &mut holding.covered.clock;
-            clock.stabilize(|writer, last| last <= horizon && !is_current(writer));
+            // A node that returns to a shard range in the same generation is a new writer there.
+            let writers: Vec<Stream> = clock.recent().iter().map(|(writer, _)| writer).collect();
+            let has_successor = |old: &Stream| {
+                let mut later = writers.iter().filter(|new| new.since > old.since);
+                later.any(|new| (new.group, new.member) == (old.group, old.member))
+            };
+            clock.stabilize(|it, last| last <= horizon && (!is_current(it) || has_successor(it)));
         }
         self.holdings.unite();
         self.leftovers.unite();
