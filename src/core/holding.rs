@@ -54,10 +54,10 @@ impl Holding {
 
     /// True if a repair from `other` would bring nothing to the slots that the two have in common.
     pub fn has_all_of(&self, other: &Self) -> bool {
-        let common = self.slots.and(&other.slots);
         let Covered { floor, clock } = &self.covered;
-        common.is_empty()
-            || floor.reaches(&other.cut) && clock.covers_clock(&other.covered.clock, &common)
+        !self.slots.meets(&other.slots)
+            || floor.reaches(&other.cut)
+                && clock.covers_clock(&other.covered.clock, &self.slots.and(&other.slots))
     }
 
     /// Returns the last write of each writer that is still above the GC horizon.
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn slots_from_different_shards_unite_unless_one_lacks_a_writer_of_its_own() {
-        let of_shard = |shard| {
+        let of_shard = |shard: u16| {
             let range = format!("{shard}/2").parse().unwrap();
             let (mut holding, mut write) = (Holding::new(Slots::of(range)), name(shard + 1, 7));
             write.stream.group = range;

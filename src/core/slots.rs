@@ -1,6 +1,7 @@
 //! Sets of slots.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -9,20 +10,20 @@ use super::sharding::placement::{SLOTS, Slot};
 
 const WORDS: usize = SLOTS as usize / 64;
 
-/// A set of slots.
+/// A set of slots. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<(Slot, Slot)>")]
-pub struct Slots(Box<[u64; WORDS]>);
+pub struct Slots(Arc<[u64; WORDS]>);
 
 impl Slots {
     /// No slot.
     pub fn none() -> Self {
-        Self(Box::new([0; WORDS]))
+        Self(Arc::new([0; WORDS]))
     }
 
     /// Every slot.
     pub fn all() -> Self {
-        Self(Box::new([u64::MAX; WORDS]))
+        Self(Arc::new([u64::MAX; WORDS]))
     }
 
     /// Those of a group.
@@ -40,7 +41,7 @@ impl Slots {
 
     /// Adds a slot.
     pub fn insert(&mut self, slot: Slot) {
-        self.0[usize::from(slot / 64)] |= 1 << (slot % 64);
+        Arc::make_mut(&mut self.0)[usize::from(slot / 64)] |= 1 << (slot % 64);
     }
 
     /// Those that are in both.
@@ -62,17 +63,16 @@ impl Slots {
     }
 
     fn combined(&self, other: &Self, each: impl Fn(u64, u64) -> u64) -> Self {
-        let mut words = self.0.clone();
-        for (word, other) in words.iter_mut().zip(other.0.iter()) {
-            *word = each(*word, *other);
-        }
-        Self(words)
+        Self(Arc::new(std::array::from_fn(|at| {
+            each(self.0[at], other.0[at])
+        })))
     }
 
     /// Whether the two have a slot in common.
     pub fn meets(&self, other: &Self) -> bool {
-        let mut words = self.0.iter().zip(other.0.iter());
-        words.any(|(a, b)| a & b != 0)
+        // Without an early exit the loop is vectorized.
+        let words = self.0.iter().zip(other.0.iter());
+        words.fold(0, |common, (a, b)| common | a & b) != 0
     }
 
     /// True if any of the slots lies in the shard range.
@@ -82,7 +82,14 @@ impl Slots {
 
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|word| *word == 0)
+        !self.meets(self)
+    }
+
+    /// Returns the slots from `first` to `last`, both included.
+    pub fn between(first: Slot, last: Slot) -> Self {
+        let mut slots = Self::none();
+        slots.insert_run(first, last);
+        slots
     }
 
     /// Them, in order.
@@ -126,10 +133,11 @@ impl Slots {
     }
 
     fn insert_run(&mut self, first: Slot, last: Slot) {
+        let words = Arc::make_mut(&mut self.0);
         for word in first / 64..=last / 64 {
             let below = if word == first / 64 { first % 64 } else { 0 };
             let above = if word == last / 64 { 63 - last % 64 } else { 0 };
-            self.0[usize::from(word)] |= u64::MAX << below & u64::MAX >> above;
+            words[usize::from(word)] |= u64::MAX << below & u64::MAX >> above;
         }
     }
 }
@@ -147,11 +155,11 @@ impl Default for Slots {
 
 impl FromIterator<Slot> for Slots {
     fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> Self {
-        let mut set = Self::none();
+        let mut words = [0; WORDS];
         for slot in slots {
-            set.insert(slot);
+            words[usize::from(slot / 64)] |= 1 << (slot % 64);
         }
-        set
+        Self(Arc::new(words))
     }
 }
 

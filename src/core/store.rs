@@ -138,7 +138,7 @@ pub struct Store {
 impl Default for Store {
     fn default() -> Self {
         Self {
-            shelves: (0..SLOTS).map(|_| Arc::default()).collect(),
+            shelves: std::iter::repeat_n(Arc::default(), SLOTS.into()).collect(),
             tombstones: BTreeMap::new(),
             expiring: BTreeSet::new(),
             collected: Clock::default(),

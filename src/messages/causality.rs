@@ -302,6 +302,8 @@ pub struct DigestReport {
     pub holdings: Vec<Holding>,
     /// What it keeps.
     pub kept: Slots,
+    /// Its merge mark, if a merge is pending.
+    pub merge_mark: Option<Stamp>,
     /// Sizes and fingerprint of the winners there.
     pub summary: Summary,
 }

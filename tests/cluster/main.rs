@@ -12,3 +12,4 @@ mod seeds;
 mod several_faults;
 mod simulation;
 mod steady;
+mod wrong_clocks;

@@ -40,7 +40,7 @@ fn floors_get_their_time_for_a_parked_write_that_is_done_after_the_last_fault() 
 }
 
 #[test]
-fn what_is_given_up_with_a_forgotten_node_is_noted_before_the_floors_pass_it() {
+fn writes_that_only_a_forgotten_node_has_are_noted_as_missing_in_time() {
     run_all(36_401_896..36_401_897, Plan::with_ends);
 }
 
@@ -64,6 +64,20 @@ fn pinned_seeds_with_reshards_break_no_promise() {
 #[test]
 fn pinned_seeds_with_disks_break_no_promise() {
     run_all(1..13, |seed| Plan::from_seed(seed).on_disks());
+}
+
+#[test]
+fn pinned_seeds_with_accidents_break_no_promise() {
+    let mut batch = run_all(1..13, |seed| Plan::from_seed(seed).with_accidents());
+    batch.merge(run_all(1..5, |seed| {
+        Plan::with_reshards(seed).with_accidents()
+    }));
+    assert!(batch.counts["merges"] > 0 && batch.counts["writes that returned"] > 0);
+}
+
+#[test]
+fn a_writer_becomes_stable_when_its_node_returns_to_the_same_shard_range() {
+    run_all(55..56, Plan::with_reshards);
 }
 
 #[test]

@@ -59,10 +59,10 @@ pub(crate) struct Made {
     pub(crate) deletes: bool,
     /// All that its client had seen, and it.
     pub(crate) past: Seen,
-    /// Nobody has it any more who is waited for.
+    /// A crash has destroyed its last copy.
     pub(crate) lost: bool,
-    /// It was given up when members were forgotten, though it may turn up.
-    pub(crate) given_up: bool,
+    /// At some time, no member that some node waits for had it. It may return.
+    pub(crate) missing: bool,
     pub(crate) at: u64,
 }
 
@@ -210,17 +210,16 @@ impl World {
             self.wrong("name used twice", &name.to_string());
         }
         client.seen.insert(id);
-        // What one cluster has deleted the other one may bring back.
-        let given_up = self.is_forgotten(at) || deletes && self.are_apart();
         self.writes.push(Made {
             key: write.key.clone(),
             name,
             deletes,
             past: client.seen.clone(),
-            lost: given_up,
-            given_up,
+            lost: false,
+            missing: false,
             at: self.now,
         });
+        self.find_lost(id);
         self.count("writes");
         let key = write.key.as_str();
         self.tell(|| {

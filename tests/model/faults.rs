@@ -106,7 +106,7 @@ impl World {
         self.count("crashes");
         self.tell(|| format!("CRASH n{at}"));
         self.nodes[at] = None;
-        self.find_lost(false);
+        self.find_lost(0);
         let long = self.rng.random_bool(0.15);
         let lasts = self.rng.random_range(20..if long { 3_000 } else { 700 });
         self.at(lasts, Event::Start(at));
@@ -155,14 +155,14 @@ impl World {
             let decision = Decision {
                 at: Stamp::at(wall_ms),
                 by: node.own,
-                up: u16::try_from(up.len()).unwrap(),
+                by_operator,
             };
             node.cluster.forget(*member, decision);
         }
         node.note_cluster(now);
         self.count("forgotten");
         self.tell(|| format!("n{at} FORGETS {down:?}, hears {}", up.len()));
-        self.find_lost(true);
+        self.find_lost(0);
     }
 
     fn reshard(&mut self) {

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use crate::world::SILENCE_MS;
 use causet::core::Millis;
 use causet::core::causal_buffer::BufferLimits;
-use causet::core::cluster::{Cluster, Meeting};
-use causet::core::losses::Losses;
+use causet::core::cluster::{Cluster, Stranger};
 use causet::core::name::{Life, Member};
-use causet::core::replica::{Replica, Rules};
+use causet::core::replica::{RepairOutcome, RepairPlan, Replica, Rules};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::{PageLimits, Store};
 use causet::core::wire::{Batch, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest, Status};
@@ -32,6 +31,8 @@ pub(crate) const RULES: Rules = Rules {
     bootstrap_ms: 200,
     silence_ms: SILENCE_MS,
     answer_ms: 150,
+    max_drift_ms: 60_000,
+    clock_page_entries: 4,
     buffer: BufferLimits {
         writes: 50,
         bytes: 1 << 20,
@@ -49,9 +50,7 @@ pub(crate) struct Node {
     /// When the others were last heard.
     heard: std::collections::BTreeMap<Member, Millis>,
     page: PageLimits,
-    /// The life in which others first gave it something.
-    pub(crate) begun: Life,
-    /// How often it has emptied itself.
+    /// How often it has taken a later generation.
     pub(crate) renewals: u64,
 }
 
@@ -73,7 +72,6 @@ impl Node {
             store: Store::default(),
             heard: std::collections::BTreeMap::new(),
             page: PageLimits { bytes: page_bytes },
-            begun: Life::UNKNOWN,
             renewals: 0,
         }
     }
@@ -90,36 +88,36 @@ impl Node {
         self.replica.set_cluster(cluster, self.up(now), now);
     }
 
-    fn begin_anew(&mut self, now: Millis, wall_ms: u64) {
+    fn renew(&mut self, wall_ms: u64) {
         self.life = self
             .cluster
             .life(self.own)
             .max(self.life)
             .succeeding(wall_ms, 7);
         self.cluster.meet(self.own, self.life);
-        let cluster = Arc::new(self.cluster.clone());
-        self.replica = Replica::new(self.own, self.life, cluster, RULES, now);
-        self.store = Store::default();
-        self.begun = self.life;
+        self.replica.renew(self.life);
         self.renewals += 1;
     }
 
     pub(crate) fn beat(&mut self, now: Millis, wall_ms: u64) -> Vec<Sent> {
         self.note_cluster(now);
-        let due = self.replica.progress(now, wall_ms);
+        let wall = self.replica.wall_time(wall_ms, now);
+        let due = self.replica.progress(now, wall);
         self.store.collect(due.collect);
+        self.store.retain_collected(&due.recent_writers);
         self.store.release(&due.release);
         if let Some(map) = due.in_force {
             self.cluster.put_in_force(map);
             self.note_cluster(now);
         }
         let mut sent = self.join(now);
-        sent.extend(self.speak(wall_ms));
+        sent.extend(self.speak(now, wall_ms));
         sent
     }
 
-    fn speak(&self, wall_ms: u64) -> impl Iterator<Item = Sent> + use<> {
-        let heartbeat = Arc::new(self.replica.heartbeat(Status::Serving, wall_ms));
+    fn speak(&mut self, now: Millis, wall_ms: u64) -> impl Iterator<Item = Sent> + use<> {
+        let wall = self.replica.wall_time(wall_ms, now);
+        let heartbeat = Arc::new(self.replica.heartbeat(Status::Serving, wall));
         let others = self.cluster.known().filter(|other| *other != self.own);
         let others: Vec<Member> = others.collect();
         others
@@ -134,24 +132,18 @@ impl Node {
             .collect()
     }
 
-    fn hear(
-        &mut self,
-        from: causet::core::cluster::Stranger,
-        theirs: &Cluster,
-        (now, wall_ms): (Millis, u64),
-    ) -> Meeting {
+    /// Merges a peer's membership state, and returns whether the peer's generation is current.
+    fn hear(&mut self, from: Stranger, theirs: &Cluster, (now, wall_ms): (Millis, u64)) -> bool {
         let known = self.cluster.clone();
-        let own = self.replica.stranger();
-        let meeting = self.cluster.hear(own, self.begun, from, theirs);
-        if meeting == Meeting::Heed {
-            self.begun = self.life;
+        self.cluster.learn(theirs);
+        self.cluster.meet(from.member, from.life);
+        if self.cluster.has_ended(self.replica.stranger()) {
+            self.renew(wall_ms);
         }
-        if meeting == Meeting::BeginAnew {
-            self.begin_anew(now, wall_ms);
-        } else if self.cluster != known {
+        if self.cluster != known {
             self.note_cluster(now);
         }
-        meeting
+        !self.cluster.has_ended(from)
     }
 
     pub(crate) fn receive(&mut self, message: Message, (now, wall_ms): (Millis, u64)) -> Vec<Sent> {
@@ -166,14 +158,14 @@ impl Node {
             Message::Heartbeat(heartbeat) => {
                 let from = heartbeat.from;
                 let known = self.cluster.clone();
-                if self.hear(from, &heartbeat.cluster, (now, wall_ms)) != Meeting::Heed {
+                if !self.hear(from, &heartbeat.cluster, (now, wall_ms)) {
                     return answer(self, from.member);
                 }
                 self.heard.insert(from.member, now);
                 self.replica.hear(heartbeat, now);
                 let mut sent = self.join(now);
                 if self.cluster != known {
-                    sent.extend(self.speak(wall_ms));
+                    sent.extend(self.speak(now, wall_ms));
                 }
                 sent
             }
@@ -193,14 +185,12 @@ impl Node {
             Message::Ask(request) => {
                 let (to, number) = (request.from, request.number);
                 let answer = match self.replica.asked(request, now) {
-                    Ok(asked) => {
+                    RepairPlan::ReadPage(asked) => {
                         let mut page = self.store.page(asked, self.page);
-                        if page.parts.iter().any(|part| part.whole) {
-                            page.losses = Losses::clone(self.replica.losses());
-                        }
+                        page.merge_mark = self.replica.pending_merge().unwrap_or_default();
                         JoinAnswer::Page(page)
                     }
-                    Err(refusal) => JoinAnswer::Refused(refusal),
+                    RepairPlan::Respond(response) => response,
                 };
                 vec![(to.member, Message::Page(to.life, number, answer))]
             }
@@ -208,12 +198,9 @@ impl Node {
                 if to != self.life {
                     return Vec::new();
                 }
-                let page = match answer {
-                    JoinAnswer::Page(page) => Some(page),
-                    JoinAnswer::Refused(_) => None,
-                };
-                let is_answered = page.is_some();
-                if let Some((page, released)) = self.replica.joined(number, page, now) {
+                let is_answered = !matches!(answer, JoinAnswer::Refused(_));
+                let outcome = self.replica.joined(number, Some(answer), now);
+                if let RepairOutcome::Apply(page, released) = outcome {
                     self.store.take(page);
                     for write in released {
                         self.store.apply(write);

@@ -139,15 +139,17 @@ impl World {
             Event::Message(to, message) => {
                 let at = (self.now, self.wall(to));
                 if let Some(node) = &mut self.nodes[to] {
-                    let renewals = node.renewals;
+                    let (renewals, members) = (node.renewals, node.cluster.members().count());
                     let sent = node.receive(message, at);
                     let renewed = node.renewals > renewals;
+                    if renewed || node.cluster.members().count() != members {
+                        self.find_lost(0);
+                    }
                     if renewed {
                         self.count("renewals");
-                        self.tell(|| format!("n{to} begins anew"));
+                        self.tell(|| format!("n{to} takes a later generation"));
                         let life = self.nodes[to].as_ref().map(|node| node.life);
                         self.at(1, Event::Beat(to, life.unwrap_or_default()));
-                        self.find_lost(true);
                     }
                     self.send(to, sent);
                 }

@@ -438,21 +438,8 @@ fn a_shard_count_that_is_given_again_or_changed_at_a_restart_moves_and_loses_no_
     }
 }
 
-/// The lines of what a replica has given up, if it has.
-fn given_up(directory: &Path) -> Option<Vec<Value>> {
-    let mut files = files(directory).into_iter();
-    let (_, bytes) = files.find(|(name, _)| {
-        let life = name.strip_prefix("given-up-");
-        life.is_some_and(|life| life.strip_suffix(".jsonl").is_some())
-    })?;
-    let lines = bytes.split_inclusive(|byte| *byte == b'\n');
-    lines
-        .map(|line| serde_json::from_slice(line).ok())
-        .collect()
-}
-
 #[test]
-fn what_a_forgotten_replica_gives_up_when_it_returns_is_in_a_file_of_its_directory() {
+fn a_forgotten_replica_that_returns_with_its_directory_merges_its_writes() {
     let folder = Folder::new();
     let mut cluster = cluster_in(&folder, 2, &[SHORT_GRACE]);
     cluster[0].kill();
@@ -466,13 +453,12 @@ fn what_a_forgotten_replica_gives_up_when_it_returns_is_in_a_file_of_its_directo
     cluster[0].ask(&forget).expect_result(200, "forgotten");
     cluster[1].restart();
     cluster.await_whole();
-    let line = json!({"key": "only", "value": [1, 2]});
-    until(PATIENCE, "it is in the file", || {
-        given_up(&folder.path("1")) == Some(vec![line.clone()])
-    });
     for replica in cluster.iter() {
-        eventually(PATIENCE, "it has what the others have", || {
-            replica.get("only", &V::none()).having(404)
+        let found = eventually(PATIENCE, "the write has merged", || {
+            replica.get("only", &V::none()).having(200)
         });
+        assert_eq!(found.member("value").unwrap(), "[1, 2]");
     }
+    let mut names = files(&folder.path("1")).into_keys();
+    assert!(!names.any(|name| name.starts_with("given-up")));
 }

@@ -243,7 +243,7 @@ fn tombstones_stay_while_a_member_is_down_and_go_when_it_is_back() {
 }
 
 #[test]
-fn what_only_a_forgotten_replica_has_is_given_up_when_it_is_back() {
+fn a_write_that_only_a_forgotten_replica_has_is_reported_lost_until_it_merges() {
     let (cluster, wire) = Cluster::on_a_wire(2);
     let shared = cluster[1].put("shared", "1", &V::none()).expect(201).v();
     until(PATIENCE, "it knows that both have it", || {
@@ -262,6 +262,8 @@ fn what_only_a_forgotten_replica_has_is_given_up_when_it_is_back() {
     until(PATIENCE, "nobody is waited for", || {
         tombstones(&cluster[0]) < 0.5
     });
+    let told = cluster[0].get_waiting("only", &only).expect(404);
+    assert!(!lost(&told).is_null(), "{told:?}");
     wire.mend();
     // Forgotten by an operator's word, it is removed as well, until one takes it back.
     eventually(PATIENCE, "it knows that it is out", || {
@@ -273,12 +275,11 @@ fn what_only_a_forgotten_replica_has_is_given_up_when_it_is_back() {
         .expect_result(201, "added");
     cluster[1].await_ready();
     for replica in cluster.iter() {
-        replica.get_waiting("only", &V::none()).expect(404);
-        let told = replica.get_waiting("only", &only).expect(404);
-        assert!(!lost(&told).is_null(), "{told:?}");
+        let told = eventually(PATIENCE, "the write has merged", || {
+            replica.get("only", &only).having(200)
+        });
+        assert!(lost(&told).is_null(), "{told:?}");
         // What was deleted meanwhile does not come back with it.
         replica.get_waiting("shared", &deleted).expect(404);
     }
-    let log = cluster[1].log();
-    assert!(log.contains(r#"1 may be nowhere else: ["only"]"#), "{log}");
 }

@@ -1,10 +1,13 @@
 //! What replicas tell each other is merged, in whatever order it comes, and however often.
 
-use causet::core::clock::{Clock, Covered, Floor};
-use causet::core::cluster::Cluster;
+use causet::core::clock::Floor;
+use causet::core::cluster::{Cluster, Decision};
+use causet::core::holding::Covered;
 use causet::core::name::{Group, Life, Member, Stream};
 use causet::core::sharding::map::ShardMap;
+use causet::core::slots::Slots;
 use causet::core::stamp::Stamp;
+use causet::core::vector_clock::VectorClock;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, prop_assert, prop_assert_eq, proptest};
 
@@ -22,25 +25,43 @@ pub(crate) fn stream(n: u8) -> Stream {
 
 fn any_covered() -> impl Strategy<Value = Covered> {
     let entries = || vec((0..8_u8, 0..9_u64), 0..6);
-    (entries(), entries()).prop_map(|(floor, clock)| Covered {
-        floor: floor
-            .iter()
-            .map(|(n, ms)| (member(*n), Stamp::at(*ms)))
-            .collect::<Floor>(),
-        clock: clock
-            .iter()
-            .map(|(n, ms)| (stream(*n), Stamp::at(*ms)))
-            .collect::<Clock>(),
+    (entries(), entries(), entries()).prop_map(|(floor, stable, recent)| {
+        let mut clock = VectorClock::default();
+        for (entries, is_stable) in [(stable, true), (recent, false)] {
+            for (n, ms) in entries {
+                clock.raise(stream(n), Stamp::at(ms));
+            }
+            clock.stabilize(|_, _| is_stable);
+        }
+        let floor = floor.iter().map(|(n, ms)| (member(*n), Stamp::at(*ms)));
+        let floor: Floor = floor.collect();
+        Covered { floor, clock }
     })
 }
 
-/// What a node knows that has met some others, each in some life.
+/// What a node knows that has met or forgotten some others, each in some generation.
 fn any_cluster() -> impl Strategy<Value = Cluster> {
-    vec((0..4_u8, 1..5_u64), 0..6).prop_map(|met| {
+    vec((0..4_u8, 1..5_u64, 0..4_u8), 0..6).prop_map(|met| {
         let (own, life) = (member(0), Life::starting(1, 0));
         let mut cluster = Cluster::new(own, life, &[own, member(1)], ShardMap::implicit());
-        for (n, ms) in met {
-            cluster.meet(member(n), Life::starting(ms, 0));
+        for (n, step, kind) in met {
+            let (at, by) = (Stamp::at(100 * step), member(kind));
+            let by_operator = kind == 0;
+            match kind {
+                0 | 1 => {
+                    let mut decider = Cluster::new(own, life, &[], ShardMap::implicit());
+                    decider.forget(
+                        member(n),
+                        Decision {
+                            at,
+                            by,
+                            by_operator,
+                        },
+                    );
+                    cluster.learn(&decider);
+                }
+                _ => cluster.meet(member(n), Life::starting(100 * step, 0)),
+            }
         }
         cluster
     })
@@ -48,7 +69,8 @@ fn any_cluster() -> impl Strategy<Value = Cluster> {
 
 fn merged(one: &Covered, other: &Covered) -> Covered {
     let mut both = one.clone();
-    both.merge(other);
+    both.floor.merge(&other.floor);
+    both.clock.merge(&other.clock);
     both
 }
 
@@ -72,8 +94,23 @@ proptest! {
     fn what_is_merged_covers_what_either_covered(a in any_covered(), b in any_covered()) {
         let both = merged(&a, &b);
         prop_assert!(both.floor.reaches(&a.floor) && both.floor.reaches(&b.floor));
-        prop_assert!(both.clock.reaches(&a.clock) && both.clock.reaches(&b.clock));
+        let covers = |it: &Covered| both.clock.covers_clock(&it.clock, &Slots::all());
+        prop_assert!(covers(&a) && covers(&b));
+        for writer in (0..8).map(stream) {
+            let larger = a.clock.get(&writer).max(b.clock.get(&writer));
+            prop_assert_eq!(both.clock.get(&writer), larger);
+        }
         prop_assert!(a.floor.reaches(&a.floor.common(&b.floor)));
+    }
+
+    #[test]
+    fn a_clock_sent_to_a_peer_never_claims_more_than_it_covers(
+        own in any_covered(), peer in any_covered()
+    ) {
+        let sent = own.clock.relative_to(&peer.clock, &Slots::all());
+        prop_assert!(own.clock.covers_clock(&sent, &Slots::all()));
+        let covers_peer = |clock: &VectorClock| clock.covers_clock(&peer.clock, &Slots::all());
+        prop_assert_eq!(covers_peer(&sent), covers_peer(&own.clock));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use causet::core::stamp::Stamp;
 use causet::core::swim::Datagram;
 use causet::core::wire::{
     self, Batch, Forward, ForwardAnswer, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest,
-    PushAnswer, Status,
+    PushAnswer, RepairQuery, Status,
 };
 use causet::core::write::{Content, Value, Version};
 use proptest::collection::vec;
@@ -30,6 +30,8 @@ const RULES: Rules = Rules {
     bootstrap_ms: 500,
     silence_ms: 750,
     answer_ms: 2_000,
+    max_drift_ms: 60_000,
+    clock_page_entries: 100,
     buffer: BufferLimits {
         writes: 100,
         bytes: 100_000,
@@ -57,11 +59,14 @@ fn messages() -> Vec<Vec<u8>> {
     let request = JoinRequest {
         from: replica.stranger(),
         number: 1,
-        decided: 0,
-        wants: Vec::new(),
+        query: RepairQuery::Writes {
+            wants: Vec::new(),
+            full: false,
+        },
     };
+    let wall = replica.wall_time(5_000, 0);
     vec![
-        wire::encode(&replica.heartbeat(Status::Serving, 5_000)),
+        wire::encode(&replica.heartbeat(Status::Serving, wall)),
         wire::encode(&batch),
         wire::encode(&request),
     ]
@@ -140,7 +145,8 @@ proptest! {
         }
         for now in [300, 600, 5_000] {
             replica.next_join(now);
-            replica.progress(now, 5_000 + now);
+            let wall = replica.wall_time(5_000 + now, now);
+            replica.progress(now, wall);
         }
         let write = replica.write(Key::new("k").unwrap(), Content::Tombstone, &Metadata::default(), 9_000);
         prop_assert!(write.is_some());

@@ -301,6 +301,7 @@ impl Handler<Mail<ReadDigest>> for Causality {
             stream: self.replica.stream(),
             holdings: self.replica.held().cloned().collect(),
             kept: self.replica.kept(),
+            merge_mark: self.replica.pending_merge(),
             summary: crate::core::store::Summary::default(),
         };
         let (reply, now) = (mail.open().reply, self.expiry_time());

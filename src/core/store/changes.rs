@@ -148,21 +148,19 @@ impl Store {
         };
         unsaved.due += AGAIN * NO_KEY_BYTES;
         let first = unsaved.next;
-        let mut again = Slots::none();
+        let mut count = 0;
         for _ in 0..SLOTS {
             let bytes = self.shelves[usize::from(unsaved.next)].summary.bytes + 1;
             if bytes > unsaved.due {
                 break;
             }
             unsaved.due -= bytes;
-            again.insert(unsaved.next);
+            count += 1;
             unsaved.next = (unsaved.next + 1) % SLOTS;
         }
-        if !again.is_empty() {
-            unsaved.emptied(&again);
-            let slots = (first..SLOTS)
-                .chain(0..first)
-                .take_while(|slot| again.has(*slot));
+        if count > 0 {
+            let slots = (first..SLOTS).chain(0..first).take(count);
+            unsaved.emptied(&slots.clone().collect());
             let winners = slots.flat_map(|slot| &self.shelves[usize::from(slot)].winners);
             for (key, version) in winners {
                 unsaved.changes.note(&ChangeRef::Won(key, version));

@@ -63,20 +63,20 @@ impl Store {
                 whole: asked.full,
             };
             part.whole |= part.has_collected_beyond(&asked.had, &asked.holding.slots);
-            part.holding.slots = Slots::none();
-            let complete_upto = asked.complete_upto();
+            let (complete_upto, mut last) = (asked.complete_upto(), None);
             for slot in asked.holding.slots.iter() {
                 if bytes >= limits.bytes || steps >= limits.steps() {
                     break;
                 }
-                part.holding.slots.insert(slot);
+                last = Some(slot);
                 let shelf = &self.shelves[usize::from(slot)];
                 if part.whole || shelf.newest > complete_upto {
                     steps += shelf.winners.len();
                     bytes += self.read_slot(slot, (&asked.had, part.whole), &mut page);
                 }
             }
-            if !part.holding.slots.is_empty() {
+            if let Some(last) = last {
+                part.holding.slots = part.holding.slots.and(&Slots::between(0, last));
                 page.parts.push(part);
             }
         }

@@ -1,8 +1,9 @@
 use super::*;
-use crate::core::clock::{Covered, Floor};
-use crate::core::holding::Holdings;
+use crate::core::clock::Floor;
+use crate::core::holding::Holding;
 use crate::core::name::{Group, Name};
 use crate::core::testing::{member, name, write_after};
+use crate::core::vector_clock::VectorClock;
 use crate::core::wire::Page;
 use crate::core::write::{Content, Value};
 
@@ -21,6 +22,12 @@ fn put(key: u64, n: u16, ms: u64) -> Write {
 
 fn delete(key: u64, n: u16, ms: u64) -> Write {
     write(key, n, ms, Content::Tombstone)
+}
+
+/// A write of the first member whose value has a deadline.
+fn expiring(key: u64, ms: u64, end_ms: u64) -> Write {
+    let content = Content::Expiring(Value::new("1").unwrap(), Stamp::at(end_ms));
+    write(key, 1, ms, content)
 }
 
 fn held(store: &Store, key: u64) -> Option<Name> {
@@ -56,11 +63,12 @@ fn whatever_the_order_the_same_writes_make_the_same_store() {
 #[test]
 fn what_was_there_before_is_said() {
     let mut store = Store::default();
-    let won = |was_live| Applied::Won { was_live };
-    assert_eq!(store.apply(put(1, 1, 5)), won(false));
+    let won = |previous_until| Applied::Won { previous_until };
+    assert_eq!(store.apply(put(1, 1, 5)), won(Stamp::ZERO));
     assert_eq!(store.apply(put(1, 1, 4)), Applied::Superseded);
-    assert_eq!(store.apply(delete(1, 1, 6)), won(true));
-    assert_eq!(store.apply(put(1, 1, 7)), won(false));
+    assert_eq!(store.apply(delete(1, 1, 6)), won(Stamp::MAX));
+    assert_eq!(store.apply(expiring(1, 7, 20)), won(Stamp::ZERO));
+    assert_eq!(store.apply(put(1, 1, 8)), won(Stamp::at(20)));
 }
 
 #[test]
@@ -76,28 +84,30 @@ fn tombstones_go_up_to_a_stamp_and_slots_as_a_whole() {
     assert_eq!(store.collect(Stamp::MAX), 0);
 }
 
-/// All slots, as a node has them that covers these.
-fn holding(upto: &[Name], cut: Stamp) -> crate::core::holding::Holding {
-    let mut holdings = Holdings::default();
-    holdings.gain(&Slots::all());
-    let mut holding = holdings.within(&Slots::all()).next().unwrap();
-    holding.joined = true;
-    for name in upto {
-        holding.covered.clock.raise(name.stream, name.stamp);
-        holding.cut.raise(name.stream.member, cut);
-        holding.covered.floor.raise(name.stream.member, cut);
-    }
-    holding
+fn clock(upto: &[Name]) -> VectorClock {
+    let entries = upto.iter().map(|name| (name.stream, name.stamp));
+    entries.collect::<Clock>().into()
 }
 
-fn pages(store: &Store, had: &Covered, cut: Stamp, bytes: usize) -> Vec<Page> {
+/// Reads all pages for an asker with the clock `had`, from a store whose clock covers the first
+/// member up to 100 ms, and whose watermark has passed everything.
+fn pages(store: &Store, had: &VectorClock, bytes: usize) -> Vec<Page> {
     let (mut pages, mut rest) = (Vec::new(), Slots::all());
     while !rest.is_empty() {
-        let mut holding = holding(&[name(1, 100)], cut);
-        holding.slots = rest.clone();
+        let mut holding = Holding {
+            slots: rest.clone(),
+            cut: [1, 2]
+                .map(|n| (member(n), Stamp::MAX))
+                .into_iter()
+                .collect(),
+            ..Holding::default()
+        };
+        (holding.covered.floor, holding.covered.clock) =
+            (holding.cut.clone(), clock(&[name(1, 100)]));
         let asked = Asked {
             holding,
             had: had.clone(),
+            full: false,
         };
         let page = store.page(vec![asked], PageLimits { bytes });
         for part in &page.parts {
@@ -114,8 +124,7 @@ fn page_by_page_another_one_gets_all_that_it_lacks() {
     for key in 1..=50 {
         store.apply(put(key, 1, key));
     }
-    let had = Covered::default();
-    let pages = pages(&store, &had, Stamp::ZERO, 1_000);
+    let pages = pages(&store, &clock(&[]), 1_000);
     assert!(pages.len() > 5, "{}", pages.len());
     for page in pages {
         other.take(page);
@@ -129,9 +138,7 @@ fn who_has_most_gets_what_is_new_alone() {
     for key in 1..=50 {
         store.apply(put(key, 1, key));
     }
-    let mut had = Covered::default();
-    had.clock.raise(name(1, 48).stream, name(1, 48).stamp);
-    let pages = pages(&store, &had, Stamp::ZERO, 1 << 20);
+    let pages = pages(&store, &clock(&[name(1, 48)]), 1 << 20);
     let names: Vec<Name> = pages
         .iter()
         .flat_map(|page| &page.writes)
@@ -145,17 +152,24 @@ fn what_was_deleted_and_collected_elsewhere_is_thrown_away() {
     let (mut store, mut behind) = (Store::default(), Store::default());
     behind.apply(put(1, 1, 5));
     behind.apply(put(2, 2, 6));
-    store.apply(put(3, 1, 7));
-    let had = Covered::default();
-    for page in pages(&store, &had, Stamp::at(50), 1 << 20) {
-        assert!(page.parts.iter().all(|part| part.whole));
+    behind.apply(put(4, 1, 4));
+    for write in [put(4, 1, 4), put(3, 1, 7), delete(1, 1, 8)] {
+        store.apply(write);
+    }
+    store.collect(Stamp::at(50));
+    let is_full = |had| pages(&store, &clock(&[had]), 1 << 20)[0].parts[0].whole;
+    assert!(is_full(name(1, 7)) && !is_full(name(1, 8)));
+    for page in pages(&store, &clock(&[name(1, 5)]), 1 << 20) {
+        assert_eq!(page.retained, [name(1, 4)], "its value is not sent again");
         behind.take(page);
     }
+    assert_eq!(held(&behind, 4), Some(name(1, 4)));
+    assert_eq!(behind.collected, store.collected);
     assert_eq!(held(&behind, 1), None);
     assert_eq!(
         held(&behind, 2),
         Some(name(2, 6)),
-        "of that the other one knows nothing"
+        "only the peer's watermark has passed it"
     );
     assert_eq!(held(&behind, 3), Some(name(1, 7)));
 }
@@ -168,12 +182,8 @@ fn a_list_is_the_same_whether_everybody_has_all_that_is_there_or_not() {
         store.apply(write);
     }
     store.indexed(number, keys.index());
-    let expiring = |end| {
-        let value = Value::new("1").unwrap();
-        Content::Expiring(value, Stamp::at(end))
-    };
-    store.apply(write(4, 1, 9, expiring(20)));
-    store.apply(write(5, 1, 9, expiring(40)));
+    store.apply(expiring(4, 9, 20));
+    store.apply(expiring(5, 9, 40));
     let wanted = Wanted {
         prefix: "k".to_owned(),
         after: String::new(),
@@ -197,4 +207,34 @@ fn a_list_is_the_same_whether_everybody_has_all_that_is_there_or_not() {
     store.expire(Stamp::at(30));
     store.collect(Stamp::at(30));
     assert_eq!((store.summary().keys, store.summary().tombstones), (3, 0));
+}
+
+#[test]
+fn an_expired_value_is_not_counted_or_exported_before_it_is_removed() {
+    let mut store = Store::default();
+    for write in [put(1, 1, 5), expiring(2, 6, 20), expiring(3, 7, 40)] {
+        store.apply(write);
+    }
+    let snapshot = store.snapshot_of(&Slots::all(), Stamp::at(20));
+    assert_eq!((store.summary().keys, snapshot.keys()), (3, 2));
+    let lines: String = snapshot.lines(1).collect();
+    assert!(lines.contains("k3") && !lines.contains("k2"), "{lines}");
+}
+
+#[test]
+fn a_digest_omits_only_the_values_that_expire_before_its_time() {
+    let store_of = |writes: &[Write]| {
+        let mut store = Store::default();
+        for write in writes {
+            store.apply(write.clone());
+        }
+        store
+    };
+    let digest = |store: &Store| store.digest(&Slots::all(), Stamp::at(30));
+    let writes = [put(1, 1, 5), expiring(2, 6, 20), expiring(3, 7, 40)];
+    let (all, mut swept) = (store_of(&writes), store_of(&writes));
+    swept.expire(Stamp::at(25));
+    assert_eq!(digest(&all), digest(&swept));
+    assert_ne!(digest(&all), digest(&store_of(&writes[..2])));
+    assert_ne!(digest(&all), digest(&store_of(&writes[1..])));
 }

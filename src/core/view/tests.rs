@@ -2,7 +2,6 @@ mod forgotten;
 mod removed;
 
 use super::*;
-use crate::core::cluster::Meeting;
 use crate::core::sharding::map::ShardMap;
 
 pub(super) const PARAMETERS: Parameters = Parameters {
@@ -32,7 +31,6 @@ pub(super) fn stranger(number: u8, ms: u64) -> Stranger {
     Stranger {
         member: Member::at(address(number)),
         life: life(ms),
-        joined: true,
     }
 }
 
@@ -226,11 +224,12 @@ fn only_who_answers_ends_a_life_by_telling_of_a_later_one_of_its_address() {
     peer.announce(Identity::new(address(1), life(9_000)), 0);
     let (_, bytes) = peer.take_datagrams().pop().unwrap();
     let effects = node.receive(&bytes, 0).unwrap();
-    assert!(!events(&effects).contains(&Event::BeginsAnew));
+    assert!(!events(&effects).contains(&Event::Renewed));
     let mut theirs = cluster(2, 1_000);
     theirs.meet(Member::at(address(1)), life(9_000));
     let (meeting, effects) = node.hear(stranger(2, 1_000), &theirs, 0, 0);
-    assert_eq!(meeting, Meeting::BeginAnew);
+    assert_eq!(meeting, SenderState::Current);
+    assert!(events(&effects).contains(&Event::Renewed));
     assert!(known(&effects).life > life(9_000));
 }
 

@@ -8,11 +8,12 @@ use tokio::sync::oneshot;
 use super::super::record::{Known, Told};
 use super::super::{Directory, Disk, Outcome, Save};
 use super::*;
-use crate::core::clock::Floor;
+use crate::core::clock::{Clock, Floor};
 use crate::core::cluster::Cluster;
+use crate::core::holding::Holding;
 use crate::core::id::Key;
 use crate::core::name::Life;
-use crate::core::replica::Memory;
+use crate::core::replica::{Memory, MergeMarks};
 use crate::core::sharding::map::ShardMap;
 use crate::core::stamp::Stamp;
 use crate::core::store::{Changes, Store};
@@ -140,6 +141,7 @@ fn a_log_opens_again_after_segments_have_gone_that_nobody_needs() {
         let changes = Changes {
             bytes: vec![0; 700_000],
             whole,
+            ..Changes::default()
         };
         let (memory, sync) = (memory.clone(), false);
         let save = Save {
@@ -180,7 +182,7 @@ fn memory(life: Life) -> Memory {
         }),
         stable: Arc::default(),
         cluster: Arc::new(cluster),
-        losses: Arc::default(),
+        merge_marks: MergeMarks::default(),
     }
 }
 
@@ -262,21 +264,35 @@ async fn after_a_sync_has_failed_nothing_is_saved_and_the_replica_is_told_to_end
     assert!(said.contains("mend that and start again"), "{said}");
 }
 
-#[tokio::test]
-async fn all_that_is_given_up_is_in_a_file_before_the_next_save_is_done() {
-    let place = Place::new();
-    let kept = crate::disk::open(&place.0, None, 1_000, 0, oneshot::channel().0).unwrap();
-    for key in ["first", "second"] {
-        let (mut store, mut write) = (Store::default(), write_after(1, 1, &[]));
-        write.key = Key::new(key).unwrap();
-        store.apply(write);
-        kept.disk.keep_given_up(store.snapshot());
+#[test]
+fn the_stable_clock_is_written_once_a_segment_and_read_back_with_the_merge_state() {
+    let mut holding = Holding::default();
+    for n in 0..1_000 {
+        let mut write = name(2, 7 + n);
+        write.stream.since = Life::starting(2 * n + 1, 0);
+        holding.covered.clock.raise(write.stream, write.stamp);
     }
-    kept.disk.save(empty_save(false)).await;
-    let file = place.0.join(format!("given-up-{}.jsonl", kept.life));
-    let lines = fs::read_to_string(file).unwrap();
-    assert!(
-        lines.contains("first") && lines.contains("second"),
-        "{lines}"
-    );
+    holding.covered.clock.stabilize(|_, _| true);
+    let mut saved = memory(Life::starting(1_000, 0));
+    Arc::make_mut(&mut saved.report).holdings = vec![holding];
+    saved.merge_marks.latest = Stamp::at(9);
+
+    let place = Place::new();
+    let (mut log, mut known) = (Log::open(&place.0, |_, _| ()).unwrap(), Known::default());
+    let collected: Clock = [(name(1, 5).stream, Stamp::at(5))].into_iter().collect();
+    let [first, second] = [(); 2].map(|()| {
+        let mut save = empty_save(true);
+        (save.memory, save.changes.collected) = (saved.clone(), collected.clone());
+        log.write(&known.record(save), true).unwrap()
+    });
+    assert!(first > 10_000 && second < 500, "{first}, {second}");
+
+    let mut told = Told::nothing();
+    Log::open(&place.0, |record, void| told.take(record, void)).unwrap();
+    let (_, read, mut store) = told.finish().unwrap();
+    let clock = &read.as_ref().unwrap().report.holdings[0].covered.clock;
+    assert_eq!(clock.stable().entries().len(), 1_000);
+    assert_eq!(read, Some(saved));
+    store.note_changes(0);
+    assert_eq!(store.take_changes().collected, collected);
 }

@@ -1,7 +1,8 @@
 //! The price of merging returning data: the only anomalies that the judge excuses.
 //!
 //! Both concern only writes that no remaining member had. Readers may miss such a write, and it may
-//! undo a later delete or expiry of its key.
+//! undo a later delete or expiry of its key. Writes that were never acknowledged count among them,
+//! and so do those that an isolated node made below the watermark with its clock set back.
 
 use std::collections::BTreeSet;
 

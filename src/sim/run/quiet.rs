@@ -52,7 +52,7 @@ impl Run {
             if quiet.elapsed() > QUIET_AT_MOST {
                 return self.violation("no convergence", why);
             }
-            self.wait_until(Instant::now() + Duration::from_millis(20))
+            self.wait_until(Instant::now() + Duration::from_millis(100))
                 .await;
             if self.plan.may_forget() {
                 self.mind_forgotten().await;
@@ -140,13 +140,15 @@ impl Run {
         // By then all has expired that will.
         let latest = Stamp::at(latest.ms() + TTL_MAX_MS);
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
-        let until = Instant::now() + Duration::from_millis(behind_ms) + FLOORS_AT_MOST;
+        let reached = Instant::now() + Duration::from_millis(behind_ms);
+        let until = reached + FLOORS_AT_MOST;
         loop {
             let why = self.left_over(latest).await?;
             if Instant::now() > until {
                 return Some(why);
             }
-            self.wait_until(Instant::now() + Duration::from_millis(100))
+            let pause_ms = if Instant::now() < reached { 2_000 } else { 250 };
+            self.wait_until(Instant::now() + Duration::from_millis(pause_ms))
                 .await;
         }
     }
@@ -160,6 +162,8 @@ impl Run {
         }
         for node in 0..self.cluster.addresses.len() {
             let digest = self.cluster.digest(node).await;
+            let mark = digest.as_ref().and_then(|digest| digest.merge_mark);
+            latest = latest.max(mark.unwrap_or_default());
             let holdings = digest.into_iter().flat_map(|digest| digest.holdings);
             let stamps = holdings.map(|it| it.covered.clock.recent().highest());
             latest = stamps.fold(latest, Stamp::max);
@@ -187,8 +191,11 @@ impl Run {
                     && it.covered.clock.recent().len() <= self.cluster.addresses.len()
                     && it.covered.floor.highest() >= latest
             };
-            // Slots that have lost writes which others have kept remain a range state of their own.
-            let is_united = holdings.len() <= 1 || !self.losses.are_none();
+            // A repair whose only source died leaves range states that differ in their clocks.
+            let is_united = holdings.windows(2).all(|pair| {
+                let (one, other) = (&pair[0].covered, &pair[1].covered);
+                one.floor == other.floor && one.clock != other.clock
+            });
             let is_settled = holdings.iter().all(is_settled) && is_united;
             if summary.tombstones > 0 || !is_settled {
                 let least = self.cluster.gateway(node)?.standing().await.ok();

@@ -9,6 +9,9 @@ use super::super::samples::{family, samples};
 /// Bytes that the process has allocated, by its name among the sizes.
 pub(super) const ALLOCATED: &str = "bytes allocated by the process";
 
+/// The most that one more writer may take in the memory of a small cluster.
+const ALLOCATED_PER_WRITER: u64 = 512;
+
 /// Sizes of one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Figures {
@@ -22,6 +25,8 @@ pub struct Figures {
 
 /// The names of what is larger in the later figures than in the earlier ones. Numbers must not be larger at all. Bytes may
 /// be by one in fifty, and 64: counters and stamps have more digits at one time than at another, and an allocator's tables grow in steps.
+///
+/// The one exception is the stable part of the vector clocks, which gains an entry at each restart.
 pub fn grown(earlier: &Figures, later: &Figures) -> Vec<String> {
     let is_larger = |(name, now): &(&String, &u64)| {
         let before = earlier.sizes.get(*name).copied().unwrap_or(0);
@@ -30,7 +35,13 @@ pub fn grown(earlier: &Figures, later: &Figures) -> Vec<String> {
         } else {
             0
         };
-        **now > before + slack
+        let restarts = u64::from(later.restarts.saturating_sub(earlier.restarts));
+        let for_writers = match name.as_str() {
+            "causet_clock_entries" => restarts,
+            ALLOCATED => restarts * ALLOCATED_PER_WRITER,
+            _ => 0,
+        };
+        **now > before + slack + for_writers
     };
     let larger = later.sizes.iter().filter(is_larger);
     larger.map(|(name, _)| name.clone()).collect()
@@ -54,7 +65,7 @@ pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
         if let Some(digest) = cluster.digest(node).await {
             note("holdings", digest.holdings.len());
             for holding in &digest.holdings {
-                note("clock entries", holding.covered.clock.recent().len());
+                note("recent clock entries", holding.covered.clock.recent().len());
                 note("floors", holding.covered.floor.len());
             }
         }

@@ -1,10 +1,20 @@
 //! Whom nobody waits for any longer.
 
 use super::*;
-use crate::core::cluster::Meeting;
+use crate::core::cluster::Decision;
+use crate::core::stamp::Stamp;
 
 fn members(node: &Membership) -> Vec<Address> {
     node.cluster().members().map(Member::address).collect()
+}
+
+/// A decision that this node took by itself at 5,000 ms.
+fn decision_by(number: u8) -> Decision {
+    Decision {
+        at: Stamp::at(5_000),
+        by: Member::at(address(number)),
+        by_operator: false,
+    }
 }
 
 /// Node 1 of three, which has met the others, and what there is.
@@ -35,26 +45,22 @@ fn a_member_that_is_forgotten_is_waited_for_no_more_until_it_returns_in_a_later_
     assert!(events(&effects).contains(&forgets));
     assert_eq!(members(&node), view(&[1, 2]));
     let (meeting, _) = node.hear(stranger(3, 1_000), &cluster(3, 1_000), 1, 1);
-    assert_eq!(meeting, Meeting::Ignore);
+    assert_eq!(meeting, SenderState::Ignored);
     // It has heard of it by then.
     let mut theirs = node.cluster().clone();
     theirs.meet(Member::at(address(3)), life(9_000));
     let (meeting, _) = node.hear(stranger(3, 9_000), &theirs, 2, 2);
-    assert_eq!(meeting, Meeting::Heed);
+    assert_eq!(meeting, SenderState::Current);
     assert_eq!(members(&node), view(&[1, 2, 3]));
 }
 
 #[test]
-fn who_hears_that_it_was_forgotten_begins_anew() {
+fn a_node_that_hears_that_it_was_forgotten_takes_a_later_generation() {
     let (mut node, mut other) = (joined(0), cluster(2, 1_000));
-    let decision = crate::core::cluster::Decision {
-        at: crate::core::stamp::Stamp::at(5_000),
-        by: Member::at(address(2)),
-        up: 2,
-    };
-    other.forget(Member::at(address(1)), decision);
+    other.forget(Member::at(address(1)), decision_by(2));
     let (meeting, effects) = node.hear(stranger(2, 1_000), &other, 1, 5_001);
-    assert_eq!(meeting, Meeting::BeginAnew);
+    assert_eq!(meeting, SenderState::Current);
+    assert!(events(&effects).contains(&Event::Renewed));
     assert!(known(&effects).life > life(5_000));
     assert!(members(&node).contains(&address(1)));
 }
@@ -78,16 +84,40 @@ fn who_is_down_for_as_long_as_the_settings_say_is_forgotten_once_more_than_half_
 }
 
 #[test]
-fn an_empty_node_turns_to_a_forgotten_one_only_when_no_member_has_anything() {
+fn an_address_that_an_operator_has_forgotten_is_not_called_until_it_is_added() {
     let mut node = joined(0);
-    node.forget(address(3), 0, 5_000);
-    node.set_joined(false);
-    let mut hear = |now| {
-        node.hear(stranger(3, 1_000), &cluster(3, 1_000), now, 5_000 + now)
-            .0
-    };
-    assert_eq!(hear(1), Meeting::Ignore);
-    assert_eq!(hear(3_000), Meeting::BeginAnew);
+    run(&mut node, 20_000);
+    node.forget(address(3), 20_000, 20_000);
+    let calls = |effects: &[Effect]| receivers(effects).contains(&address(3));
+    assert!(!calls(&run(&mut node, 30_000)));
+    assert_eq!(node.known().links, [(address(2), false)]);
+
+    let identity = Identity::new(address(1), life(31_000));
+    let (stored, rng) = (node.cluster().clone(), ChaCha8Rng::seed_from_u64(1));
+    let mut node = Membership::new(PARAMETERS, identity, &view(&[2, 3]), (stored, None), rng, 0);
+    assert!(!calls(&run(&mut node, 5_000)), "although VIEW names it");
+    assert!(calls(&node.add(address(3), 5_000, 36_000).1));
+}
+
+#[test]
+fn an_address_that_a_node_has_forgotten_by_itself_is_still_called() {
+    let (mut node, mut other) = (joined(0), cluster(2, 1_000));
+    other.forget(Member::at(address(3)), decision_by(2));
+    run(&mut node, 20_000);
+    node.hear(stranger(2, 1_000), &other, 20_000, 20_000);
+    assert_eq!(members(&node), view(&[1, 2]));
+    assert!(receivers(&run(&mut node, 22_000)).contains(&address(3)));
+}
+
+#[test]
+fn a_node_that_an_operator_has_forgotten_renews_only_when_it_is_added() {
+    let mut node = joined(0);
+    node.forget(address(1), 0, 5_000);
+    hear(&mut node, 2, 1_000, 1);
+    assert_eq!(node.stranger().life, life(1_000));
+    let (_, effects) = node.add(address(1), 2, 5_002);
+    assert!(known(&effects).life > life(5_000));
+    assert_eq!(members(&node), view(&[1, 2, 3]));
 }
 
 #[test]

@@ -1,0 +1,107 @@
+//! One clock of three is wrong by a day: no key expires early, and later TTLs work.
+
+use std::time::Duration;
+
+use causet::core::wire::KvsMethod;
+use tokio::time::sleep;
+
+use crate::keys::{Told, all_keys, expect, overwrite, settle, with_keys_at};
+use crate::simulation::{Cluster, request_with, run};
+
+const DAY_MS: i64 = 86_400_000;
+const ALL: &[usize] = &[0, 1, 2];
+
+/// Writes 1 with a TTL, and returns the writer's metadata.
+async fn put_for(cluster: &Cluster, at: usize, key: &str, seconds: u64) -> String {
+    let value = format!(r#"1,"ttl":{seconds}"#);
+    let put = request_with(KvsMethod::Put, key, Some(&value), "null");
+    let (status, body) = cluster.answer(at, put).await;
+    assert!(matches!(status, 200 | 201), "{body}");
+    body["causal-metadata"].to_string()
+}
+
+/// Three replicas whose keys have an hour to live.
+async fn with_expiring_keys() -> Cluster {
+    let (cluster, _) = with_keys_at(3, None).await;
+    for key in all_keys() {
+        put_for(&cluster, 0, &key, 3_600).await;
+    }
+    settle().await;
+    cluster
+}
+
+fn overruled_seconds(cluster: &Cluster, at: usize) -> i64 {
+    let metrics = cluster.nodes[at].gateway().metrics_text();
+    let mut lines = metrics.lines();
+    let sample = lines.find_map(|it| it.strip_prefix("causet_clock_overruled_seconds "));
+    sample.unwrap().parse().unwrap()
+}
+
+/// The old keys are there for these clients, and a new key lives as long as its TTL says.
+async fn expect_right_expiry(cluster: &Cluster, clients: &[String]) {
+    expect(cluster, ALL, &all_keys(), clients, Told::Value(1)).await;
+    let brief = ["brief".to_owned()];
+    for &at in ALL {
+        let writer = [put_for(cluster, at, &brief[0], 5).await];
+        sleep(Duration::from_secs(4)).await;
+        expect(cluster, ALL, &brief, &writer, Told::Value(1)).await;
+        sleep(Duration::from_secs(2)).await;
+        expect(cluster, ALL, &brief, &writer, Told::Absent).await;
+    }
+}
+
+async fn write_at(cluster: &Cluster, at: usize) -> [String; 2] {
+    let writer = overwrite(cluster, at, &["other".to_owned()]).await;
+    ["null".to_owned(), writer]
+}
+
+#[test]
+fn a_clock_that_jumps_is_overruled_until_it_is_corrected() {
+    for by_ms in [DAY_MS, -DAY_MS] {
+        run(async move {
+            let cluster = with_expiring_keys().await;
+            cluster.clocks[2].jump(by_ms);
+            let clients = write_at(&cluster, 2).await;
+            settle().await;
+            expect_right_expiry(&cluster, &clients).await;
+            assert!(overruled_seconds(&cluster, 2).abs_diff(by_ms / 1_000) <= 1);
+            assert_eq!(overruled_seconds(&cluster, 0), 0);
+
+            cluster.clocks[2].jump(-by_ms);
+            settle().await;
+            expect_right_expiry(&cluster, &clients).await;
+            assert_eq!(overruled_seconds(&cluster, 2), 0);
+            assert_eq!(cluster.digest(0).await.summary.tombstones, 0);
+        });
+    }
+}
+
+#[test]
+fn a_node_that_starts_with_a_wrong_clock_is_overruled() {
+    run(async {
+        let mut cluster = with_expiring_keys().await;
+        cluster.crash(2);
+        cluster.clocks[2].jump(DAY_MS);
+        cluster.restart(2);
+        settle().await;
+        let clients = write_at(&cluster, 2).await;
+        settle().await;
+        expect_right_expiry(&cluster, &clients).await;
+    });
+}
+
+/// No majority can overrule this clock, so the node believes it and writes a day ahead.
+#[test]
+fn an_isolated_node_with_a_wrong_clock_removes_no_value_and_hides_none_elsewhere() {
+    run(async {
+        let cluster = with_expiring_keys().await;
+        cluster.cut_off(2);
+        settle().await;
+        cluster.clocks[2].jump(DAY_MS);
+        let clients = write_at(&cluster, 2).await;
+        settle().await;
+        cluster.network.heal();
+        settle().await;
+        expect_right_expiry(&cluster, &clients).await;
+    });
+}
