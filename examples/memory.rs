@@ -43,6 +43,8 @@ fn replica() -> Replica {
         bootstrap_ms: 0,
         silence_ms: 0,
         answer_ms: 0,
+        max_drift_ms: 60_000,
+        clock_page_entries: 1,
         buffer: BufferLimits {
             writes: 0,
             bytes: 0,

@@ -116,19 +116,19 @@ impl Losses {
         &mut self,
         (before, after): (&Copies, Copies),
         at_ms: u64,
-        writes: &BTreeMap<OperationId, Made>,
+        made: &BTreeMap<OperationId, Made>,
     ) {
         let existed = |write: &Made| {
             // The writer may have made it between the reading of `before` and the fault.
             let writer = write.name.stream;
             before.include(write) || self.ended.get(&writer.member) == Some(&writer.since)
         };
-        let lost = writes
+        let lost = made
             .iter()
             .filter(|(_, it)| !after.include(it) && existed(it));
         self.lost.extend(lost.map(|(id, _)| *id));
-        self.slot_lost |= !writes.is_empty() && !after.have_all_slots();
-        self.check(&after, writes);
+        self.slot_lost |= !made.is_empty() && !after.have_all_slots();
+        self.check(&after, made);
         self.destructions.push(Destruction {
             at_ms,
             ended: self.ended.clone(),
@@ -137,9 +137,9 @@ impl Losses {
     }
 
     /// Records the writes that are out of reach, and stops excusing lost ones that have returned.
-    pub(super) fn check(&mut self, copies: &Copies, writes: &BTreeMap<OperationId, Made>) {
-        self.lost.retain(|id| !copies.include(&writes[id]));
-        let unchecked = writes.iter().filter(|(id, _)| !self.missing.contains(id));
+    pub(super) fn check(&mut self, copies: &Copies, made: &BTreeMap<OperationId, Made>) {
+        self.lost.retain(|id| !copies.include(&made[id]));
+        let unchecked = made.iter().filter(|(id, _)| !self.missing.contains(id));
         let missing = unchecked.filter(|(_, write)| !copies.are_in_reach(write));
         let missing: Vec<OperationId> = missing.map(|(id, _)| *id).collect();
         self.missing.extend(missing);
@@ -149,10 +149,10 @@ impl Losses {
     pub(super) fn note_late(
         &mut self,
         operations: &[Operation],
-        writes: &BTreeMap<OperationId, Made>,
+        made: &BTreeMap<OperationId, Made>,
     ) {
         for operation in operations {
-            let Some(write) = writes.get(&operation.id) else {
+            let Some(write) = made.get(&operation.id) else {
                 continue;
             };
             let under_way = operation.start_ms..=operation.end_ms.unwrap_or(u64::MAX);

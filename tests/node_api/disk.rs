@@ -9,7 +9,7 @@ use crate::shards::{chain, key_count, members, shard_of_node};
 use crate::support::folder::{Folder, files};
 use crate::support::replica::{program, put, run_to_its_end};
 use crate::support::waiting::PATIENCE;
-use crate::support::{Answer, Cluster, Launch, Replica, Request, V, eventually, until};
+use crate::support::{Answer, Cluster, Launch, Replica, Request, V, eventually};
 
 /// For so long addresses at which nobody answers are in a view.
 const SHORT_GRACE: (&str, &str) = ("startup-grace-ms", "1000");

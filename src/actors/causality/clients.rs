@@ -318,7 +318,7 @@ impl Handler<Mail<Confirmed>> for Causality {
             _ if reply.is_closed() => {}
             Some(refusal) => self.refuse(reply, refusal),
             None if turn != self.replica.turn(&change.key) => {
-                self.probe(change, metadata, reply, wall)
+                self.probe(change, metadata, reply, wall);
             }
             None => self.write(change, &metadata, reply, wall),
         }

@@ -69,9 +69,9 @@ impl Store {
                     break;
                 }
                 last = Some(slot);
-                let shelf = &self.shelves[usize::from(slot)];
-                if part.whole || shelf.newest > complete_upto {
-                    steps += shelf.winners.len();
+                let stored = &self.shelves[usize::from(slot)];
+                if part.whole || stored.newest > complete_upto {
+                    steps += stored.winners.len();
                     bytes += self.read_slot(slot, (&asked.had, part.whole), &mut page);
                 }
             }
