@@ -201,7 +201,7 @@ fn what_the_only_source_had_when_it_died_in_the_middle_of_a_join_is_told_to_be_l
     let mut keys = [key("a"), key("b")];
     keys.sort_by_key(slot_of);
     source.put(keys[0].as_str(), 15);
-    let last = source.put(keys[1].as_str(), 16);
+    let newest = source.put(keys[1].as_str(), 16);
     newcomer.hear(&source, 20);
     newcomer.ask(&mut source, PageLimits { bytes: 1 }, 20);
 
@@ -213,9 +213,9 @@ fn what_the_only_source_had_when_it_died_in_the_middle_of_a_join_is_told_to_be_l
     metadata.observe(source.store.get(&keys[1]).unwrap());
     let lost = keys.map(|key| {
         let admitted = newcomer.replica.admit(Subject::Key(&key), &metadata);
-        admitted.unwrap().lost.get(&last.stream).copied()
+        admitted.unwrap().lost.get(&newest.stream).copied()
     });
-    assert_eq!(lost, [None, Some((Stamp::ZERO, last.stamp))]);
+    assert_eq!(lost, [None, Some((Stamp::ZERO, newest.stamp))]);
 }
 
 #[test]
