@@ -1,9 +1,7 @@
-//! Ours: what users have stored opens in every later version.
+//! Data directories of every format open with all their keys.
 //!
-//! `tests/fixtures/directory-1` has the directories of three replicas as the first version left them, and the metadata that a client had then.
-//! They belong to no version of the protocol between replicas: all were stopped, and all are started by this one.
-//!
-//! `tests/fixtures/directory-1-resharded` has six directories with a longer history; see its README.
+//! `tests/fixtures/directory-1` has the directories of three replicas in format 1, and a client's
+//! metadata. `directory-1-resharded` and `directory-2` have longer histories; see their READMEs.
 
 use std::fs;
 use std::path::Path;
@@ -14,6 +12,8 @@ use crate::support::waiting::PATIENCE;
 use crate::support::{Cluster, Launch, V, ports};
 
 const FIRST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
+
+const SECOND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-2");
 
 const RESHARDED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -38,18 +38,22 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-#[test]
-fn what_the_first_version_has_stored_is_all_there_for_whoever_has_seen_it() {
-    let folder = Folder::new();
+/// Starts the first `count` replicas of a fixture at new addresses, on copies of their directories.
+fn start(fixture: &str, folder: &Folder, count: usize) -> Cluster {
     let launch = |n: usize| {
         let name = format!("replica-{n}");
-        copy(&Path::new(FIRST).join(&name), &folder.path(&name));
+        copy(&Path::new(fixture).join(&name), &folder.path(&name));
         Launch::new().settings(&[("data-dir", &folder.text(&name))])
     };
-    let seen = fs::read_to_string(Path::new(FIRST).join("metadata.json")).unwrap();
-    let seen = V::raw(seen.trim().to_owned());
-    let cluster = Cluster::launch((1..=3).map(launch).collect());
+    let cluster = Cluster::launch((1..=count).map(launch).collect());
     cluster.await_whole();
+    cluster
+}
+
+/// Every replica serves [`KEYS`] to the fixture's client, and not the key that it deleted.
+fn assert_has_keys(fixture: &str, cluster: &Cluster) {
+    let seen = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
+    let seen = V::raw(seen.trim().to_owned());
     for replica in cluster.iter() {
         for (key, value) in KEYS {
             let found = replica.get_waiting(key, &seen).expect_result(200, "found");
@@ -58,7 +62,24 @@ fn what_the_first_version_has_stored_is_all_there_for_whoever_has_seen_it() {
         let gone = replica.get_waiting("gone", &seen);
         gone.expect_error(404, "Key does not exist");
     }
+}
+
+#[test]
+fn what_the_first_version_has_stored_is_all_there_for_whoever_has_seen_it() {
+    let folder = Folder::new();
+    let cluster = start(FIRST, &folder, 3);
+    assert_has_keys(FIRST, &cluster);
     cluster.await_agreement(PATIENCE);
+}
+
+#[test]
+fn format_2_opens_with_its_keys_and_a_returning_replica_restores_no_deleted_key() {
+    for count in [3, 4] {
+        let folder = Folder::new();
+        let cluster = start(SECOND, &folder, count);
+        cluster.await_agreement(PATIENCE);
+        assert_has_keys(SECOND, &cluster);
+    }
 }
 
 /// Starts the first `count` nodes of [`RESHARDED`] on copies of their directories.
