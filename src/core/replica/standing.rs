@@ -57,7 +57,7 @@ impl Replica {
         down.min_by_key(floor_of)
     }
 
-    /// How far each node is, sorted by address.
+    /// How far each member is, sorted by address. This node is listed even if it is forgotten.
     pub fn standing(&self) -> Vec<Standing> {
         let of = |member: Member| {
             let heard = self.everybody.heard(member, &self.cluster);
@@ -75,6 +75,7 @@ impl Replica {
                 ready,
             }
         };
-        self.cluster.members().map(of).collect()
+        let is_listed = |member: &Member| *member == self.own || self.cluster.has(*member);
+        self.cluster.known().filter(is_listed).map(of).collect()
     }
 }
