@@ -180,6 +180,7 @@ class Cluster:
     def __init__(self, program, size=3, shards=None, sync=None):
         self.directory = tempfile.TemporaryDirectory(prefix="causet-")
         self.sync = sync
+        self.start_seconds = 10
         ports = []
         for _ in range(size):
             ports.append(free_port(ports))
@@ -196,7 +197,7 @@ class Cluster:
         try:
             for replica in self.replicas:
                 replica.start()
-            self.await_full_views(10)
+            self.await_full_views(self.start_seconds)
         except BaseException:
             self.__exit__(*sys.exc_info())
             raise
