@@ -9,6 +9,8 @@ use super::name::Group;
 use super::sharding::placement::{SLOTS, Slot};
 
 const WORDS: usize = SLOTS as usize / 64;
+const CHUNK: usize = 16;
+const _: () = assert!(WORDS.is_multiple_of(CHUNK));
 
 /// A set of slots. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
@@ -63,16 +65,24 @@ impl Slots {
     }
 
     fn combined(&self, other: &Self, each: impl Fn(u64, u64) -> u64) -> Self {
-        Self(Arc::new(std::array::from_fn(|at| {
-            each(self.0[at], other.0[at])
-        })))
+        let mut words = *self.0;
+        for (word, other) in words.iter_mut().zip(other.0.iter()) {
+            *word = each(*word, *other);
+        }
+        Self(Arc::new(words))
     }
 
     /// Whether the two have a slot in common.
     pub fn meets(&self, other: &Self) -> bool {
-        // Without an early exit the loop is vectorized.
-        let words = self.0.iter().zip(other.0.iter());
-        words.fold(0, |common, (a, b)| common | a & b) != 0
+        // Each chunk is compared without a branch, which lets the compiler vectorize it.
+        let (ours, theirs) = (
+            self.0.as_chunks::<CHUNK>().0,
+            other.0.as_chunks::<CHUNK>().0,
+        );
+        ours.iter().zip(theirs).any(|(ours, theirs)| {
+            let words = ours.iter().zip(theirs);
+            words.fold(0, |common, (a, b)| common | a & b) != 0
+        })
     }
 
     /// True if any of the slots lies in the shard range.

@@ -22,7 +22,9 @@ impl Value {
     /// The value, or `None` if it is nested deeper than [`Value::MAX_DEPTH`]. `text` is one
     /// well-formed JSON value; that is the caller's to have checked.
     pub fn new(text: &str) -> Option<Self> {
-        (nesting(text) <= Self::MAX_DEPTH).then(|| Self(text.into()))
+        // Each level takes two brackets, so a short text needs no scan.
+        let is_shallow = text.len() <= 2 * Self::MAX_DEPTH || nesting(text) <= Self::MAX_DEPTH;
+        is_shallow.then(|| Self(text.into()))
     }
 
     /// One that this replica has saved.

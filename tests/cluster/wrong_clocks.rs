@@ -71,6 +71,7 @@ fn a_clock_that_jumps_is_overruled_until_it_is_corrected() {
             settle().await;
             expect_right_expiry(&cluster, &clients).await;
             assert_eq!(overruled_seconds(&cluster, 2), 0);
+            settle().await;
             assert_eq!(cluster.digest(0).await.summary.tombstones, 0);
         });
     }
