@@ -19,6 +19,8 @@ const RECALLED: usize = 100;
 
 /// Who has not heard of a write for so long after it was answered is cut off.
 const KNOWN_MS: u64 = 1_000;
+/// A clock that jumps by this much is beyond the allowed drift.
+const WRONG_CLOCK_MS: i64 = 60_000;
 
 impl Run {
     pub(super) async fn judge(mut self) -> Verdict {
@@ -162,13 +164,17 @@ impl Run {
         }
     }
 
-    /// The digest comparison is only a safety net: it must never find a difference.
+    /// The digest comparison is only a safety net: it must not find a difference. The exception is a
+    /// fast clock that forgetting has made the majority: its node removes expiring values early.
     fn judge_digests(&mut self) {
-        if self
-            .counts(0)
-            .get("digest_mismatches")
-            .is_some_and(|it| *it > 0)
-        {
+        let counts = self.counts(0);
+        let happened = |prefix: &str| {
+            let mut counts = counts.iter();
+            counts.any(|(name, count)| name.starts_with(prefix) && *count > 0)
+        };
+        let is_wrong = |fault: &Timed<Fault>| matches!(fault.what, Fault::ClockJump(_, by_ms) if by_ms.abs() >= WRONG_CLOCK_MS);
+        let is_excused = happened("members_forgotten") && self.plan.faults.iter().any(is_wrong);
+        if happened("digest_mismatches") && !is_excused {
             let text = "two replicas had the same clocks and different values".to_owned();
             self.violation("digests differed", text);
         }
