@@ -9,7 +9,7 @@ fn node(cluster: Option<&str>, n: usize) -> NodeIdentity {
     NodeIdentity::new(cluster, address(n))
 }
 
-/// What `reached` makes of a message that `sender` has sent to node `to`; `None` if it accepts it.
+/// Returns how `reached` refuses a message from `sender` to node `to`; `None` if it accepts it.
 fn rejection(sender: &NodeIdentity, to: usize, reached: &NodeIdentity) -> Option<Rejection> {
     match reached.open(&sender.seal(address(to), b"payload")).unwrap() {
         Opened::Accepted(b"payload") => None,
