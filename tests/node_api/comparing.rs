@@ -1,5 +1,7 @@
 //! §2: writes that are done only if nobody has changed the key.
 
+use std::sync::Barrier;
+
 use serde_json::{Value, json};
 
 use crate::support::{Answer, Cluster, Launch, Replica, Request, V};
@@ -82,4 +84,23 @@ fn of_many_who_count_at_one_replica_none_is_lost() {
     });
     let end = replica.get("n", &V::none()).expect(200).json();
     assert_eq!(end["value"], json!(CLIENTS * EACH));
+}
+
+#[test]
+fn racing_creates_through_one_node_have_one_winner_in_either_shard() {
+    const CLIENTS: usize = 4;
+    let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
+    let start = Barrier::new(CLIENTS);
+    let race = |key: &str| {
+        start.wait();
+        change(&cluster[0], key, Some(1), &V::none()).status
+    };
+    for key in (0..400).map(|n| format!("race-{n}")) {
+        let mut statuses = std::thread::scope(|scope| {
+            let clients = [(); CLIENTS].map(|()| scope.spawn(|| race(&key)));
+            clients.map(|client| client.join().unwrap())
+        });
+        statuses.sort_unstable();
+        assert_eq!(statuses, [201, 409, 409, 409], "{key}");
+    }
 }
