@@ -81,6 +81,13 @@ fn a_writer_becomes_stable_when_its_node_returns_to_the_same_shard_range() {
 }
 
 #[test]
+fn replicas_converge_after_a_node_with_a_fast_clock_has_forgotten_all_others() {
+    run_all(7_000_030..7_000_031, |seed| {
+        Plan::from_seed(seed).with_accidents()
+    });
+}
+
+#[test]
 fn fresh_seeds_break_no_promise() {
     let (began, mut batch) = (Instant::now(), Batch::default());
     let mut seed = fresh_seed();
