@@ -147,7 +147,8 @@ fn replicas_that_were_given_the_same_address_keep_what_they_have_when_they_meet(
     assert_eq!(ask(&addresses[0], "PUT", "/view", &join).status, 201);
     within(now(), HEALTHY, || {
         let log = docker::logs(&other.0);
-        let says_so = log.contains("comes from 127.0.0.1:8090, which is this replica");
+        let why = format!("127.0.0.1:8090 sent it to {ip}:8090, but it reached 127.0.0.1:8090");
+        let says_so = log.contains(&why);
         says_so.then_some(()).ok_or(log)
     });
     for (container, address) in [one, other].iter().zip(addresses) {
