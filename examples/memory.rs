@@ -9,15 +9,15 @@
 
 use std::sync::Arc;
 
-use causet::core::causal_buffer::BufferLimits;
-use causet::core::cluster::Cluster;
+use causet::core::causality::buffer::BufferLimits;
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::{Content, Value};
 use causet::core::id::Key;
-use causet::core::metadata::Metadata;
-use causet::core::name::{Life, Member};
-use causet::core::replica::{Replica, Rules};
+use causet::core::id::writer::{Generation, Member};
+use causet::core::membership::cluster::Cluster;
+use causet::core::replication::replica::{Replica, Rules};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::Store;
-use causet::core::write::{Content, Value};
 use clap::Parser;
 use peak_alloc::PeakAlloc;
 
@@ -36,8 +36,8 @@ struct Arguments {
 
 fn replica() -> Replica {
     let own = Member::at("10.10.0.2:8090".parse().expect("an address"));
-    let life = Life::starting(WALL_MS, 0);
-    let cluster = Cluster::new(own, life, &[own], ShardMap::implicit());
+    let generation = Generation::starting(WALL_MS, 0);
+    let cluster = Cluster::new(own, generation, &[own], ShardMap::implicit());
     let rules = Rules {
         margin_ms: 0,
         bootstrap_ms: 0,
@@ -50,7 +50,7 @@ fn replica() -> Replica {
             bytes: 0,
         },
     };
-    Replica::new(own, life, Arc::new(cluster), rules, 0)
+    Replica::new(own, generation, Arc::new(cluster), rules, 0)
 }
 
 /// Bytes for each of so many keys.

@@ -20,8 +20,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
 use crate::core::id::Address;
-use crate::core::name::Member;
-use crate::core::saving::Sync;
+use crate::core::id::writer::Member;
+use crate::core::replication::persistence::Sync;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
 
 /// Stands for all origins.

@@ -34,13 +34,13 @@ use crate::actors::peer_link::{PeerLink, PeerLinkParts};
 use crate::actors::store::{Store, StoreParts};
 use crate::actors::view::{View, ViewParts};
 use crate::config::Settings;
-use crate::core::envelope::{ENVELOPE_MAX_BYTES, NodeIdentity};
 use crate::core::id::Address;
-use crate::core::name::Member;
+use crate::core::id::writer::Member;
+use crate::core::membership::swim::{DATAGRAM_MAX, Identity};
+use crate::core::membership::view::Membership;
 use crate::core::sharding::routing::Topology;
 use crate::core::store::PageLimits;
-use crate::core::swim::{DATAGRAM_MAX, Identity};
-use crate::core::view::Membership;
+use crate::core::wire::envelope::{ENVELOPE_MAX_BYTES, NodeIdentity};
 use crate::disk::{self, Disk, DiskError, Kept};
 use crate::http;
 use crate::http::forward::Forwarder;
@@ -174,7 +174,7 @@ impl Node {
         view.run(View::new(ViewParts {
             membership: Membership::new(
                 membership_parameters(settings.membership),
-                Identity::new(settings.address, beginning.life),
+                Identity::new(settings.address, beginning.generation),
                 &settings.view,
                 (beginning.cluster.clone(), beginning.before),
                 ChaCha8Rng::from_rng(&mut rng),
@@ -192,7 +192,7 @@ impl Node {
         }));
         causality.run(Causality::new(CausalityParts {
             own,
-            life: beginning.life,
+            generation: beginning.generation,
             cluster: Arc::new(beginning.cluster),
             memory: beginning.memory,
             sync: beginning.disk.is_some().then(|| settings.storage.sync()),

@@ -13,7 +13,7 @@ use actix_web::http::{Method, StatusCode, Uri};
 use actix_web::test::{TestRequest, call_service, init_service, read_body};
 use actix_web::{App, dev::Service, dev::ServiceResponse};
 use bytes::Bytes;
-use causet::core::metadata::Metadata;
+use causet::core::causality::metadata::Metadata;
 use causet::http;
 use causet_fuzz::world::{Peers, end, run, start};
 use libfuzzer_sys::fuzz_target;
@@ -156,9 +156,9 @@ fn check_metadata(request: &Request, answered: &str) {
     let answered = Metadata::from_json(answered).expect("metadata is taken back");
     if let Some(named) = named(request) {
         let past = &answered.past;
-        assert!(answered.stamp >= named.stamp && past.base >= named.past.base);
-        for (stream, stamp) in named.past.clock.iter() {
-            assert!(past.clock.get(&stream).max(past.base) >= stamp);
+        assert!(answered.timestamp >= named.timestamp && past.base >= named.past.base);
+        for (stream, timestamp) in named.past.clock.iter() {
+            assert!(past.clock.get(&stream).max(past.base) >= timestamp);
         }
     }
 }

@@ -4,7 +4,7 @@
 
 #![no_main]
 
-use causet::core::metadata::Metadata;
+use causet::core::causality::metadata::Metadata;
 use libfuzzer_sys::fuzz_target;
 
 /// The metadata, if it is any, after the checks of one.

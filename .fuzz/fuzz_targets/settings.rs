@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use causet::config::{Given, Kind, SETTINGS, Settings, SettingsError, Source};
 use causet::core::id::{Address, ShardId};
-use causet::core::name::{Group, Life};
+use causet::core::id::writer::{Group, Generation};
 use libfuzzer_sys::fuzz_target;
 
 /// Little enough for every default limit in bytes to be lower.
@@ -22,7 +22,7 @@ fn is_strict<T: FromStr + Display>(text: &str) {
 }
 
 fn check_names(text: &str) {
-    is_strict::<Life>(text);
+    is_strict::<Generation>(text);
     is_strict::<Group>(text);
     is_strict::<ShardId>(text);
     if let Ok(address) = text.parse::<Address>() {

@@ -6,15 +6,15 @@
 
 use std::fmt::Debug;
 
-use causet::core::envelope::{NodeIdentity, Opened, Rejection};
-use causet::core::metadata::Metadata;
-use causet::core::name::Life;
-use causet::core::swim::Datagram;
+use causet::core::wire::envelope::{NodeIdentity, Opened, Rejection};
+use causet::core::causality::metadata::Metadata;
+use causet::core::id::writer::Generation;
+use causet::core::membership::swim::Datagram;
 use causet::core::wire::{
     self, Batch, Forward, ForwardAnswer, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest,
     PushAnswer,
 };
-use causet::core::write::Write;
+use causet::core::causality::write::Write;
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -43,8 +43,8 @@ fn check_write(write: Write) {
     metadata.observe(&write.version);
     // Peers are trusted to write in a life that has begun, and to stamp a write above its causes.
     let clock = &metadata.past.clock;
-    let has_lives = clock.iter().all(|it| it.0.since != Life::UNKNOWN);
-    if has_lives && write.name().stamp > write.version.past.clock.highest() {
+    let has_generations = clock.iter().all(|it| it.0.since != Generation::UNKNOWN);
+    if has_generations && write.name().timestamp > write.version.past.clock.highest() {
         assert_eq!(Metadata::from_json(&metadata.to_json()), Ok(metadata));
     }
 }

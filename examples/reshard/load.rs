@@ -7,12 +7,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::{Content, Value, Version, Write};
+use causet::core::id::writer::Name;
 use causet::core::id::{Address, Key};
-use causet::core::metadata::Metadata;
-use causet::core::name::Name;
 use causet::core::sharding::placement::{shard_of, slot_of};
 use causet::core::wire;
-use causet::core::write::{Content, Value, Version, Write};
 use futures::future::join_all;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -82,9 +82,9 @@ impl Keys {
     fn encoded(&self, n: usize, answer: &str) -> Option<u32> {
         let (_, metadata) = answer.split_once(r#""causal-metadata":"#)?;
         let metadata = Metadata::from_json(metadata.strip_suffix('}')?).ok()?;
-        let (stream, stamp) = metadata.past.clock.iter().next()?;
+        let (stream, timestamp) = metadata.past.clock.iter().next()?;
         let version = Version {
-            name: Name { stamp, stream },
+            name: Name { timestamp, stream },
             past: Arc::default(),
             content: Content::Value(Value::new(&self.value)?),
         };

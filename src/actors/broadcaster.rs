@@ -135,7 +135,7 @@ impl Handler<Mail<FetchJoin>> for Broadcaster {
             Some(link) => link.fetch.tell(fetch),
             None => self.parts.joined.tell(JoinEnded {
                 from: fetch.from,
-                number: (fetch.request.from.life, fetch.request.number),
+                number: (fetch.request.from.generation, fetch.request.number),
                 result: Err("it is no member any more".to_owned()),
             }),
         }

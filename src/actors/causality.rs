@@ -20,14 +20,14 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 
 use self::waiting::Waiters;
 use crate::core::Millis;
-use crate::core::cluster::Cluster;
+use crate::core::causality::parking::ParkingLot;
 use crate::core::id::Address;
-use crate::core::name::{Life, Member};
-use crate::core::parking::ParkingLot;
-use crate::core::pauses::Pauses;
-use crate::core::replica::{Memory, Replica, Rules, status_of};
-use crate::core::saving::{Saving, Sync};
-use crate::core::stamp::Stamp;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Member};
+use crate::core::membership::cluster::Cluster;
+use crate::core::replication::pauses::Pauses;
+use crate::core::replication::persistence::{Saving, Sync};
+use crate::core::replication::replica::{Memory, Replica, Rules, status_of};
 use crate::core::wire::{self, Status};
 use crate::messages::causality::{AwaitCopies, ClientRequest, Drain, Refusal, SaveDue};
 use crate::messages::lifecycle::Halt;
@@ -109,7 +109,7 @@ pub struct CausalityParts {
     /// This node.
     pub own: Member,
     /// The life that it starts.
-    pub life: Life,
+    pub generation: Generation,
     /// The cluster as its settings have it, or as it knew it.
     pub cluster: Arc<Cluster>,
     /// What it knew when it last saved.
@@ -133,7 +133,7 @@ pub struct CausalityParts {
 #[expect(clippy::struct_excessive_bools, reason = "each is a state of its own")]
 pub struct Causality {
     replica: Replica,
-    life: Life,
+    generation: Generation,
     /// Each with its deadline, which stays if it has to be parked again.
     parking: ParkingLot<(ClientRequest, Millis)>,
     /// Requests that wait until the wall time is no longer pending.
@@ -159,7 +159,7 @@ pub struct Causality {
     /// Those that get this node's writes.
     shard_peers: Arc<BTreeSet<Address>>,
     /// Up to which stamp the store was told to collect.
-    collected: Stamp,
+    collected: Timestamp,
     pauses: Pauses,
     /// When parked requests are looked at next; `None` while none is parked.
     alarm: Option<(Millis, SpawnHandle)>,
@@ -177,8 +177,10 @@ impl Causality {
             parts.uptime.now(),
         );
         let mut replica = match parts.memory.take() {
-            Some(memory) => Replica::resume(&memory, (parts.own, parts.life), cluster, rules, now),
-            None => Replica::new(parts.own, parts.life, cluster, rules, now),
+            Some(memory) => {
+                Replica::resume(&memory, (parts.own, parts.generation), cluster, rules, now)
+            }
+            None => Replica::new(parts.own, parts.generation, cluster, rules, now),
         };
         if parts.sync.is_some() {
             replica.begin_to_save();
@@ -186,7 +188,7 @@ impl Causality {
         Self {
             replica,
             saving: parts.sync.map(|sync| Saving::new(sync, now)),
-            life: parts.life,
+            generation: parts.generation,
             parking: ParkingLot::new(parts.rules.parked_max),
             awaiting_time: Vec::new(),
             differing: BTreeSet::new(),
@@ -201,7 +203,7 @@ impl Causality {
             holder: None,
             missed: BTreeSet::new(),
             shard_peers: Arc::default(),
-            collected: Stamp::ZERO,
+            collected: Timestamp::ZERO,
             pauses: Pauses::new(parts.rules.heartbeat_ms, now),
             alarm: None,
             parts,
@@ -257,21 +259,21 @@ impl Causality {
         if std::mem::replace(&mut self.told_joined, joined) != joined {
             self.parts.edges.joined.tell(Joined { joined });
             if joined {
-                log::info!("serving as {}", self.life_name());
+                log::info!("serving as {}", self.generation_name());
             }
             self.beat();
         }
     }
 
-    fn life_name(&self) -> String {
-        format!("{}@{}", self.parts.own, self.life)
+    fn generation_name(&self) -> String {
+        format!("{}@{}", self.parts.own, self.generation)
     }
 
     /// Continues in the later generation that `View` has taken.
-    fn renew(&mut self, life: Life) {
+    fn renew(&mut self, generation: Generation) {
         self.parts.metrics.begun_anew.inc();
-        self.replica.renew(life);
-        self.life = life;
+        self.replica.renew(generation);
+        self.generation = generation;
     }
 }
 
@@ -293,8 +295,8 @@ impl Handler<Mail<ViewChanged>> for Causality {
         metrics.members_up.set(as_gauge(known.view.len()));
         self.removed = known.removed;
         self.shard_peers = Arc::new(known.shard_peers);
-        if known.life != self.life {
-            self.renew(known.life);
+        if known.generation != self.generation {
+            self.renew(known.generation);
         }
         if known.removed {
             self.refuse_parked();

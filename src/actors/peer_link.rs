@@ -1,6 +1,6 @@
 //! `PeerLink`: everything about one peer. Makes the calls to it, hands on what comes in from it, counts and logs.
 //!
-//! What is called when, what is given up and what may be used is `core::peer`'s to say.
+//! What is called when, what is given up and what may be used is `core::replication::peer`'s to say.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use serde::de::DeserializeOwned;
 
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::link::{Change, LinkRules, Standing};
-use crate::core::outbox::OutboxLimits;
-use crate::core::peer::{Ended, Flight, Peer, Published, Turn};
+use crate::core::replication::link::{Change, LinkRules, Standing};
+use crate::core::replication::outbox::OutboxLimits;
+use crate::core::replication::peer::{Ended, Flight, Peer, Published, Turn};
 use crate::core::wire::{self, HeartbeatAnswer, JoinAnswer, PushAnswer, WireError};
 use crate::messages::causality::{Copied, Deliver, JoinEnded};
 use crate::messages::mailbox::{Edge, Mail};
@@ -175,7 +175,7 @@ impl PeerLink {
         self.heartbeats -= 1;
         match answer {
             Ok(HeartbeatAnswer { from, cluster }) => {
-                if let Some(change) = self.peer.answered(from.life, self.now()) {
+                if let Some(change) = self.peer.answered(from.generation, self.now()) {
                     self.note_change(change);
                     self.push_next(ctx);
                 }
@@ -289,7 +289,7 @@ impl PeerLink {
 
     fn fetch(&self, fetch: &FetchJoin, ctx: &mut Context<Self>) {
         let (from, asked) = (fetch.from, self.now());
-        let number = (fetch.request.from.life, fetch.request.number);
+        let number = (fetch.request.from.generation, fetch.request.number);
         let joined = &self.parts.edges.joined;
         if !self.peer.may_join(asked) {
             let result = Ok(None);
@@ -344,7 +344,7 @@ impl Handler<Mail<PeerCalled>> for PeerLink {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<PeerCalled>, ctx: &mut Context<Self>) {
-        if self.peer.called(mail.open().life) {
+        if self.peer.called(mail.open().generation) {
             log::info!("{} announced itself", self.address());
             self.send_heartbeat(ctx);
         }

@@ -10,11 +10,11 @@ use tokio::sync::oneshot;
 
 use self::saving::Unsaved;
 
-use crate::core::metadata::reading;
-use crate::core::stamp::Stamp;
+use crate::core::causality::metadata::reading;
+use crate::core::causality::write::Version;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::store::{Applied, PageLimits, Store as Winners};
 use crate::core::wire::{Digest, JoinAnswer};
-use crate::core::write::Version;
 use crate::disk::Disk;
 use crate::messages::causality::{
     Confirmed, DigestComputed, Outcome, Refusal, Saved, StoreFilled, TombstonesFilled,
@@ -163,7 +163,7 @@ impl Handler<Mail<ApplyOwn>> for Store {
     }
 }
 
-fn outcome_of(applied: Applied, version: Arc<Version>, now: Stamp) -> Outcome {
+fn outcome_of(applied: Applied, version: Arc<Version>, now: Timestamp) -> Outcome {
     let was_live = matches!(applied, Applied::Won { previous_until } if now < previous_until);
     match (version.content.value().is_some(), was_live) {
         (true, true) => Outcome::Replaced(version),
@@ -270,9 +270,12 @@ impl Handler<Mail<Collect>> for Store {
             expire,
             recent_writers,
             upto,
-            leftovers,
+            handoff_copies,
         } = mail.open();
-        let left_over = self.winners.snapshot_of(&leftovers, Stamp::ZERO).keys();
+        let left_over = self
+            .winners
+            .snapshot_of(&handoff_copies, Timestamp::ZERO)
+            .keys();
         self.parts.metrics.keys_left_over.set(as_gauge(left_over));
         let before = self.winners.summary();
         self.winners.expire(expire);

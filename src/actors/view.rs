@@ -19,9 +19,9 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 
 use crate::core::Millis;
 use crate::core::id::Address;
+use crate::core::membership::swim::DatagramError;
+use crate::core::membership::view::{Effect, Event, Known, Membership, SenderState};
 use crate::core::sharding::routing::Topology;
-use crate::core::swim::DatagramError;
-use crate::core::view::{Effect, Event, Known, Membership, SenderState};
 use crate::core::wire::HeartbeatAnswer;
 use crate::messages::causality::PeerReported;
 use crate::messages::lifecycle::Halt;
@@ -260,7 +260,7 @@ impl Handler<Mail<TakeHeartbeat>> for View {
         self.perform(effects, ctx);
         self.parts.called.tell(PeerCalled {
             from: from.member.address(),
-            life: from.life,
+            generation: from.generation,
         });
         let differs = *self.parts.membership.cluster() != *heartbeat.cluster;
         let answer = HeartbeatAnswer {

@@ -130,7 +130,7 @@ impl CausalOrder {
 
     /// A shortest chain of steps from one rank to a later one, both included; empty if there is none.
     /// With `lineage`, of metadata steps alone: the way of one client's metadata.
-    pub(super) fn path(&self, from: usize, to: usize, lineage: bool) -> Vec<usize> {
+    pub(super) fn path(&self, from: usize, to: usize, session: bool) -> Vec<usize> {
         let mut next = vec![usize::MAX; to + 1];
         let mut queue = std::collections::VecDeque::from([to]);
         while let Some(rank) = queue.pop_front() {
@@ -140,7 +140,7 @@ impl CausalOrder {
             }
             for (earlier, step) in &self.before[rank] {
                 let open = next[*earlier] == usize::MAX && *earlier >= from;
-                if open && !(lineage && *step == Step::ReadsFrom) {
+                if open && !(session && *step == Step::ReadsFrom) {
                     next[*earlier] = rank;
                     queue.push_back(*earlier);
                 }

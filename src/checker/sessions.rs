@@ -36,7 +36,7 @@ pub(super) fn classify(
         .or_else(|| way.monotonic_reads())
         .or_else(|| way.monotonic_writes())
         .or_else(|| way.writes_follow_reads())
-        .unwrap_or_else(|| way.over_several_lineages())
+        .unwrap_or_else(|| way.over_several_sessions())
 }
 
 type Found = Option<(Guarantee, Vec<usize>)>;
@@ -82,7 +82,7 @@ impl Way<'_, '_> {
         })
     }
 
-    fn over_several_lineages(&self) -> (Guarantee, Vec<usize>) {
+    fn over_several_sessions(&self) -> (Guarantee, Vec<usize>) {
         let path = self.order.path(self.missed, self.read, false);
         let by_reading = path
             .get(1)
@@ -97,7 +97,7 @@ impl Way<'_, '_> {
 
     /// The last read of `write` in the lineages that lead to `end`, other than `end` itself.
     fn reader_of(&self, write: usize, end: usize) -> Option<usize> {
-        let mut earlier = self.lineage(end);
+        let mut earlier = self.session(end);
         earlier.remove(end);
         let reads = |rank: &usize| self.order.source(self.facts, *rank) == Some(write);
         earlier.iter().filter(reads).last()
@@ -105,13 +105,13 @@ impl Way<'_, '_> {
 
     /// What the lineages of the read have seen, itself included: writes, and the reads that saw them.
     fn seen_writes(&self) -> impl Iterator<Item = (usize, usize)> {
-        let lineage: Vec<usize> = self.lineage(self.read).iter().collect();
+        let session: Vec<usize> = self.session(self.read).iter().collect();
         let seen = |rank: usize| Some((self.order.source(self.facts, rank)?, rank));
-        lineage.into_iter().rev().filter_map(seen)
+        session.into_iter().rev().filter_map(seen)
     }
 
     /// The ranks from which a lineage leads to `end`, itself included.
-    fn lineage(&self, end: usize) -> Bits {
+    fn session(&self, end: usize) -> Bits {
         let mut seen = Bits::new(self.order.node.len());
         let mut open = vec![end];
         seen.insert(end);

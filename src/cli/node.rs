@@ -11,7 +11,7 @@ const DEFAULT: &str = "http://127.0.0.1:8090";
 pub(super) const VARIABLE: &str = "CAUSET_NODE";
 
 /// A replica that lives says so much sooner.
-const LIVES_WITHIN: Duration = Duration::from_secs(1);
+const GENERATIONS_WITHIN: Duration = Duration::from_secs(1);
 
 /// For all commands that ask a cluster.
 #[derive(Debug, Clone, clap::Args)]
@@ -48,7 +48,7 @@ impl NodeArgs {
         if all.len() > 1 {
             for node in &all {
                 let asked = probe::get(node, "/health");
-                let answer = tokio::time::timeout(LIVES_WITHIN, asked).await;
+                let answer = tokio::time::timeout(GENERATIONS_WITHIN, asked).await;
                 if answer.is_ok_and(|answer| answer.is_ok_and(|answer| answer.status == 200)) {
                     return Ok(node.clone());
                 }

@@ -10,7 +10,7 @@ use super::{
     is_ipv6,
 };
 use crate::core::id::Address;
-use crate::core::name::Member;
+use crate::core::id::writer::Member;
 use crate::core::sharding::map::{NODES_MIN, ShardMap};
 
 /// A text that an operator gave for a setting. A setting not given has its default.

@@ -3,6 +3,10 @@
 //! An address may be written in any spelling of IP or host and port. All else has one text form: what does not print back to the same text is
 //! refused, so that two spellings never name one thing.
 
+mod host;
+pub mod timestamp;
+pub mod writer;
+
 use std::borrow::Borrow;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,7 +16,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::host::Host;
+use crate::core::id::host::Host;
 
 /// A name that could not be parsed; nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

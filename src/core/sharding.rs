@@ -6,3 +6,4 @@
 pub mod map;
 pub mod placement;
 pub mod routing;
+pub mod slots;

@@ -6,8 +6,10 @@
 
 mod changes;
 mod expiry;
+mod interning;
 mod list;
 mod page;
+pub mod slot_counters;
 mod snapshot;
 
 use std::collections::btree_map::Entry;
@@ -20,14 +22,14 @@ use self::list::Index;
 pub use self::list::{Listed, Wanted};
 pub use self::page::{Asked, PageLimits};
 pub use self::snapshot::Snapshot;
-use super::clock::Clock;
-use super::id::Key;
-use super::interning::Interner;
-use super::name::{Name, Stream};
-use super::sharding::placement::{SLOTS, Slot, slot_of};
-use super::slots::Slots;
-use super::stamp::Stamp;
-use super::write::{Content, Version, Write, fingerprint};
+use crate::core::causality::clock::Clock;
+use crate::core::causality::write::{Content, Version, Write, fingerprint};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Name, Stream};
+use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
+use crate::core::sharding::slots::Slots;
+use crate::core::store::interning::Interner;
 
 /// What applying a write has done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,8 +37,8 @@ pub enum Applied {
     /// It is the key's winner now.
     Won {
         /// The time from which the previous value was absent: zero if there was none, and
-        /// [`Stamp::MAX`] if it had no deadline.
-        previous_until: Stamp,
+        /// [`Timestamp::MAX`] if it had no deadline.
+        previous_until: Timestamp,
     },
     /// The key has a version with a larger name, or this very one; nothing was changed.
     Superseded,
@@ -99,7 +101,7 @@ impl Summary {
 struct Shelf {
     winners: BTreeMap<Key, Arc<Version>>,
     /// No winner is stamped later.
-    newest: Stamp,
+    newest: Timestamp,
     /// How many of them are tombstones, or will be.
     fading: usize,
     summary: Summary,
@@ -121,9 +123,9 @@ impl Released {
 pub struct Store {
     shelves: Vec<Arc<Shelf>>,
     /// Keys whose winner is a tombstone, by when they were gone.
-    tombstones: BTreeMap<(Stamp, Name), Key>,
+    tombstones: BTreeMap<(Timestamp, Name), Key>,
     /// Keys that will expire; and some that others keep by now.
-    expiring: BTreeSet<(Stamp, Key)>,
+    expiring: BTreeSet<(Timestamp, Key)>,
     /// Each writer's latest collected tombstone, here or at a peer that this store was repaired
     /// from. A replica whose clock does not cover these needs a full repair.
     collected: Clock,
@@ -169,13 +171,14 @@ impl Store {
                 None
             }
         };
-        kept.newest = kept.newest.max(write.name().stamp);
+        kept.newest = kept.newest.max(write.name().timestamp);
         self.count(slot, &write);
         if let Some(unsaved) = &mut self.unsaved {
             unsaved.won(&write);
         }
         let previous = old.as_ref().filter(|old| old.content.value().is_some());
-        let previous_until = previous.map_or(Stamp::ZERO, |it| it.gone().unwrap_or(Stamp::MAX));
+        let previous_until =
+            previous.map_or(Timestamp::ZERO, |it| it.gone().unwrap_or(Timestamp::MAX));
         if let Some(version) = old {
             let key = write.key;
             self.discount(slot, &Write { key, version });
@@ -189,13 +192,13 @@ impl Store {
     }
 
     /// Removes the tombstones of keys that were gone by `upto`. Returns how many those were.
-    pub fn collect(&mut self, upto: Stamp) -> usize {
+    pub fn collect(&mut self, upto: Timestamp) -> usize {
         let mut collected = 0;
         while let Some(((gone, id), key)) = self.tombstones.first_key_value() {
             if *gone > upto {
                 break;
             }
-            self.collected.raise(id.stream, id.stamp);
+            self.collected.raise(id.stream, id.timestamp);
             let key = key.clone();
             self.remove(&key);
             collected += 1;
@@ -302,14 +305,14 @@ impl Store {
 
 impl Version {
     /// When it will have expired, if it has not yet.
-    fn expires(&self) -> Option<Stamp> {
+    fn expires(&self) -> Option<Timestamp> {
         self.gone().filter(|_| self.content.value().is_some())
     }
 
     /// Its place among tombstones. The GC horizon has to pass both its deadline and its write ID.
-    fn tombstone(&self) -> (Stamp, Name) {
+    fn tombstone(&self) -> (Timestamp, Name) {
         (
-            self.gone().unwrap_or_default().max(self.name.stamp),
+            self.gone().unwrap_or_default().max(self.name.timestamp),
             self.name,
         )
     }

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::causal_buffer::BufferLimits;
-use super::cluster::Cluster;
-use super::id::Key;
-use super::name::{Group, Life, Member, Name, Stream};
-use super::replica::{Replica, Rules};
-use super::sharding::map::ShardMap;
-use super::stamp::Stamp;
-use super::wall_time::{Support, WallTime};
-use super::write::{Content, Past, Value, Version, Write};
+use crate::core::causality::buffer::BufferLimits;
+use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::causality::write::{Content, Past, Value, Version, Write};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Group, Member, Name, Stream};
+use crate::core::membership::cluster::Cluster;
+use crate::core::replication::replica::{Replica, Rules};
+use crate::core::sharding::map::ShardMap;
 
 /// Those of a replica that waits for next to nothing.
 pub(crate) const RULES: Rules = Rules {
@@ -45,23 +45,26 @@ pub(crate) fn stream(n: u16) -> Stream {
     Stream {
         group: Group::ALL,
         member: member(n),
-        since: Life::starting(1_000 + u64::from(n), 0),
+        since: Generation::starting(1_000 + u64::from(n), 0),
     }
 }
 
 /// The write of the `n`-th test member in that millisecond.
 pub(crate) fn name(n: u16, ms: u64) -> Name {
     Name {
-        stamp: Stamp::at(ms),
+        timestamp: Timestamp::at(ms),
         stream: stream(n),
     }
 }
 
 /// A write of key `k{ms}` that depends on others.
 pub(crate) fn write_after(n: u16, ms: u64, past: &[Name]) -> Write {
-    let clock = past.iter().map(|name| (name.stream, name.stamp)).collect();
+    let clock = past
+        .iter()
+        .map(|name| (name.stream, name.timestamp))
+        .collect();
     let past = Past {
-        base: Stamp::ZERO,
+        base: Timestamp::ZERO,
         clock,
     };
     Write {

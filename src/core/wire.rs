@@ -3,20 +3,22 @@
 //! A message is one byte of protocol version and then its fields in postcard's format. A version or
 //! a form that is not understood changes nothing at the receiver; the sender sees a refusal.
 
+pub mod envelope;
+
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::clock::{Clock, Floor};
-use super::cluster::{Cluster, Stranger};
-use super::holding::Holding;
-use super::id::Address;
-use super::name::{Name, Stream};
-use super::slots::Slots;
-use super::stamp::Stamp;
-use super::vector_clock::{StableId, VectorClock};
-use super::write::Write;
+use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::range_state::RangeState;
+use crate::core::causality::vector_clock::{StableId, VectorClock};
+use crate::core::causality::write::Write;
+use crate::core::id::Address;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Name, Stream};
+use crate::core::membership::cluster::{Cluster, Stranger};
+use crate::core::sharding::slots::Slots;
 
 pub use forward::{
     Asked, Forward, ForwardAnswer, KvsAnswer, KvsMethod, KvsRequest, ListPage, ListRequest,
@@ -107,7 +109,7 @@ pub struct DigestScope {
     /// A hash of the replica's slots and their vector clocks.
     pub clocks: u64,
     /// Values that expire before this time are omitted: replicas remove them at different moments.
-    pub expiring_before: Stamp,
+    pub expiring_before: Timestamp,
 }
 
 /// A hash of a replica's values.
@@ -127,11 +129,11 @@ pub struct Report {
     /// The wall time that it goes by.
     pub wall_ms: u64,
     /// "I shall neither write nor take by a push anything stamped up to there."
-    pub promise: Stamp,
+    pub promise: Timestamp,
     /// It has everything up to there, of all slots that it keeps.
-    pub floor: Floor,
+    pub watermark: Watermark,
     /// What it has of each slot that it holds.
-    pub holdings: Vec<Holding>,
+    pub range_states: Vec<RangeState>,
     /// Whether it has what is its by the newest map that it knows.
     pub ready: bool,
 }
@@ -151,7 +153,7 @@ pub struct Batch {
     /// Whose.
     pub stream: Stream,
     /// The stamp of the stream's write before the first one; zero if there is none.
-    pub after: Stamp,
+    pub after: Timestamp,
     /// At least one.
     pub writes: Vec<Write>,
 }
@@ -163,10 +165,10 @@ impl Batch {
     /// [`WireError::Inconsistent`]; nothing of the batch is to be used.
     pub fn check(self) -> Result<Self, WireError> {
         let own = self.writes.iter().all(|w| w.name().stream == self.stream);
-        let stamps = self.writes.iter().map(|w| w.name().stamp);
+        let timestamps = self.writes.iter().map(|w| w.name().timestamp);
         let ascending = [self.after]
             .into_iter()
-            .chain(stamps)
+            .chain(timestamps)
             .is_sorted_by(|a, b| a < b);
         if own && ascending && !self.writes.is_empty() {
             Ok(self)
@@ -183,7 +185,7 @@ impl Batch {
 pub enum PushAnswer {
     /// Every write was applied, parked until what comes before it arrives, known before, or dropped: then the receiver asks for a join by itself.
     /// It has all of the stream up to there, and has saved that if it saves.
-    Admitted(Stamp),
+    Admitted(Timestamp),
     /// Nothing was taken; the receiver will ask for a join when it can.
     Refused(PushRefusal),
 }
@@ -282,14 +284,14 @@ pub struct Page {
     /// The write IDs of all other current versions in the parts that are whole.
     pub retained: Vec<Name>,
     /// The peer's merge mark, or zero if it has none pending.
-    pub merge_mark: Stamp,
+    pub merge_mark: Timestamp,
 }
 
 /// Some slots of a [`Page`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Part {
     /// The peer's range state.
-    pub holding: Holding,
+    pub range_state: RangeState,
     /// The latest collected tombstone of each writer in the recent part of its clock.
     pub collected: Clock,
     /// True for a full repair: the page has or names every current version in these slots.
@@ -301,22 +303,22 @@ impl Part {
     /// write in the stable part of the peer's clock may have been one.
     pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &Slots) -> bool {
         !clock.covers_entries(&self.collected, slots)
-            || !clock.covers_stable(self.holding.covered.clock.stable(), slots)
+            || !clock.covers_stable(self.range_state.covered.clock.stable(), slots)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::replica::Replica;
+    use crate::core::replication::replica::Replica;
     use crate::core::sharding::map::ShardMap;
     use crate::core::testing::{RULES, member, stream, wall, write_after};
 
     fn heartbeat() -> Heartbeat {
-        let life = stream(1).since;
+        let generation = stream(1).since;
         let map = ShardMap::first((1..=4).map(member), 2).unwrap();
-        let cluster = Arc::new(Cluster::new(member(1), life, &[member(2)], map));
-        Replica::new(member(1), life, cluster, RULES, 0).heartbeat(Status::Serving, wall(7))
+        let cluster = Arc::new(Cluster::new(member(1), generation, &[member(2)], map));
+        Replica::new(member(1), generation, cluster, RULES, 0).heartbeat(Status::Serving, wall(7))
     }
 
     #[test]
@@ -340,7 +342,7 @@ mod tests {
     fn a_batch_has_writes_of_one_stream_in_order() {
         let batch = |after: u64, writes: &[(u16, u64)]| Batch {
             stream: stream(1),
-            after: Stamp::at(after),
+            after: Timestamp::at(after),
             writes: writes
                 .iter()
                 .map(|(n, ms)| write_after(*n, *ms, &[]))

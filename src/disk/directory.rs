@@ -15,7 +15,7 @@ use super::label::Label;
 use super::log::{Log, LogError};
 use super::record::{Known, Record, Told};
 use super::{Disk, DiskError, Kept, Outcome, Save};
-use crate::core::name::Life;
+use crate::core::id::writer::Generation;
 
 /// So much is left free, for deletes and for what is written again.
 const ROOM_BYTES: u64 = 64 << 20;
@@ -40,7 +40,7 @@ impl Directory {
     /// Starts the thread, which holds `lock` for as long as it runs.
     pub(super) fn start(
         mut log: Log,
-        (path, life): (PathBuf, Life),
+        (path, generation): (PathBuf, Generation),
         lock: File,
         failed: oneshot::Sender<DiskError>,
     ) -> io::Result<Self> {
@@ -48,7 +48,7 @@ impl Directory {
         let thread = thread::Builder::new().name("disk".to_owned());
         thread.spawn(move || {
             let _lock = lock;
-            if let Err(error) = work(&mut log, (&path, life), &received) {
+            if let Err(error) = work(&mut log, (&path, generation), &received) {
                 let _ = failed.send(DiskError::Save { path, error });
             }
         })?;
@@ -103,16 +103,16 @@ pub fn open(
     let told = told.finish();
     let (last, memory, mut winners) = told.map_err(|error| damaged(error.to_string()))?;
     let id = label.update(path, cluster)?.id;
-    let life = last.succeeding(wall_ms, random);
-    log.write(&Record::Life(life), true)
+    let generation = last.succeeding(wall_ms, random);
+    log.write(&Record::Generation(generation), true)
         .map_err(|error| system(path, "write into", error))?;
     winners.note_changes(log.oldest());
-    let started = Directory::start(log, (path.to_owned(), life), lock, failed);
+    let started = Directory::start(log, (path.to_owned(), generation), lock, failed);
     let directory = started.map_err(|error| system(path, "start a thread for", error))?;
     Ok(Kept {
         disk: Rc::new(directory),
         id,
-        life,
+        generation,
         memory,
         winners,
     })
@@ -121,7 +121,7 @@ pub fn open(
 /// Saves until nobody orders it any more. After a failure nothing is tried again: what the system says then is not to be relied on.
 fn work(
     log: &mut Log,
-    (path, life): (&Path, Life),
+    (path, generation): (&Path, Generation),
     orders: &mpsc::Receiver<(Order, oneshot::Sender<Outcome>)>,
 ) -> io::Result<()> {
     let (mut known, mut segment) = (Known::default(), log.segment());
@@ -138,7 +138,7 @@ fn work(
             Order::Finish => {
                 log.sync()?;
                 // Says that all before it was synced, so that damage is told from an end by force.
-                log.write(&Record::Life(life), true)?;
+                log.write(&Record::Generation(generation), true)?;
             }
         }
         if written > LOOK_EVERY_BYTES || full {

@@ -10,17 +10,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::core::clock::{Clock, Floor};
-use crate::core::cluster::{Cluster, Decision, Removal};
-use crate::core::holding::{Covered, Holding};
+use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::losses::HistoryBounds;
+use crate::core::causality::range_state::{Covered, RangeState};
 use crate::core::id::Address;
-use crate::core::losses::HistoryBounds;
-use crate::core::name::{Life, Member};
-use crate::core::replica::{Memory, MergeMarks};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Member};
+use crate::core::membership::cluster::{Cluster, Decision, Removal};
+use crate::core::replication::replica::{Memory, MergeMarks};
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::placement::slot_of;
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
+use crate::core::sharding::slots::Slots;
 use crate::core::store::Store;
 use crate::core::wire::{Report, Status};
 
@@ -29,10 +29,10 @@ pub(super) struct Checkpoint {
     pub(super) whole: Slots,
     pub(super) changes: Bytes,
     member: Member,
-    pub(super) life: Life,
-    time: Stamp,
+    pub(super) generation: Generation,
+    time: Timestamp,
     report: StoredReport,
-    stable: Floor,
+    stable: Watermark,
     /// `None` if unchanged since the previous checkpoint of the segment.
     cluster: Option<StoredCluster>,
     /// `None` if unchanged since the previous checkpoint of the segment.
@@ -43,8 +43,8 @@ pub(super) struct Checkpoint {
 struct StoredReport {
     status: Status,
     wall_ms: u64,
-    closed: Stamp,
-    watermark: Floor,
+    closed: Timestamp,
+    watermark: Watermark,
     ranges: Vec<StoredRange>,
     ready: bool,
 }
@@ -52,18 +52,18 @@ struct StoredReport {
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredRange {
     slots: Slots,
-    watermark: Floor,
+    watermark: Watermark,
     clock: Clock,
-    horizon: Floor,
+    horizon: Watermark,
     joined: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredCluster {
     /// Each member's generation, and whether it is forgotten.
-    generations: BTreeMap<Address, (Life, bool)>,
+    generations: BTreeMap<Address, (Generation, bool)>,
     /// Time, decider and weight of each decision to forget.
-    decisions: BTreeMap<Member, (Stamp, Member, u16)>,
+    decisions: BTreeMap<Member, (Timestamp, Member, u16)>,
     removals: BTreeMap<Member, Removal>,
     maps: (ShardMap, ShardMap),
 }
@@ -73,8 +73,8 @@ struct StoredLosses {
     /// The last write of each writer that has left the clocks.
     last: Clock,
     /// Writers that ended up to this timestamp may be missing from `last`.
-    since: Stamp,
-    origin: Stamp,
+    since: Timestamp,
+    origin: Timestamp,
 }
 
 impl Checkpoint {
@@ -91,24 +91,24 @@ impl Checkpoint {
     pub(super) fn migrate(self, store: &mut Store) -> Option<Memory> {
         let (cluster, losses) = self.cluster.zip(self.losses)?;
         let ranges = self.report.ranges.into_iter();
-        let holdings: Vec<Holding> = ranges.map(|it| it.migrate(&losses, store)).collect();
+        let range_states: Vec<RangeState> = ranges.map(|it| it.migrate(&losses, store)).collect();
         // Which tombstones were collected is unknown: any write up to the GC horizon may be one.
-        for holding in &holdings {
-            let entries = holding.covered.clock.recent().iter();
-            let horizon = holding.cut.highest();
+        for range_state in &range_states {
+            let entries = range_state.covered.clock.recent().iter();
+            let horizon = range_state.cut.highest();
             store.note_collected(&entries.map(|(it, to)| (it, to.min(horizon))).collect());
         }
         let report = Report {
             status: self.report.status,
             wall_ms: self.report.wall_ms,
             promise: self.report.closed,
-            floor: self.report.watermark,
-            holdings,
+            watermark: self.report.watermark,
+            range_states,
             ready: self.report.ready,
         };
         Some(Memory {
             member: self.member,
-            life: self.life,
+            generation: self.generation,
             time: self.time,
             report: Arc::new(report),
             stable: Arc::new(self.stable),
@@ -119,17 +119,17 @@ impl Checkpoint {
 }
 
 impl StoredRange {
-    fn migrate(self, losses: &StoredLosses, store: &Store) -> Holding {
+    fn migrate(self, losses: &StoredLosses, store: &Store) -> RangeState {
         let keys = store.writes().filter(|it| self.slots.has(slot_of(&it.key)));
-        let keys = keys.map(|write| (write.name().stream, write.name().stamp));
+        let keys = keys.map(|write| (write.name().stream, write.name().timestamp));
         let passed = losses.last.iter().chain(keys);
         let passed = passed.filter(|(writer, to)| *to <= self.watermark.get(&writer.member));
         let clock: Clock = passed.chain(self.clock.iter()).collect();
         let has_history = !self.watermark.is_empty();
-        Holding {
+        RangeState {
             slots: self.slots,
             covered: Covered {
-                floor: self.watermark,
+                watermark: self.watermark,
                 clock: clock.into(),
             },
             cut: self.horizon,

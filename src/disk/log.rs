@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::record::Record;
 use crate::core::sharding::placement::{SLOTS, Slot};
-use crate::core::slots::Slots;
+use crate::core::sharding::slots::Slots;
 
 const MARK: [u8; 4] = *b"cst1";
 /// Mark, length, synced before, hash.

@@ -15,8 +15,8 @@ use std::rc::Rc;
 
 use futures::future::LocalBoxFuture;
 
-use crate::core::name::Life;
-use crate::core::replica::Memory;
+use crate::core::id::writer::Generation;
+use crate::core::replication::replica::Memory;
 use crate::core::store::{Changes, Store};
 
 pub use self::directory::{Directory, open};
@@ -62,7 +62,7 @@ pub struct Kept {
     /// Tells the directory from all others but its copies.
     pub id: String,
     /// The life that it begins: later than all before, and noted already.
-    pub life: Life,
+    pub generation: Generation,
     /// What it knew; `None` if it is new.
     pub memory: Option<Memory>,
     /// What it had.

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 
 use crate::core::sharding::placement::Slot;
-use crate::core::slots::Slots;
+use crate::core::sharding::slots::Slots;
 use crate::core::store::{Store, Unreadable};
 
 /// More threads would wait for what is read.

@@ -10,21 +10,21 @@ use serde::{Deserialize, Serialize};
 
 use super::reading::Readers;
 use super::{Save, format1};
-use crate::core::clock::{Clock, Floor};
-use crate::core::cluster::Cluster;
-use crate::core::name::{Life, Member};
-use crate::core::replica::{Memory, MergeMarks};
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
+use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::vector_clock::{StableClock, StableId};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Member};
+use crate::core::membership::cluster::Cluster;
+use crate::core::replication::replica::{Memory, MergeMarks};
+use crate::core::sharding::slots::Slots;
 use crate::core::store::{Store, Unreadable};
-use crate::core::vector_clock::{StableClock, StableId};
 use crate::core::wire::Report;
 
 /// One record.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Record {
     /// A process begins this generation.
-    Life(Life),
+    Generation(Generation),
     /// A checkpoint of format 1. These are only read.
     Format1(Box<format1::Checkpoint>),
     /// A segment begins, which is of use together with all from the first one on.
@@ -52,7 +52,7 @@ impl Record {
         match self {
             Self::Checkpoint(checkpoint) => Some(&checkpoint.whole),
             Self::Format1(checkpoint) => Some(&checkpoint.whole),
-            Self::Life(_) | Self::Begun { .. } => None,
+            Self::Generation(_) | Self::Begun { .. } => None,
         }
     }
 
@@ -60,7 +60,7 @@ impl Record {
     pub(super) fn stable_entries(&self) -> usize {
         match self {
             Self::Checkpoint(it) => it.stable_clocks.iter().map(|clock| clock.len()).sum(),
-            Self::Format1(_) | Self::Life(_) | Self::Begun { .. } => 0,
+            Self::Format1(_) | Self::Generation(_) | Self::Begun { .. } => 0,
         }
     }
 }
@@ -72,10 +72,10 @@ pub(super) struct Checkpoint {
     changes: Bytes,
     collected: Clock,
     member: Member,
-    life: Life,
-    time: Stamp,
+    generation: Generation,
+    time: Timestamp,
     report: Arc<Report>,
-    stable: Arc<Floor>,
+    stable: Arc<Watermark>,
     merge_marks: MergeMarks,
     /// `None` if unchanged since the previous checkpoint of the segment.
     cluster: Option<Arc<Cluster>>,
@@ -103,7 +103,7 @@ impl Known {
             changes: changes.bytes.into(),
             collected: changes.collected,
             member: memory.member,
-            life: memory.life,
+            generation: memory.generation,
             time: memory.time,
             stable_clocks: self.new_stable_clocks(&memory.report),
             report: memory.report,
@@ -128,13 +128,16 @@ impl Known {
 }
 
 fn stable_clocks(report: &Report) -> impl Iterator<Item = &StableClock> {
-    report.holdings.iter().map(|it| it.covered.clock.stable())
+    report
+        .range_states
+        .iter()
+        .map(|it| it.covered.clock.stable())
 }
 
 /// Replays the records of a log.
 #[derive(Debug)]
 pub(super) struct Told {
-    life: Life,
+    generation: Generation,
     readers: Readers,
     /// The last checkpoint, with its cluster filled in and its clocks resolved as far as possible.
     last: Option<Checkpoint>,
@@ -144,7 +147,7 @@ pub(super) struct Told {
 impl Told {
     pub(super) fn nothing() -> Self {
         Self {
-            life: Life::UNKNOWN,
+            generation: Generation::UNKNOWN,
             readers: Readers::start(),
             last: None,
             last_of_format1: None,
@@ -154,16 +157,16 @@ impl Told {
     /// Replays the next record, except for its changes in the `void` slots.
     pub(super) fn take(&mut self, record: Record, void: &Arc<Slots>) {
         match record {
-            Record::Life(life) => self.life = self.life.max(life),
+            Record::Generation(generation) => self.generation = self.generation.max(generation),
             Record::Begun { .. } => {}
             Record::Format1(checkpoint) => {
                 self.readers.take(checkpoint.changes.clone(), void);
-                self.life = self.life.max(checkpoint.life);
+                self.generation = self.generation.max(checkpoint.generation);
                 self.last_of_format1 = Some(checkpoint.after(self.last_of_format1.take()));
             }
             Record::Checkpoint(checkpoint) => {
                 self.readers.take(checkpoint.changes.clone(), void);
-                self.life = self.life.max(checkpoint.life);
+                self.generation = self.generation.max(checkpoint.generation);
                 self.last = Some(checkpoint.after(self.last.take()));
             }
         }
@@ -173,7 +176,7 @@ impl Told {
     ///
     /// # Errors
     /// When the changes cannot be decoded, or the last checkpoint is incomplete.
-    pub(super) fn finish(self) -> Result<(Life, Option<Memory>, Store), Unreadable> {
+    pub(super) fn finish(self) -> Result<(Generation, Option<Memory>, Store), Unreadable> {
         let mut store = self.readers.finish()?;
         let memory = match (self.last, self.last_of_format1) {
             (Some(last), _) => Some(last.into_memory(&mut store).ok_or(Unreadable)?),
@@ -181,10 +184,10 @@ impl Told {
         };
         let memory = memory.map(|memory| Memory {
             // Peers may have heard of a generation that ended before its first checkpoint.
-            life: self.life,
+            generation: self.generation,
             ..memory
         });
-        Ok((self.life, memory, store))
+        Ok((self.generation, memory, store))
     }
 }
 
@@ -197,9 +200,9 @@ impl Checkpoint {
             known.extend(stable_clocks(&previous.report).cloned());
             self.cluster = self.cluster.or(previous.cluster);
         }
-        for holding in &mut Arc::make_mut(&mut self.report).holdings {
+        for range_state in &mut Arc::make_mut(&mut self.report).range_states {
             let lookup = |id| known.iter().find(|stable| stable.id() == id).cloned();
-            holding.covered.clock.resolve(lookup);
+            range_state.covered.clock.resolve(lookup);
         }
         self
     }
@@ -209,7 +212,7 @@ impl Checkpoint {
         store.note_collected(&self.collected);
         Some(Memory {
             member: self.member,
-            life: self.life,
+            generation: self.generation,
             time: self.time,
             report: self.report,
             stable: self.stable,

@@ -6,7 +6,7 @@ use actix_web::body::MessageBody;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 
-use crate::core::metadata::past_to_json;
+use crate::core::causality::metadata::past_to_json;
 use crate::messages::causality::Refusal;
 
 /// A request that was not done. In every case nothing was written.

@@ -19,14 +19,14 @@ use super::identity::{IdentityCheck, InboundDatagram};
 use super::internal::PeerProblem;
 use super::shard;
 use crate::config::Limits;
-use crate::core::envelope::NodeIdentity;
+use crate::core::causality::metadata::Metadata;
+use crate::core::id::writer::Name;
 use crate::core::id::{Address, Key, ShardId};
-use crate::core::metadata::Metadata;
-use crate::core::name::Name;
-use crate::core::replica::Standing;
+use crate::core::replication::replica::Standing;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::Topology;
 use crate::core::store::Snapshot;
+use crate::core::wire::envelope::NodeIdentity;
 use crate::core::wire::{self, Batch, Forward, Heartbeat, JoinRequest, Status, WireError};
 use crate::messages::causality::{
     Answer, Await, AwaitCopies, ClientReply, ClientRequest, DigestReport, Everywhere, Export,

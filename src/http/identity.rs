@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use super::internal::PeerProblem;
-use crate::core::envelope::{
+use crate::core::wire::WireError;
+use crate::core::wire::envelope::{
     Direction, NodeIdentity, Opened, RecentRejections, RejectedPeer, Rejection,
 };
-use crate::core::wire::WireError;
 use crate::metrics::Metrics;
 use crate::time::Uptime;
 use crate::transport::sealed::Sender;

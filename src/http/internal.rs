@@ -5,8 +5,8 @@ use bytes::Bytes;
 
 use super::answer::Problem;
 use super::gateway::Gateway;
-use crate::core::envelope::Rejection;
 use crate::core::wire::WireError;
+use crate::core::wire::envelope::Rejection;
 use crate::messages::mailbox::Refused;
 use crate::transport::Call;
 

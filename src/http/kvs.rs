@@ -16,13 +16,13 @@ use super::body::ClientBody;
 use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::pieces::{PIECE, Pieces};
+use crate::core::causality::losses;
+use crate::core::causality::metadata::{Metadata, reading};
+use crate::core::causality::write::{Value, Version};
 use crate::core::id::Key;
-use crate::core::losses;
-use crate::core::metadata::{Metadata, reading};
-use crate::core::replica::Admitted;
-use crate::core::stamp::Stamp;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::replication::replica::Admitted;
 use crate::core::wire::{KvsMethod, KvsRequest};
-use crate::core::write::{Value, Version};
 use crate::messages::causality::{Answer, Change, Operation, Outcome};
 
 /// Metadata longer than this goes into the body alone: many clients and proxies refuse more in a header.
@@ -309,7 +309,7 @@ fn with_value(value: &Value, rest: String) -> BoxBody {
 }
 
 /// The seconds that are left to a value, as a member with its comma before it; nothing if it stays.
-fn ttl_member(version: &Version, now: Stamp) -> String {
+fn ttl_member(version: &Version, now: Timestamp) -> String {
     let left = version
         .gone()
         .map(|gone| gone.ms().saturating_sub(now.ms()));

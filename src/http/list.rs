@@ -17,12 +17,12 @@ use super::body::ClientBody;
 use super::forward::{Forwarder, MAPS_MAX, left_ms, relayed, until_map_after};
 use super::gateway::Gateway;
 use super::kvs;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Value;
 use crate::core::id::Key;
-use crate::core::metadata::Metadata;
-use crate::core::name::Group;
+use crate::core::id::writer::Group;
 use crate::core::store::Wanted;
 use crate::core::wire::{Asked, ForwardAnswer, ListPage, ListRequest};
-use crate::core::write::Value;
 use crate::messages::causality::{Operation, Outcome, Refusal};
 
 /// Keys on a page if nothing is said, and at most.

@@ -6,8 +6,8 @@ use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
 
 use super::answer::{Problem, json};
 use super::gateway::Gateway;
-use crate::core::clock::{Clock, Floor};
-use crate::core::holding::Holding;
+use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::range_state::RangeState;
 use crate::core::wire::Status;
 use crate::messages::causality::Refusal;
 
@@ -41,21 +41,21 @@ pub(super) fn metrics(gateway: &Gateway) -> HttpResponse {
 /// What this replica has, to compare replicas by.
 pub(super) async fn digest(gateway: &Gateway) -> Result<HttpResponse, Problem> {
     let report = gateway.digest().await?;
-    let (mut unstable, mut watermark) = (Clock::default(), Floor::default());
-    let kept = |holding: &&Holding| holding.slots.meets(&report.kept);
-    for holding in report.holdings.iter().filter(kept) {
-        watermark.merge(&holding.covered.floor);
-        for write in holding.unstable_writes() {
-            unstable.raise(write.stream, write.stamp);
+    let (mut unstable, mut watermark) = (Clock::default(), Watermark::default());
+    let kept = |range_state: &&RangeState| range_state.slots.meets(&report.kept);
+    for range_state in report.range_states.iter().filter(kept) {
+        watermark.merge(&range_state.covered.watermark);
+        for write in range_state.unstable_writes() {
+            unstable.raise(write.stream, write.timestamp);
         }
     }
     let clock = unstable.iter();
     let clock: Vec<String> = clock
-        .map(|(stream, stamp)| format!(r#""{}":{stamp}"#, stream.writer()))
+        .map(|(stream, timestamp)| format!(r#""{}":{timestamp}"#, stream.writer()))
         .collect();
-    let floors = watermark.iter();
-    let floors: Vec<String> = floors
-        .map(|(m, stamp)| format!(r#""{m}":{stamp}"#))
+    let watermarks = watermark.iter();
+    let watermarks: Vec<String> = watermarks
+        .map(|(m, timestamp)| format!(r#""{m}":{timestamp}"#))
         .collect();
     let group = report.stream.map(|stream| stream.group.to_string());
     let sizes = report.summary;
@@ -65,7 +65,7 @@ pub(super) async fn digest(gateway: &Gateway) -> Result<HttpResponse, Problem> {
         r#"{{"domain":"{}","clock":{{{}}},"floors":{{{}}},"hash":"{:016x}","keys":{},"tombstones":{},"bytes":{}{}}}"#,
         group.as_deref().unwrap_or("none"),
         clock.join(","),
-        floors.join(","),
+        watermarks.join(","),
         sizes.hash,
         sizes.keys,
         sizes.tombstones,

@@ -9,10 +9,10 @@ use super::body;
 use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::view;
+use crate::core::causality::json_integer::Whole;
 use crate::core::id::{Address, ShardId};
-use crate::core::replica::Standing;
+use crate::core::replication::replica::Standing;
 use crate::core::sharding::map::MapId;
-use crate::core::whole::Whole;
 use crate::messages::causality::{Everywhere, Refusal};
 use crate::messages::view::{MapChange, MapOutcome};
 

@@ -6,19 +6,19 @@ use tokio::sync::watch;
 
 use super::mailbox::Reply;
 use super::store::Probe;
-use crate::core::holding::Holding;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::range_state::RangeState;
+use crate::core::causality::write::{Past, Value, Version};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Group, Name, Stream};
 use crate::core::id::{Address, Key, ShardId};
-use crate::core::metadata::Metadata;
-use crate::core::name::{Group, Life, Name, Stream};
-use crate::core::replica::{Admitted, Standing, Subject, Unready};
+use crate::core::replication::replica::{Admitted, Standing, Subject, Unready};
 use crate::core::sharding::map::MapId;
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
+use crate::core::sharding::slots::Slots;
 use crate::core::store::{Listed, Snapshot, Summary, Wanted};
 use crate::core::wire::{
     Batch, Digest, Heartbeat, JoinAnswer, JoinRequest, PushAnswer, Report, Status,
 };
-use crate::core::write::{Past, Value, Version};
 
 /// http → `Causality`: a client's request. Answered exactly once, by whichever actor decides it. If the client has gone before it is its turn,
 /// nothing is done.
@@ -71,7 +71,7 @@ impl ClientReply {
     }
 
     /// Returns the time at which the request is evaluated.
-    pub fn now(&self) -> Stamp {
+    pub fn now(&self) -> Timestamp {
         self.admitted.now
     }
 
@@ -134,7 +134,7 @@ pub struct Change {
     pub value: Option<Value>,
     /// How long, in milliseconds, if not for ever.
     pub ttl_ms: Option<u64>,
-    /// What the key has to have still, by [`reading`](crate::core::metadata::reading), if that matters.
+    /// What the key has to have still, by [`reading`](crate::core::causality::metadata::reading), if that matters.
     pub unchanged: Option<u64>,
 }
 
@@ -272,7 +272,7 @@ pub struct JoinEnded {
     /// From whom.
     pub from: Address,
     /// By which request, of which life.
-    pub number: (Life, u64),
+    pub number: (Generation, u64),
     /// What it has brought, or in words why nothing. None if nobody was asked, since the link to it is not steady yet.
     pub result: Result<Option<JoinAnswer>, String>,
 }
@@ -299,11 +299,11 @@ pub struct DigestReport {
     /// In which stream it writes, if it keeps anything.
     pub stream: Option<Stream>,
     /// What it has, of what it is to keep and of what it keeps no longer, too.
-    pub holdings: Vec<Holding>,
+    pub range_states: Vec<RangeState>,
     /// What it keeps.
     pub kept: Slots,
     /// Its merge mark, if a merge is pending.
-    pub merge_mark: Option<Stamp>,
+    pub merge_mark: Option<Timestamp>,
     /// Sizes and fingerprint of the winners there.
     pub summary: Summary,
 }
@@ -372,7 +372,7 @@ pub struct Copied {
     /// Which stream.
     pub stream: Stream,
     /// Up to where.
-    pub upto: Stamp,
+    pub upto: Timestamp,
 }
 
 /// http → `Causality`: to be told how many replicas have a write that was made here.

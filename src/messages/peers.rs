@@ -6,9 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::mailbox::Reply;
-use crate::core::causal_buffer::Pushed;
+use crate::core::causality::buffer::Pushed;
 use crate::core::id::Address;
-use crate::core::name::Life;
+use crate::core::id::writer::Generation;
 use crate::core::wire::{Batch, JoinRequest, PushAnswer};
 
 /// `Causality` → `Broadcaster` → the `PeerLink` of everybody who keeps a key of this node's group: a write was made here; push it.
@@ -43,7 +43,7 @@ pub struct PeerCalled {
     /// Whose.
     pub from: Address,
     /// In which life.
-    pub life: Life,
+    pub generation: Generation,
 }
 
 /// http → `Broadcaster` → `PeerLink`: a peer's batch came in.

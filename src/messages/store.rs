@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use super::causality::{Change, ClientReply, DigestReport};
 use super::mailbox::Reply;
-use crate::core::clock::Floor;
+use crate::core::causality::clock::Watermark;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Write;
 use crate::core::id::Key;
-use crate::core::metadata::Metadata;
-use crate::core::name::{Group, Stream};
-use crate::core::replica::Memory;
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Group, Stream};
+use crate::core::replication::replica::Memory;
+use crate::core::sharding::slots::Slots;
 use crate::core::store::{Asked, Snapshot, Wanted};
 use crate::core::wire::{DigestScope, JoinAnswer, Page, PushAnswer};
-use crate::core::write::Write;
 
 /// Apply writes of peers.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub struct ReadKey {
     /// Where.
     pub key: Key,
     /// The time by which the client is told what has expired.
-    pub now: Stamp,
+    pub now: Timestamp,
     /// The client's.
     pub reply: ClientReply,
 }
@@ -69,7 +69,7 @@ pub struct Probe {
     /// What the client has observed; was found to be met.
     pub metadata: Metadata,
     /// The time by which it is told what has expired.
-    pub now: Stamp,
+    pub now: Timestamp,
     /// Of the key, when this was sent.
     pub turn: (u32, u32),
     /// The client's.
@@ -84,9 +84,9 @@ pub struct ReadList {
     /// Of which shard.
     pub of: Group,
     /// The time by which the client is told what has expired.
-    pub now: Stamp,
+    pub now: Timestamp,
     /// Everybody has everything up to there.
-    pub stable: Arc<Floor>,
+    pub stable: Arc<Watermark>,
     /// The client's.
     pub reply: ClientReply,
 }
@@ -97,7 +97,7 @@ pub struct ReadPage {
     /// What is here at this point of the mailbox, and what the peer has.
     pub asked: Vec<Asked>,
     /// The merge mark to pass on, or zero.
-    pub merge_mark: Stamp,
+    pub merge_mark: Timestamp,
     /// The peer's.
     pub reply: Reply<JoinAnswer>,
 }
@@ -108,7 +108,7 @@ pub struct ReadAll {
     /// Of these slots.
     pub slots: Slots,
     /// Values that have expired by this time are left out.
-    pub now: Stamp,
+    pub now: Timestamp,
     /// Gets it.
     pub reply: Reply<Snapshot>,
 }
@@ -119,7 +119,7 @@ pub struct ReadSummary {
     /// Without sizes.
     pub report: DigestReport,
     /// Values that have expired by this time are not counted.
-    pub now: Stamp,
+    pub now: Timestamp,
     /// Gets the report; see [`ReadDigest`](super::causality::ReadDigest).
     pub reply: Reply<DigestReport>,
 }
@@ -128,13 +128,13 @@ pub struct ReadSummary {
 #[derive(Debug)]
 pub struct Collect {
     /// Values whose deadline is at most this time are removed.
-    pub expire: Stamp,
+    pub expire: Timestamp,
     /// The writers whose collected tombstones have to be remembered.
     pub recent_writers: BTreeSet<Stream>,
     /// Those stamped at or below.
-    pub upto: Stamp,
+    pub upto: Timestamp,
     /// Slots that are held for others, whose keys are counted.
-    pub leftovers: Slots,
+    pub handoff_copies: Slots,
 }
 
 /// Let go of slots that others keep, and have.

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use super::mailbox::Reply;
 use super::shown::Shown;
 use crate::core::Millis;
-use crate::core::cluster::{Cluster, Stranger};
 use crate::core::id::Address;
+use crate::core::membership::cluster::{Cluster, Stranger};
+use crate::core::membership::view::Known;
+pub use crate::core::membership::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::sharding::routing::Topology;
-use crate::core::view::Known;
-pub use crate::core::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
 use crate::core::wire::{Heartbeat, HeartbeatAnswer};
 
 /// http → `View`: the replicas believed up, this one included (unless removed), sorted numerically.

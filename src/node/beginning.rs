@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use crate::config::Settings;
-use crate::core::cluster::Cluster;
-use crate::core::name::{Life, Member};
-use crate::core::replica::Memory;
+use crate::core::id::writer::{Generation, Member};
+use crate::core::membership::cluster::Cluster;
+use crate::core::replication::replica::Memory;
 use crate::core::sharding::map::Made;
 use crate::core::store::Store;
 use crate::disk::{Disk, Kept};
@@ -13,10 +13,10 @@ use crate::disk::{Disk, Kept};
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Beginning {
-    pub(super) life: Life,
+    pub(super) generation: Generation,
     pub(super) cluster: Cluster,
     /// Who it was when it made its memory, and in which life.
-    pub(super) before: Option<(Member, Life)>,
+    pub(super) before: Option<(Member, Generation)>,
     pub(super) memory: Option<Memory>,
     pub(super) winners: Store,
     pub(super) disk: Option<Rc<dyn Disk>>,
@@ -29,14 +29,14 @@ impl Beginning {
     /// settings say.
     pub(super) fn of(kept: Option<Kept>, settings: &Settings, wall_ms: u64, random: u64) -> Self {
         let Some(kept) = kept else {
-            return Self::with_nothing(settings, Life::starting(wall_ms, random));
+            return Self::with_nothing(settings, Generation::starting(wall_ms, random));
         };
         let own = Member::at(settings.address);
-        let mut beginning = Self::with_nothing(settings, kept.life);
+        let mut beginning = Self::with_nothing(settings, kept.generation);
         if let Some(memory) = &kept.memory {
             let known = Cluster::clone(&memory.cluster);
-            beginning.cluster = known.resumed(own, kept.life, &members(settings));
-            let (old, ended) = (memory.member, memory.life);
+            beginning.cluster = known.resumed(own, kept.generation, &members(settings));
+            let (old, ended) = (memory.member, memory.generation);
             if old != own {
                 log::info!("{old} has moved to {own}, with all that it has");
                 let made = Made { by: own, wall_ms };
@@ -53,12 +53,12 @@ impl Beginning {
         }
     }
 
-    fn with_nothing(settings: &Settings, life: Life) -> Self {
+    fn with_nothing(settings: &Settings, generation: Generation) -> Self {
         let (own, map) = (Member::at(settings.address), settings.shard_map());
         let map = map.expect("settings are validated before a node starts");
         Self {
-            life,
-            cluster: Cluster::new(own, life, &members(settings), map),
+            generation,
+            cluster: Cluster::new(own, generation, &members(settings), map),
             before: None,
             memory: None,
             winners: Store::default(),

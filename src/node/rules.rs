@@ -5,12 +5,12 @@ use std::time::Duration;
 use crate::actors::causality::CausalityRules;
 use crate::actors::peer_link::PeerLinkRules;
 use crate::config::{self, Replication, Settings};
-use crate::core::causal_buffer::BufferLimits;
-use crate::core::link::LinkRules;
-use crate::core::outbox::OutboxLimits;
-use crate::core::replica::Rules;
-use crate::core::swim::Timing;
-use crate::core::view::Parameters;
+use crate::core::causality::buffer::BufferLimits;
+use crate::core::membership::swim::Timing;
+use crate::core::membership::view::Parameters;
+use crate::core::replication::link::LinkRules;
+use crate::core::replication::outbox::OutboxLimits;
+use crate::core::replication::replica::Rules;
 
 /// Framing around the writes of a batch or page, generously.
 const FRAMING_BYTES: usize = 1 << 20;

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::clock::EPOCH_MS;
-use super::plan::{Action, CLIENTS, Lineage, Request};
+use super::plan::{Action, CLIENTS, Request, Session};
 use super::run::Violation;
 use crate::checker::{self, Absence, OperationId, Outcome};
+use crate::core::causality::metadata::{Metadata, reading};
 use crate::core::id::Key;
-use crate::core::metadata::{Metadata, reading};
-use crate::core::name::{Name, Stream};
-use crate::core::stamp::Stamp;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Name, Stream};
 use crate::core::wire::{KvsAnswer, KvsMethod, KvsRequest};
 
 /// A value of a simulation that expires does so within this time.
@@ -144,7 +144,7 @@ impl Told {
     /// Whether it says that this write is lost.
     pub fn tells_lost(&self, name: &Name) -> bool {
         let range = self.lost.get(&name.stream.writer().to_string());
-        range.is_some_and(|(from, to)| (*from..=*to).contains(&name.stamp.number()))
+        range.is_some_and(|(from, to)| (*from..=*to).contains(&name.timestamp.number()))
     }
 }
 
@@ -156,8 +156,8 @@ impl Clients {
     pub fn send(&mut self, request: &Request, now_ms: u64) -> Sent {
         let mut observed = self.observed(request);
         if let Some(ahead_ms) = request.elsewhere_ms {
-            let read = Stamp::at(EPOCH_MS.unsigned_abs() + now_ms + ahead_ms);
-            observed.metadata.stamp = observed.metadata.stamp.max(read);
+            let read = Timestamp::at(EPOCH_MS.unsigned_abs() + now_ms + ahead_ms);
+            observed.metadata.timestamp = observed.metadata.timestamp.max(read);
         }
         let id = self.operations.len();
         let (key, value) = (key_name(request.key), format!("\"v{id}\""));
@@ -216,12 +216,12 @@ impl Clients {
 
     fn observed(&self, request: &Request) -> Observed {
         let own = &self.newest[request.client];
-        match request.lineage {
-            Lineage::Own => own.clone(),
-            Lineage::Fresh => Observed::default(),
-            Lineage::HandedOver(other) => self.newest[other].clone(),
-            Lineage::Merged(other) => merged(own, &self.newest[other]),
-            Lineage::Repeated(n) => {
+        match request.session {
+            Session::Own => own.clone(),
+            Session::Fresh => Observed::default(),
+            Session::HandedOver(other) => self.newest[other].clone(),
+            Session::Merged(other) => merged(own, &self.newest[other]),
+            Session::Repeated(n) => {
                 let at = n.checked_rem(self.handed_out.len());
                 at.map_or_else(Observed::default, |at| self.handed_out[at].clone())
             }
@@ -321,12 +321,12 @@ impl Clients {
     /// What a client gets covers what it sent, and a write is stamped above that.
     fn judge_metadata(&mut self, sent: &Sent, told: &Told) {
         let (before, after) = (&sent.observed.metadata, &told.metadata);
-        let is_there = |(stream, stamp)| {
-            let name = Name { stamp, stream };
+        let is_there = |(stream, timestamp)| {
+            let name = Name { timestamp, stream };
             let covered = after.past.clock.get(&stream).max(after.past.base);
-            covered >= stamp || told.tells_lost(&name)
+            covered >= timestamp || told.tells_lost(&name)
         };
-        let is_less = after.stamp < before.stamp || !before.past.clock.iter().all(is_there);
+        let is_less = after.timestamp < before.timestamp || !before.past.clock.iter().all(is_there);
         if is_less {
             let (before, after) = (before.to_json(), after.to_json());
             let text = || format!("{} sent {before} and got {after}", sent.id);
@@ -336,7 +336,7 @@ impl Clients {
             self.operations[sent.id].outcome,
             Outcome::Acknowledged { .. }
         );
-        if is_write && told.metadata.stamp <= sent.observed.metadata.stamp {
+        if is_write && told.metadata.timestamp <= sent.observed.metadata.timestamp {
             let text = || format!("{} has observed {before:?} and made {after:?}", sent.id);
             self.note("stamp below a cause", text);
         }
@@ -407,12 +407,12 @@ impl Clients {
 
 /// The write that was made: nothing that its client has seen is stamped as late.
 fn written(sent: &Sent, told: &Told) -> Option<Made> {
-    let stamp = told.metadata.stamp;
+    let timestamp = told.metadata.timestamp;
     let mut clock = told.metadata.past.clock.iter();
-    let (stream, _) = clock.find(|(_, last)| *last == stamp)?;
+    let (stream, _) = clock.find(|(_, last)| *last == timestamp)?;
     Some(Made {
         key: sent.request.key.clone(),
-        name: Name { stamp, stream },
+        name: Name { timestamp, stream },
     })
 }
 

@@ -10,9 +10,9 @@ use super::clock::SkewedClock;
 use super::disk::Machine;
 use super::network::Network;
 use super::plan::{self, DiskState, Shape};
-use crate::core::holding::Holding;
+use crate::core::causality::range_state::RangeState;
 use crate::core::id::Address;
-use crate::core::name::Member;
+use crate::core::id::writer::Member;
 use crate::http::gateway::Gateway;
 use crate::messages::causality::DigestReport;
 use crate::node::{Node, World};
@@ -34,7 +34,7 @@ pub struct Cluster {
     snapshots: BTreeMap<usize, Machine>,
     shape: Shape,
     seed: u64,
-    lives: u64,
+    generations: u64,
 }
 
 impl Drop for Cluster {
@@ -62,7 +62,7 @@ impl Cluster {
             shape: shape.clone(),
             addresses,
             seed,
-            lives: 0,
+            generations: 0,
         }
     }
 
@@ -71,7 +71,7 @@ impl Cluster {
         if self.nodes[at].is_some() {
             return;
         }
-        self.lives += 1;
+        self.generations += 1;
         let address = self.addresses[at];
         let settings = self.shape.settings(&self.addresses, at);
         let wall_ms = self.clocks[at].now_ms();
@@ -81,7 +81,7 @@ impl Cluster {
             World {
                 transport: self.network.transport(address),
                 wall: Arc::new(self.clocks[at].clone()),
-                seed: self.seed.wrapping_mul(1_000).wrapping_add(self.lives),
+                seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
                 kept: machine.map(|machine| machine.start(wall_ms)),
             },
         ));
@@ -148,7 +148,7 @@ impl Cluster {
     }
 
     fn disk_seed(&self, at: usize) -> u64 {
-        self.seed ^ (self.lives << 40) ^ ((at as u64) << 32)
+        self.seed ^ (self.generations << 40) ^ ((at as u64) << 32)
     }
 
     /// Returns the nodes whose disks are unmounted.
@@ -156,16 +156,16 @@ impl Cluster {
         self.unmounted.keys().copied().collect()
     }
 
-    pub(super) fn on_unmounted_disks(&self) -> Vec<Holding> {
+    pub(super) fn on_unmounted_disks(&self) -> Vec<RangeState> {
         self.unmounted
             .values()
-            .flat_map(Machine::holdings)
+            .flat_map(Machine::range_states)
             .collect()
     }
 
     /// What the node would have if it started now.
-    pub(super) fn on_disk(&self, at: usize) -> Vec<Holding> {
-        self.machines[at].holdings()
+    pub(super) fn on_disk(&self, at: usize) -> Vec<RangeState> {
+        self.machines[at].range_states()
     }
 
     /// The nodes that run, by place.
@@ -189,8 +189,8 @@ impl Cluster {
     }
 
     /// How often a node was started.
-    pub fn lives(&self) -> u64 {
-        self.lives
+    pub fn generations(&self) -> u64 {
+        self.generations
     }
 
     /// What the slowest wall clock shows.
@@ -222,9 +222,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::core::causality::metadata::{Metadata, reading};
+    use crate::core::causality::write::Value;
     use crate::core::id::Key;
-    use crate::core::metadata::{Metadata, reading};
-    use crate::core::write::Value;
     use crate::messages::causality::{Change, Operation, Outcome};
 
     /// Clients of a plan hardly ever meet between the look at a key and the write.

@@ -10,10 +10,10 @@ use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
 
 use super::plan::DiskState;
-use crate::core::clock::Clock;
-use crate::core::holding::Holding;
-use crate::core::name::Life;
-use crate::core::replica::Memory;
+use crate::core::causality::clock::Clock;
+use crate::core::causality::range_state::RangeState;
+use crate::core::id::writer::Generation;
+use crate::core::replication::replica::Memory;
 use crate::core::sharding::placement::SLOTS;
 use crate::core::store::Store;
 use crate::disk::{Disk, Kept, Outcome, Save};
@@ -28,7 +28,7 @@ struct Image {
     winners: Store,
     collected: Clock,
     memory: Option<Memory>,
-    life: Life,
+    generation: Generation,
     unsynced: VecDeque<Save>,
     /// The save that is under way, or has failed.
     writing: Option<Save>,
@@ -74,7 +74,7 @@ impl Machine {
             winners: Store::default(),
             collected: Clock::default(),
             memory: None,
-            life: Life::UNKNOWN,
+            generation: Generation::UNKNOWN,
             unsynced: VecDeque::new(),
             writing: None,
             state: DiskState::Sound,
@@ -90,7 +90,7 @@ impl Machine {
         image.starts += 1;
         image.state = DiskState::Sound;
         let random = image.rng.next_u64();
-        image.life = image.life.succeeding(wall_ms, random);
+        image.generation = image.generation.succeeding(wall_ms, random);
         let mut winners = image.store();
         winners.note_changes(image.rng.random_range(0..SLOTS));
         Kept {
@@ -99,7 +99,7 @@ impl Machine {
                 start: image.starts,
             }),
             id: String::new(),
-            life: image.life,
+            generation: image.generation,
             memory: image.memory.clone(),
             winners,
         }
@@ -129,7 +129,7 @@ impl Machine {
         {
             let mut copy = snapshot.0.borrow_mut();
             (copy.winners, copy.collected) = (image.store(), image.collected.clone());
-            (copy.memory, copy.life) = (image.memory.clone(), image.life);
+            (copy.memory, copy.generation) = (image.memory.clone(), image.generation);
         }
         snapshot
     }
@@ -139,10 +139,10 @@ impl Machine {
     }
 
     /// What a process would have that starts here now.
-    pub(super) fn holdings(&self) -> Vec<Holding> {
+    pub(super) fn range_states(&self) -> Vec<RangeState> {
         let image = self.0.borrow();
         let memory = image.memory.as_ref();
-        memory.map_or_else(Vec::new, |memory| memory.report.holdings.clone())
+        memory.map_or_else(Vec::new, |memory| memory.report.range_states.clone())
     }
 }
 

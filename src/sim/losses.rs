@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::clients::Made;
 use super::cluster::Cluster;
 use crate::checker::{Operation, OperationId};
-use crate::core::holding::Holding;
-use crate::core::name::{Life, Member, Stream};
+use crate::core::causality::range_state::RangeState;
+use crate::core::id::writer::{Generation, Member, Stream};
 use crate::core::sharding::placement::slot_of;
-use crate::core::slots::Slots;
+use crate::core::sharding::slots::Slots;
 
 /// The members that one running node waits for, by their places.
 type MemberSet = BTreeSet<usize>;
@@ -22,9 +22,9 @@ type MemberSet = BTreeSet<usize>;
 #[derive(Debug)]
 pub(super) struct Copies {
     /// Those of each node: in memory if it runs, otherwise on its disk.
-    of_nodes: Vec<Vec<Holding>>,
+    of_nodes: Vec<Vec<RangeState>>,
     /// Those on disks that are not mounted and will return.
-    unmounted: Vec<Holding>,
+    unmounted: Vec<RangeState>,
     member_sets: BTreeSet<MemberSet>,
 }
 
@@ -33,7 +33,7 @@ impl Copies {
         let mut of_nodes = Vec::new();
         for at in 0..cluster.addresses.len() {
             let digest = cluster.digest(at).await;
-            of_nodes.push(digest.map_or_else(|| cluster.on_disk(at), |it| it.holdings));
+            of_nodes.push(digest.map_or_else(|| cluster.on_disk(at), |it| it.range_states));
         }
         Self {
             of_nodes,
@@ -42,7 +42,7 @@ impl Copies {
         }
     }
 
-    fn all(&self) -> impl Iterator<Item = &Holding> {
+    fn all(&self) -> impl Iterator<Item = &RangeState> {
         self.of_nodes.iter().flatten().chain(&self.unmounted)
     }
 
@@ -61,9 +61,9 @@ impl Copies {
     }
 }
 
-fn covers<'a>(mut holdings: impl Iterator<Item = &'a Holding>, write: &Made) -> bool {
+fn covers<'a>(mut range_states: impl Iterator<Item = &'a RangeState>, write: &Made) -> bool {
     let slot = slot_of(&write.key);
-    holdings.any(|it| it.slots.has(slot) && it.covered.clock.covers(&write.name))
+    range_states.any(|it| it.slots.has(slot) && it.covered.clock.covers(&write.name))
 }
 
 /// Returns the member sets of the running nodes, and the set of all nodes.
@@ -87,7 +87,7 @@ async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
 struct Destruction {
     at_ms: u64,
     /// The last writer of each node that had ended by then.
-    ended: BTreeMap<Member, Life>,
+    ended: BTreeMap<Member, Generation>,
     left: Copies,
 }
 
@@ -100,7 +100,7 @@ pub(super) struct Losses {
     slot_lost: bool,
     /// The member sets and the number of acknowledged writes at the last check.
     checked: (BTreeSet<MemberSet>, usize),
-    ended: BTreeMap<Member, Life>,
+    ended: BTreeMap<Member, Generation>,
     destructions: Vec<Destruction>,
 }
 

@@ -80,11 +80,15 @@ impl Network {
     pub fn transport(&self, me: Address) -> Rc<dyn PeerTransport> {
         let network = self.clone();
         let mut state = self.0.borrow_mut();
-        let life = state.lives.entry(me).or_default();
-        *life += 1;
-        let life = *life;
+        let generation = state.generations.entry(me).or_default();
+        *generation += 1;
+        let generation = *generation;
         drop(state);
-        Rc::new(Transport { me, life, network })
+        Rc::new(Transport {
+            me,
+            generation,
+            network,
+        })
     }
 
     /// From now on `node` is reached at `address`.
@@ -114,7 +118,7 @@ impl Network {
         let ended = self.0.borrow().ended.clone();
         loop {
             let notified = ended.notified();
-            if !self.is_life(address, node) {
+            if !self.is_generation(address, node) {
                 return;
             }
             notified.await;
@@ -189,7 +193,7 @@ impl Network {
     }
 
     /// Whether this is what is reached there now, and not an earlier life of it.
-    fn is_life(&self, address: Address, node: &Rc<Node>) -> bool {
+    fn is_generation(&self, address: Address, node: &Rc<Node>) -> bool {
         self.node(address).is_some_and(|now| Rc::ptr_eq(&now, node))
     }
 
@@ -238,7 +242,7 @@ impl Network {
         let is_same = |node: &Rc<Node>| begun.as_ref().is_none_or(|begun| Rc::ptr_eq(begun, node));
         let node = self.node(to).filter(is_same).ok_or_else(refused)?;
         let answer = node.gateway().peer_call(call, body).await;
-        if call == Call::Forward && !self.is_life(to, &node) {
+        if call == Call::Forward && !self.is_generation(to, &node) {
             // Its process is gone: nobody can tell what it has done.
             return Err(CallError::BrokenOff("connection reset".to_owned()));
         }

@@ -17,7 +17,7 @@ pub use self::kind::Kind;
 use super::network::Weather;
 use crate::config::{Settings, SyncMode};
 use crate::core::id::Address;
-use crate::core::name::Member;
+use crate::core::id::writer::Member;
 use crate::core::sharding::map::ShardMap;
 
 /// Everything that happens in one simulation.
@@ -101,7 +101,7 @@ pub struct Shards {
 
 impl Shards {
     /// The nodes that keep a shard, by place.
-    pub fn keepers(&self) -> impl Iterator<Item = usize> + '_ {
+    pub fn owners(&self) -> impl Iterator<Item = usize> + '_ {
         let told = self.told.iter().enumerate();
         told.filter(|(_, told)| told.is_some()).map(|(at, _)| at)
     }
@@ -109,14 +109,12 @@ impl Shards {
     /// Those that keep this one: nodes are dealt in turn.
     pub fn members(&self, shard: u8) -> impl Iterator<Item = usize> + '_ {
         let skipped = usize::from(shard);
-        self.keepers()
-            .skip(skipped)
-            .step_by(usize::from(self.count))
+        self.owners().skip(skipped).step_by(usize::from(self.count))
     }
 
     fn first_map(&self, addresses: &[Address], count: u8) -> Option<ShardMap> {
-        let keepers = self.keepers().map(|at| Member::at(addresses[at]));
-        ShardMap::first(keepers, usize::from(count)).ok()
+        let owners = self.owners().map(|at| Member::at(addresses[at]));
+        ShardMap::first(owners, usize::from(count)).ok()
     }
 
     /// Another `SHARD_COUNT`, by which a node would find another map than the others, which gives way to theirs. Not 1: by that one it
@@ -145,7 +143,7 @@ impl Shape {
     pub(super) fn settings(&self, addresses: &[Address], at: usize) -> Settings {
         let mut settings = Settings::new(addresses[at], addresses.to_vec());
         if let Some((shards, told)) = self.shards.as_ref().zip(self.told(at)) {
-            settings.view = shards.keepers().map(|at| addresses[at]).collect();
+            settings.view = shards.owners().map(|at| addresses[at]).collect();
             settings.shard_count = Some(usize::from(told));
         }
         if self.shards.is_some() {
@@ -238,7 +236,7 @@ pub struct Request {
     /// What for.
     pub action: Action,
     /// With which metadata.
-    pub lineage: Lineage,
+    pub session: Session,
     /// How long it is willing to wait, in seconds; `None` if it does not say.
     pub wait_s: Option<u64>,
     /// The client has just read in another shard, where hybrid time is ahead of virtual time by this many
@@ -259,7 +257,7 @@ pub enum Action {
 
 /// Where a request's metadata comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub enum Lineage {
+pub enum Session {
     /// The client's own newest.
     Own,
     /// None: a fresh start.

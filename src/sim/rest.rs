@@ -6,10 +6,10 @@ use tokio::time::Instant;
 
 use super::cluster::Cluster;
 use super::run::Violation;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Value;
 use crate::core::id::Key;
-use crate::core::metadata::Metadata;
-use crate::core::name::Name;
-use crate::core::write::Value;
+use crate::core::id::writer::Name;
 use crate::messages::causality::{Change, Operation, Outcome};
 
 /// Within this a write is at every other node, on a fast network: no timer has a part in it (contract §3).

@@ -13,8 +13,8 @@ use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
 
 use super::{Call, CallError, PeerTransport};
-use crate::core::envelope::Rejection;
 use crate::core::id::Address;
+use crate::core::wire::envelope::Rejection;
 
 /// Idle connections are closed by this side before the peer's server would, or a request would now
 /// and then meet a connection that is just being closed.

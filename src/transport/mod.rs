@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 
-use crate::core::envelope::Rejection;
 use crate::core::id::Address;
+use crate::core::wire::envelope::Rejection;
 
 /// What a call asks of a peer; names the route below `/internal/v1/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -9,8 +9,8 @@ use futures::future::LocalBoxFuture;
 use futures::{FutureExt, TryFutureExt};
 
 use super::{Call, CallError, PeerTransport};
-use crate::core::envelope::{NodeIdentity, Rejection};
 use crate::core::id::Address;
+use crate::core::wire::envelope::{NodeIdentity, Rejection};
 
 /// The node on whose behalf a [`SealedTransport`] sends.
 pub trait Sender: fmt::Debug {

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::Run;
-use super::record::{Lineage, Meaning, Verb, Wish};
+use super::record::{Meaning, Session, Verb, Wish};
 use super::talk::{Ask, Reply};
 
 /// Between two lines about the progress.
@@ -140,14 +140,14 @@ impl Work<'_, '_> {
     ) -> (usize, Wish) {
         let (plan, histories) = (self.run.plan, self.run.records.len());
         let other = rng.random_range(0..plan.clients);
-        let lineage = match (rng.random_range(0..100), client % 4) {
+        let session = match (rng.random_range(0..100), client % 4) {
             // Every fourth has short sessions. Who has seen little is refused nowhere, and sees what else is wrong.
-            (70.., 3) => Lineage::Fresh,
-            (0..70, _) => Lineage::Own,
-            (70..80, _) => Lineage::HandedOver(other),
-            (80..88, _) => Lineage::Merged(other),
-            (88..96, _) => Lineage::Repeated(rng.random_range(0..usize::MAX)),
-            _ => Lineage::Fresh,
+            (70.., 3) => Session::Fresh,
+            (0..70, _) => Session::Own,
+            (70..80, _) => Session::HandedOver(other),
+            (80..88, _) => Session::Merged(other),
+            (88..96, _) => Session::Repeated(rng.random_range(0..usize::MAX)),
+            _ => Session::Fresh,
         };
         let anywhere = (
             rng.random_range(0..histories),
@@ -159,9 +159,9 @@ impl Work<'_, '_> {
             25..55 => last.unwrap_or(anywhere),
             _ => anywhere,
         };
-        let verb = match (rng.random_range(0..100), lineage) {
+        let verb = match (rng.random_range(0..100), session) {
             // Metadata is merged by a read.
-            (_, Lineage::Merged(_)) | (0..50, _) => Verb::Get,
+            (_, Session::Merged(_)) | (0..50, _) => Verb::Get,
             // Every other key is never deleted: nothing excuses who finds it gone.
             (92.., _) if key % 2 == 0 => Verb::Delete,
             _ => Verb::Put,
@@ -173,7 +173,7 @@ impl Work<'_, '_> {
                 client,
                 key,
                 verb,
-                lineage,
+                session,
                 wait_s,
             },
         )

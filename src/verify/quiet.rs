@@ -5,7 +5,7 @@ use std::time::Duration;
 use awc::http::Method;
 use futures::future::join_all;
 
-use super::record::{Lineage, Meaning, Verb, Wish};
+use super::record::{Meaning, Session, Verb, Wish};
 use super::talk::{Ask, Reply};
 use super::{Node, Run};
 use crate::checker::{Absence, FinalState, Held};
@@ -122,17 +122,17 @@ async fn read_node(run: &Run<'_>, node: &Node) -> Option<Vec<FinalState>> {
 
 /// Reads the hot key at every node but `unread` with every client's newest metadata; these reads are part of the history.
 pub(super) async fn parting_reads(run: &Run<'_>, unread: &[usize]) -> Parting {
-    let lineages: Vec<(usize, usize)> = (0..run.records.len())
+    let sessions: Vec<(usize, usize)> = (0..run.records.len())
         .flat_map(|history| (0..run.plan.clients).map(move |client| (history, client)))
         .collect();
-    let mut seen = vec![Vec::new(); lineages.len()];
+    let mut seen = vec![Vec::new(); sessions.len()];
     for node in (0..run.plan.nodes.len()).filter(|node| !unread.contains(node)) {
-        let reads = lineages.iter().map(|&(history, client)| {
+        let reads = sessions.iter().map(|&(history, client)| {
             let wish = Wish {
                 client,
                 key: 0,
                 verb: Verb::Get,
-                lineage: Lineage::Own,
+                session: Session::Own,
                 wait_s: Some(PARTING_WAIT_S),
             };
             run.request(history, wish, node, 0)

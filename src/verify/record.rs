@@ -16,7 +16,7 @@ const HEADER_MAX_BYTES: usize = 8 << 10;
 
 /// Where a request's metadata comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lineage {
+pub(super) enum Session {
     /// The newest that the client has.
     Own,
     /// None.
@@ -43,7 +43,7 @@ pub(super) struct Wish {
     pub(super) client: usize,
     pub(super) key: usize,
     pub(super) verb: Verb,
-    pub(super) lineage: Lineage,
+    pub(super) session: Session,
     pub(super) wait_s: Option<u64>,
 }
 
@@ -168,16 +168,16 @@ impl Record {
 
     fn observed(&self, wish: Wish) -> (Observed, Option<Observed>) {
         let own = || self.newest[wish.client].clone();
-        match wish.lineage {
-            Lineage::Own => (own(), None),
-            Lineage::Fresh => (Observed::nothing(), None),
-            Lineage::HandedOver(other) => (self.newest[other].clone(), None),
-            Lineage::Merged(other) => {
+        match wish.session {
+            Session::Own => (own(), None),
+            Session::Fresh => (Observed::nothing(), None),
+            Session::HandedOver(other) => (self.newest[other].clone(), None),
+            Session::Merged(other) => {
                 let other = self.newest[other].clone();
                 let fits = other.metadata.len() <= HEADER_MAX_BYTES && other.metadata.is_ascii();
                 (own(), fits.then_some(other))
             }
-            Lineage::Repeated(number) => {
+            Session::Repeated(number) => {
                 let at = number.checked_rem(self.old.len());
                 (
                     at.map_or_else(Observed::nothing, |at| self.old[at].clone()),

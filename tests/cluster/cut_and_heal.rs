@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use causet::core::metadata::Metadata;
+use causet::core::causality::metadata::Metadata;
 use causet::messages::causality::Refusal;
 
 use crate::simulation::{Cluster, run, until};

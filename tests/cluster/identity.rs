@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use causet::config::Settings;
-use causet::core::envelope::NodeIdentity;
-use causet::core::metadata::Metadata;
+use causet::core::causality::metadata::Metadata;
+use causet::core::wire::envelope::NodeIdentity;
 use causet::core::wire::{self, KvsMethod, WireError};
 use causet::http::internal::PeerProblem;
 use causet::transport::Call;

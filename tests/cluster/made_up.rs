@@ -1,6 +1,6 @@
 //! Metadata that no node has given out does no lasting harm to other clients.
 
-use causet::core::stamp::Stamp;
+use causet::core::id::timestamp::Timestamp;
 use causet::core::wire::KvsMethod;
 use causet::time::WallClock;
 
@@ -12,15 +12,15 @@ const STRANGER: &str = "10.10.9.9:8090";
 
 /// Names a write of the second shard, so far ahead, and claims to have seen nothing that late.
 fn made_up(cluster: &Cluster, writer: &str, ahead_ms: u64) -> String {
-    let stamp = Stamp::at(cluster.clocks[0].now_ms() + ahead_ms);
-    format!(r#"{{"stamp":1,"clocks":{{"1/2":{{"{writer}@1":{stamp}}}}}}}"#)
+    let timestamp = Timestamp::at(cluster.clocks[0].now_ms() + ahead_ms);
+    format!(r#"{{"stamp":1,"clocks":{{"1/2":{{"{writer}@1":{timestamp}}}}}}}"#)
 }
 
 #[test]
 fn a_write_that_depends_on_the_far_future_is_refused_in_every_shard() {
     run(async {
         let (cluster, _) = with_keys(2).await;
-        let base = format!(r#"{{"stamp":1,"base":{}}}"#, Stamp::MAX);
+        let base = format!(r#"{{"stamp":1,"base":{}}}"#, Timestamp::MAX);
         let entries = [MEMBER, STRANGER].map(|writer| made_up(&cluster, writer, 3_600_000));
         for seen in entries.iter().chain([&base]) {
             for method in [KvsMethod::Put, KvsMethod::Delete] {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use causet::config::Settings;
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::Value;
 use causet::core::id::{Address, Key};
-use causet::core::metadata::Metadata;
 use causet::core::wire::{KvsMethod, KvsRequest};
-use causet::core::write::Value;
 use causet::messages::causality::{Change, DigestReport, Operation, Outcome};
 use causet::node::{Node, World};
 use causet::sim::clock::SkewedClock;
@@ -42,7 +42,7 @@ pub(crate) struct Cluster {
     pub(crate) settings: Vec<Settings>,
     pub(crate) clocks: Vec<SkewedClock>,
     seed: u64,
-    lives: u64,
+    generations: u64,
 }
 
 impl Cluster {
@@ -77,7 +77,7 @@ impl Cluster {
             addresses,
             nodes: Vec::new(),
             seed,
-            lives: 0,
+            generations: 0,
         }
     }
 
@@ -88,14 +88,14 @@ impl Cluster {
     }
 
     fn start_node(&mut self, at: usize) -> Rc<Node> {
-        self.lives += 1;
+        self.generations += 1;
         let address = self.addresses[at];
         let node = Rc::new(Node::start(
             &self.settings[at],
             World {
                 transport: self.network.transport(address),
                 wall: Arc::new(self.clocks[at].clone()),
-                seed: self.seed.wrapping_mul(1_000).wrapping_add(self.lives),
+                seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
                 kept: None,
             },
         ));

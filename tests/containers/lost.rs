@@ -116,8 +116,8 @@ fn await_refused(cluster: &Cluster, unseen: &Value) -> String {
     let groups = refusals[0].as_object().expect("what is missing, by group");
     let group = groups.values().next().and_then(Value::as_object);
     let mut entries = group.into_iter().flatten();
-    let (origin, stamp) = entries.next().expect("an origin is named");
-    assert_eq!(*stamp, unseen["stamp"], "{groups:?}");
+    let (origin, timestamp) = entries.next().expect("an origin is named");
+    assert_eq!(*timestamp, unseen["stamp"], "{groups:?}");
     assert!(entries.next().is_none() && groups.len() == 1, "{groups:?}");
     origin.clone()
 }

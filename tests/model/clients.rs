@@ -4,13 +4,13 @@ use rand::RngExt;
 
 use crate::node::Message;
 use crate::world::World;
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::{Content, Value};
 use causet::core::id::Key;
-use causet::core::metadata::Metadata;
-use causet::core::name::Name;
-use causet::core::replica::Subject;
+use causet::core::id::writer::Name;
+use causet::core::replication::replica::Subject;
 use causet::core::sharding::placement::slot_of;
 use causet::core::wire::Batch;
-use causet::core::write::{Content, Value};
 
 const KEYS: u32 = 12;
 /// So long after they have met, clusters that ran apart have each other's data.
@@ -119,7 +119,7 @@ impl World {
             let node = self.nodes[*at].as_ref();
             side.is_none_or(|side| side == self.sides[*at])
                 && node
-                    .and_then(|it| it.replica.holdings().of(slot_of(&key)))
+                    .and_then(|it| it.replica.range_states().of(slot_of(&key)))
                     .is_some_and(|it| it.joined)
         };
         let at = order.into_iter().find(holds);
@@ -197,7 +197,7 @@ impl World {
     fn note_write(
         &mut self,
         at: usize,
-        write: &causet::core::write::Write,
+        write: &causet::core::causality::write::Write,
         deletes: bool,
         client: &mut Client,
     ) {

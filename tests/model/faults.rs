@@ -5,10 +5,10 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 
 use crate::world::{Event, World};
-use causet::core::cluster::Decision;
-use causet::core::name::Member;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::Member;
+use causet::core::membership::cluster::Decision;
 use causet::core::sharding::map::{Made, ShardMap};
-use causet::core::stamp::Stamp;
 
 /// What may happen in a run.
 #[derive(Debug, Clone, Copy)]
@@ -123,7 +123,8 @@ impl World {
         self.told.fill((self.members.clone(), ShardMap::implicit()));
         let theirs = self.members[other];
         if let Some(node) = &mut self.nodes[one] {
-            node.cluster.meet(theirs, causet::core::name::Life::UNKNOWN);
+            node.cluster
+                .meet(theirs, causet::core::id::writer::Generation::UNKNOWN);
         }
     }
 
@@ -153,7 +154,7 @@ impl World {
         down.truncate(if by_operator && all { down.len() } else { 1 });
         for member in &down {
             let decision = Decision {
-                at: Stamp::at(wall_ms),
+                at: Timestamp::at(wall_ms),
                 by: node.own,
                 by_operator,
             };

@@ -1,18 +1,18 @@
 //! What must be true, by what the model itself knows.
 
-use causet::core::holding::Holding;
+use causet::core::causality::losses::Lost;
+use causet::core::causality::range_state::RangeState;
+use causet::core::causality::write::Version;
 use causet::core::id::Key;
-use causet::core::losses::Lost;
-use causet::core::name::Name;
-use causet::core::replica::Subject;
+use causet::core::id::writer::Name;
+use causet::core::replication::replica::Subject;
 use causet::core::sharding::placement::slot_of;
-use causet::core::write::Version;
 
 use crate::clients::{Client, Made, keys};
 use crate::node::Node;
 use crate::world::World;
 
-fn range_state<'a>(node: &'a Node, key: &Key) -> Option<&'a Holding> {
+fn range_state<'a>(node: &'a Node, key: &Key) -> Option<&'a RangeState> {
     let slot = slot_of(key);
     node.replica.held().find(|it| it.slots.has(slot))
 }
@@ -55,16 +55,16 @@ impl World {
         let mut wrong = Vec::new();
         for node in self.nodes.iter().flatten() {
             for (id, write) in self.writes.iter().enumerate() {
-                let Some(holding) = range_state(node, &write.key) else {
+                let Some(range_state) = range_state(node, &write.key) else {
                     continue;
                 };
                 let found = node.store.get(&write.key).map(|version| version.name);
                 let text = || format!("{} has {found:?} for write {id} {}", node.own, write.name);
-                if holding.covered.clock.covers(&write.name) {
+                if range_state.covered.clock.covers(&write.name) {
                     if !self.may_hold(node, write, found) {
                         wrong.push(("covered but not held", text()));
                     }
-                } else if !holding.covered.awaits(&write.name) && !write.missing {
+                } else if !range_state.covered.awaits(&write.name) && !write.missing {
                     wrong.push(("not awaited and not held", text()));
                 }
             }
@@ -90,9 +90,9 @@ impl World {
         let (node, found) = (self.nodes[at].as_ref().unwrap(), found.map(|it| it.name));
         if !self.may_hold(node, latest, found) {
             let (since, metadata) = (latest.at, client.metadata.to_json());
-            let holding = range_state(node, key);
+            let range_state = range_state(node, key);
             let text = format!(
-                "n{at} answers {found:?} for {key:?}, but the client has seen write {id} of {since}: {metadata} {holding:?}"
+                "n{at} answers {found:?} for {key:?}, but the client has seen write {id} of {since}: {metadata} {range_state:?}"
             );
             self.wrong("stale", &text);
         }
@@ -104,8 +104,9 @@ impl World {
             self.count("told of losses");
         }
         for (stream, (after, upto)) in lost {
-            let is_it =
-                |name: &Name| name.stream == *stream && name.stamp > *after && name.stamp <= *upto;
+            let is_it = |name: &Name| {
+                name.stream == *stream && name.timestamp > *after && name.timestamp <= *upto
+            };
             let mut named = self.writes.iter().filter(|made| is_it(&made.name));
             if named.any(|made| !made.missing) {
                 self.count("told wrongly of losses");
@@ -129,19 +130,19 @@ impl World {
                     format!("{:?} {:?}", node.cluster, nodes[0].cluster),
                 ));
             }
-            let holdings: Vec<_> = node.replica.holdings().iter().collect();
-            let is_at_rest = holdings
+            let range_states: Vec<_> = node.replica.range_states().iter().collect();
+            let is_at_rest = range_states
                 .iter()
                 .all(|it| it.unstable_writes().next().is_none() && it.joined);
             // A repair whose only source died leaves range states that differ in their clocks.
-            let is_united = holdings.windows(2).all(|pair| {
+            let is_united = range_states.windows(2).all(|pair| {
                 let (one, other) = (&pair[0].covered, &pair[1].covered);
-                one.floor == other.floor && one.clock != other.clock
+                one.watermark == other.watermark && one.clock != other.clock
             });
             if !is_united || !is_at_rest || node.replica.pending_merge().is_some() {
                 wrong.push((
                     "clocks are left",
-                    format!("n{at} {holdings:?} stable {:?}", node.replica.stable()),
+                    format!("n{at} {range_states:?} stable {:?}", node.replica.stable()),
                 ));
             }
             let kept = node.cluster.map().slots_of(node.own);
@@ -174,10 +175,10 @@ impl World {
             }
         }
         for key in keys() {
-            let keepers = nodes
+            let owners = nodes
                 .iter()
                 .filter(|it| it.cluster.map().slots_of(it.own).has(slot_of(&key)));
-            let held: Vec<_> = keepers
+            let held: Vec<_> = owners
                 .clone()
                 .map(|it| it.store.get(&key).map(|it| it.name))
                 .collect();
@@ -186,7 +187,7 @@ impl World {
             }
             let surviving = self.writes.iter().filter(|it| it.key == key && !it.lost);
             for write in surviving {
-                if keepers.clone().any(|node| !covers(node, write)) {
+                if owners.clone().any(|node| !covers(node, write)) {
                     wrong.push(("a write is lost", format!("{write:?}")));
                 }
             }

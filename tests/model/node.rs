@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use crate::world::SILENCE_MS;
 use causet::core::Millis;
-use causet::core::causal_buffer::BufferLimits;
-use causet::core::cluster::{Cluster, Stranger};
-use causet::core::name::{Life, Member};
-use causet::core::replica::{RepairOutcome, RepairPlan, Replica, Rules};
+use causet::core::causality::buffer::BufferLimits;
+use causet::core::id::writer::{Generation, Member};
+use causet::core::membership::cluster::{Cluster, Stranger};
+use causet::core::replication::replica::{RepairOutcome, RepairPlan, Replica, Rules};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::{PageLimits, Store};
 use causet::core::wire::{Batch, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest, Status};
@@ -20,7 +20,7 @@ pub(crate) enum Message {
     Answer(HeartbeatAnswer),
     Push(Batch),
     Ask(JoinRequest),
-    Page(Life, u64, JoinAnswer),
+    Page(Generation, u64, JoinAnswer),
 }
 
 /// To whom, and what.
@@ -43,7 +43,7 @@ pub(crate) const RULES: Rules = Rules {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) own: Member,
-    pub(crate) life: Life,
+    pub(crate) generation: Generation,
     pub(crate) cluster: Cluster,
     pub(crate) replica: Replica,
     pub(crate) store: Store,
@@ -56,17 +56,17 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn start(
-        (own, life): (Member, Life),
+        (own, generation): (Member, Generation),
         view: &[Member],
         map: ShardMap,
         page_bytes: usize,
         now: Millis,
     ) -> Self {
-        let cluster = Cluster::new(own, life, view, map);
-        let replica = Replica::new(own, life, Arc::new(cluster.clone()), RULES, now);
+        let cluster = Cluster::new(own, generation, view, map);
+        let replica = Replica::new(own, generation, Arc::new(cluster.clone()), RULES, now);
         Self {
             own,
-            life,
+            generation,
             cluster,
             replica,
             store: Store::default(),
@@ -89,13 +89,13 @@ impl Node {
     }
 
     fn renew(&mut self, wall_ms: u64) {
-        self.life = self
+        self.generation = self
             .cluster
-            .life(self.own)
-            .max(self.life)
+            .generation(self.own)
+            .max(self.generation)
             .succeeding(wall_ms, 7);
-        self.cluster.meet(self.own, self.life);
-        self.replica.renew(self.life);
+        self.cluster.meet(self.own, self.generation);
+        self.replica.renew(self.generation);
         self.renewals += 1;
     }
 
@@ -136,7 +136,7 @@ impl Node {
     fn hear(&mut self, from: Stranger, theirs: &Cluster, (now, wall_ms): (Millis, u64)) -> bool {
         let known = self.cluster.clone();
         self.cluster.learn(theirs);
-        self.cluster.meet(from.member, from.life);
+        self.cluster.meet(from.member, from.generation);
         if self.cluster.has_ended(self.replica.stranger()) {
             self.renew(wall_ms);
         }
@@ -192,10 +192,10 @@ impl Node {
                     }
                     RepairPlan::Respond(response) => response,
                 };
-                vec![(to.member, Message::Page(to.life, number, answer))]
+                vec![(to.member, Message::Page(to.generation, number, answer))]
             }
             Message::Page(to, number, answer) => {
-                if to != self.life {
+                if to != self.generation {
                     return Vec::new();
                 }
                 let is_answered = !matches!(answer, JoinAnswer::Refused(_));

@@ -10,7 +10,7 @@ use crate::clients::{Client, Made};
 use crate::faults::Faults;
 use crate::node::{Message, Node, Sent};
 use causet::core::Millis;
-use causet::core::name::{Life, Member};
+use causet::core::id::writer::{Generation, Member};
 use causet::core::sharding::map::ShardMap;
 
 pub(crate) const BEAT_MS: Millis = 40;
@@ -26,7 +26,7 @@ const QUIET_MS: Millis = 3_000;
 #[derive(Debug)]
 pub(crate) enum Event {
     Message(usize, Message),
-    Beat(usize, Life),
+    Beat(usize, Generation),
     Request,
     Fault,
     Start(usize),
@@ -148,19 +148,21 @@ impl World {
                     if renewed {
                         self.count("renewals");
                         self.tell(|| format!("n{to} takes a later generation"));
-                        let life = self.nodes[to].as_ref().map(|node| node.life);
-                        self.at(1, Event::Beat(to, life.unwrap_or_default()));
+                        let generation = self.nodes[to].as_ref().map(|node| node.generation);
+                        self.at(1, Event::Beat(to, generation.unwrap_or_default()));
                     }
                     self.send(to, sent);
                 }
             }
-            Event::Beat(at, life) => {
+            Event::Beat(at, generation) => {
                 let time = (self.now, self.wall(at));
-                let node = self.nodes[at].as_mut().filter(|node| node.life == life);
+                let node = self.nodes[at]
+                    .as_mut()
+                    .filter(|node| node.generation == generation);
                 if let Some(node) = node {
                     let sent = node.beat(time.0, time.1);
                     self.send(at, sent);
-                    self.at(BEAT_MS, Event::Beat(at, life));
+                    self.at(BEAT_MS, Event::Beat(at, generation));
                 }
             }
             Event::Request if !self.quiet => {
@@ -218,12 +220,12 @@ impl World {
         if self.nodes[at].is_some() {
             return;
         }
-        let life = Life::starting(self.wall(at), self.rng.next_u64());
-        self.tell(|| format!("START n{at} {life}"));
+        let generation = Generation::starting(self.wall(at), self.rng.next_u64());
+        self.tell(|| format!("START n{at} {generation}"));
         let (view, map) = self.told[at].clone();
-        let who = (self.members[at], life);
+        let who = (self.members[at], generation);
         self.nodes[at] = Some(Node::start(who, &view, map, self.page_bytes, self.now));
-        self.at(1, Event::Beat(at, life));
+        self.at(1, Event::Beat(at, generation));
     }
 
     pub(crate) fn count(&mut self, what: &'static str) {

@@ -29,7 +29,7 @@ fn a_parked_get_is_released_by_the_write_at_another_replica() {
     let later = v.of_a_later_write();
     let mut waiting = parked(&cluster[1], get("k", &later), "wait=20");
     cluster[1].await_gauge("causet_parked_requests", 1);
-    let seen = V::stamped(later.stamp());
+    let seen = V::stamped(later.timestamp());
     cluster[0].put("k", "2", &seen).expect(200);
     let found = waiting.answer().unwrap().expect_result(200, "found");
     assert_eq!(found.member("value").unwrap(), "2");
@@ -44,7 +44,7 @@ fn parked_puts_and_deletes_are_released_too() {
     let mut deleting = parked(&cluster[1], delete("k", &later), "wait=20");
     let mut putting = parked(&cluster[1], put("new", "3", &later), "wait=20");
     cluster[1].await_gauge("causet_parked_requests", 2);
-    let seen = V::stamped(later.stamp());
+    let seen = V::stamped(later.timestamp());
     cluster[0].put("k", "2", &seen).expect(200);
     let deleted = deleting.answer().unwrap().expect_result(200, "deleted").v();
     putting.answer().unwrap().expect_result(201, "created");
@@ -61,7 +61,7 @@ fn a_parked_request_is_released_by_a_write_at_its_own_replica() {
     let later = v.of_a_later_write();
     let mut waiting = parked(&replica, get("k", &later), "wait=20");
     replica.await_gauge("causet_parked_requests", 1);
-    let seen = V::stamped(later.stamp());
+    let seen = V::stamped(later.timestamp());
     replica.put("k", "2", &seen).expect(200);
     let found = waiting.answer().unwrap().expect_result(200, "found");
     assert_eq!(found.member("value").unwrap(), "2");
@@ -77,7 +77,7 @@ fn a_request_that_waits_and_has_no_value_holds_nobody_up() {
     let mut waiting = parked(&replica, request, "wait=20");
     replica.await_gauge("causet_parked_requests", 1);
     replica.get("k", &v).expect(200);
-    let seen = V::stamped(later.stamp());
+    let seen = V::stamped(later.timestamp());
     replica.put("k", "2", &seen).expect(200);
     let refused = waiting.answer().unwrap();
     refused.expect_error(400, "PUT request does not specify a value");

@@ -21,7 +21,7 @@ fn assert_unmet(answer: Answer, writer: &str, v: &V) {
     assert!(seconds >= 1, "{answer:?}");
     assert_eq!(
         answer.json()["missing"],
-        json!({UNSHARDED: {writer: v.stamp()}})
+        json!({UNSHARDED: {writer: v.timestamp()}})
     );
 }
 
@@ -97,7 +97,7 @@ fn a_dependency_is_satisfied_as_soon_as_it_arrives() {
     let v = cluster[0].put("k", "1", &V::none()).expect(201).v();
     let later = v.of_a_later_write();
     cluster[1].get("k", &later).expect_error(503, UNMET);
-    let seen = V::stamped(later.stamp());
+    let seen = V::stamped(later.timestamp());
     cluster[0].put("k", "2", &seen).expect(200);
     let found = eventually(PATIENCE, "the write arrives", || {
         cluster[1].get("k", &later).having(200)

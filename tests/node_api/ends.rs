@@ -51,7 +51,7 @@ fn what_died_with_its_replica_is_503_until_that_one_is_back_and_then_told_to_be_
             let refused = cluster[i].ask(&request).expect_error(503, UNMET);
             assert_eq!(
                 refused.json()["missing"][UNSHARDED],
-                json!({&origin: unseen.stamp()})
+                json!({&origin: unseen.timestamp()})
             );
         }
         // Whoever has not seen those writes is not concerned.
@@ -61,7 +61,7 @@ fn what_died_with_its_replica_is_503_until_that_one_is_back_and_then_told_to_be_
     }
     cluster[0].restart();
     cluster.await_whole();
-    let all_of_it = json!({&origin: [last + 1, unseen.stamp()]});
+    let all_of_it = json!({&origin: [last + 1, unseen.timestamp()]});
     for replica in cluster.iter() {
         let found = eventually(PATIENCE, "all agree", || {
             replica.get("k", &unseen).having(200)
@@ -113,7 +113,7 @@ fn where_nobody_has_anything_of_a_life_all_that_is_named_of_it_may_be_lost() {
         let absent = eventually(PATIENCE, "both agree", || {
             replica.ask(&by_header).having(404)
         });
-        assert_eq!(lost(&absent), json!({&origin: [1, unseen.stamp()]}));
+        assert_eq!(lost(&absent), json!({&origin: [1, unseen.timestamp()]}));
         let header = absent.header("causal-metadata").expect("it was sent one");
         assert!(!header.contains(&origin), "{header}");
     }

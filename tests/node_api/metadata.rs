@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::metadata::{STRANGER, UNSHARDED, stamp_in};
+use crate::support::metadata::{STRANGER, UNSHARDED, timestamp_in};
 use crate::support::replica::{get, put};
 use crate::support::{Cluster, Launch, Replica, Request, V};
 
@@ -108,7 +108,7 @@ fn malformed_shapes() -> Vec<String> {
         "127.0.0.1:1@01",
         "127.0.0.1:0@1",
     ];
-    let stamps = [
+    let timestamps = [
         "-1",
         "-1.0",
         "1.5",
@@ -119,12 +119,12 @@ fn malformed_shapes() -> Vec<String> {
         "1.0E19",
         "[1]",
     ];
-    let entry = |shard: &str, writer: &str, stamp: &str| {
-        format!(r#"{{"stamp":1,"clocks":{{"{shard}":{{"{writer}":{stamp}}}}}}}"#)
+    let entry = |shard: &str, writer: &str, timestamp: &str| {
+        format!(r#"{{"stamp":1,"clocks":{{"{shard}":{{"{writer}":{timestamp}}}}}}}"#)
     };
     shapes.extend(shards.map(|shard| entry(shard, "127.0.0.1:1@1", "1")));
     shapes.extend(writers.map(|writer| entry("0/1", writer, "1")));
-    shapes.extend(stamps.map(|stamp| entry("0/1", "127.0.0.1:1@1", stamp)));
+    shapes.extend(timestamps.map(|timestamp| entry("0/1", "127.0.0.1:1@1", timestamp)));
     shapes.push(format!("{}{}", "[".repeat(50_000), "]".repeat(50_000)));
     shapes
 }
@@ -217,8 +217,13 @@ fn a_malformed_header_is_refused() {
 
 /// Metadata of about this many bytes, all of it about another shard.
 fn foreign(bytes: usize) -> V {
-    let stamp = stamp_in(0);
-    let entry = |i: usize| (format!("127.0.0.9:{}@{:x}", 1_000 + i, 1_u64 << 50), stamp);
+    let timestamp = timestamp_in(0);
+    let entry = |i: usize| {
+        (
+            format!("127.0.0.9:{}@{:x}", 1_000 + i, 1_u64 << 50),
+            timestamp,
+        )
+    };
     let entries: Vec<_> = (0..).map(entry).take(bytes / 48).collect();
     let entries: Vec<_> = entries.iter().map(|(o, n)| (o.as_str(), *n)).collect();
     V::in_shard(OTHER_SHARD, &entries)
@@ -257,8 +262,8 @@ fn groups_of_other_shards_pass_through_unchanged() {
     let other = V::in_shard(
         OTHER_SHARD,
         &[
-            ("127.0.0.9:1@1f", stamp_in(0)),
-            ("127.0.0.8:1@2", stamp_in(1)),
+            ("127.0.0.9:1@1f", timestamp_in(0)),
+            ("127.0.0.8:1@2", timestamp_in(1)),
         ],
     );
     let v = own.with(&other);
@@ -299,8 +304,8 @@ fn metadata_that_a_client_has_parsed_and_written_again_is_the_same() {
     let v = v.with(&V::in_shard(
         OTHER_SHARD,
         &[
-            ("127.0.0.9:9@1", stamp_in(0)),
-            ("127.0.0.10:9@1", stamp_in(1)),
+            ("127.0.0.9:9@1", timestamp_in(0)),
+            ("127.0.0.10:9@1", timestamp_in(1)),
         ],
     ));
     let json = serde_json::from_str(v.text()).unwrap();
@@ -320,15 +325,15 @@ type Spelling = fn(u64) -> String;
 
 /// The text of metadata with each of its numbers written in another way.
 fn with_numbers(v: &V, spelling: Spelling) -> V {
-    let number = |(writer, stamp)| format!("{writer:?}:{}", spelling(stamp));
+    let number = |(writer, timestamp)| format!("{writer:?}:{}", spelling(timestamp));
     let clock = |(shard, clock): (String, std::collections::BTreeMap<String, u64>)| {
         let entries: Vec<_> = clock.into_iter().map(number).collect();
         format!("{shard:?}:{{{}}}", entries.join(","))
     };
     let clocks: Vec<_> = v.clocks().into_iter().map(clock).collect();
-    let (stamp, base) = (spelling(v.stamp()), spelling(v.base()));
+    let (timestamp, base) = (spelling(v.timestamp()), spelling(v.base()));
     V::raw(format!(
-        r#"{{"stamp":{stamp},"base":{base},"clocks":{{{}}}}}"#,
+        r#"{{"stamp":{timestamp},"base":{base},"clocks":{{{}}}}}"#,
         clocks.join(",")
     ))
 }
@@ -358,7 +363,7 @@ fn numbers_in_metadata_may_be_written_as_doubles_or_as_texts() {
 #[test]
 fn an_empty_object_in_metadata_may_come_back_as_an_array_or_null() {
     let replica = Launch::new().start();
-    let stamped = V::stamped(stamp_in(0));
+    let stamped = V::stamped(timestamp_in(0));
     let v = replica.get("k", &stamped).expect(404).v();
     assert!(v.text().ends_with(r#""clocks":{}}"#), "{v:?}");
     for nothing in ["[]", "[ ]", "null", r#"{"0/1":[]}"#, r#"{"0/1":null}"#] {
@@ -392,7 +397,7 @@ fn a_write_whose_metadata_is_too_far_ahead_in_time_is_refused() {
     let replica = Launch::new().start();
     replica.put("k", "1", &V::none()).expect(201);
     let hour = u64::try_from(Duration::from_secs(3_600).as_millis()).unwrap();
-    let v = V::stamped(stamp_in(hour));
+    let v = V::stamped(timestamp_in(hour));
     for answer in [replica.put("k", "2", &v), replica.delete("k", &v)] {
         let error = answer.expect(503).member("error").unwrap();
         assert!(
@@ -408,7 +413,7 @@ fn a_write_whose_metadata_is_too_far_ahead_in_time_is_refused() {
 #[test]
 fn a_dependency_that_is_too_far_ahead_in_time_is_refused_as_such() {
     let replica = Launch::new().start();
-    let v = V::in_shard(UNSHARDED, &[(STRANGER, stamp_in(3_600_000))]);
+    let v = V::in_shard(UNSHARDED, &[(STRANGER, timestamp_in(3_600_000))]);
     let patient = put("k", "1", &v).header("Prefer", "wait=20");
     for answer in [replica.get("k", &v), replica.ask(&patient)] {
         let error = answer.expect(503).member("error").unwrap();
@@ -420,7 +425,7 @@ fn a_dependency_that_is_too_far_ahead_in_time_is_refused_as_such() {
 #[test]
 fn a_dependency_that_was_made_up_is_waited_for_until_all_are_past_it() {
     let cluster = Cluster::of(2);
-    let v = V::in_shard(UNSHARDED, &[(STRANGER, stamp_in(0))]);
+    let v = V::in_shard(UNSHARDED, &[(STRANGER, timestamp_in(0))]);
     let written = cluster[0].ask(&put("k", "1", &v).header("Prefer", "wait=15"));
     written.expect_result(201, "created");
     let found = cluster[1].ask(&get("k", &v).header("Prefer", "wait=15"));
@@ -431,7 +436,7 @@ fn a_dependency_that_was_made_up_is_waited_for_until_all_are_past_it() {
 #[test]
 fn metadata_of_an_earlier_version_is_answered() {
     let replica = Launch::new().start();
-    let ms = stamp_in(0) >> 10;
+    let ms = timestamp_in(0) >> 10;
     let v = format!(r#"{{"stamp":[{ms},3],"clocks":{{"0/s0":{{"127.0.0.1:9@1f":7}}}}}}"#);
     let put = put("k", "1", &V::raw(v)).header("Prefer", "wait=15");
     replica.ask(&put).expect_result(201, "created");
@@ -440,11 +445,14 @@ fn metadata_of_an_earlier_version_is_answered() {
 #[test]
 fn a_write_is_stamped_above_what_its_metadata_saw() {
     let replica = Launch::new().start();
-    let v = V::stamped(stamp_in(30_000));
+    let v = V::stamped(timestamp_in(30_000));
     let written = replica.put("k", "1", &v).expect(201).v();
-    assert!(written.stamp() > v.stamp(), "{written:?} {v:?}");
+    assert!(written.timestamp() > v.timestamp(), "{written:?} {v:?}");
     let next = replica.put("k", "2", &V::none()).expect(200).v();
-    assert!(next.stamp() > written.stamp(), "{next:?} {written:?}");
+    assert!(
+        next.timestamp() > written.timestamp(),
+        "{next:?} {written:?}"
+    );
     assert_eq!(replica.get("k", &V::none()).member("value").unwrap(), "2");
 }
 
@@ -464,7 +472,10 @@ fn header_lines_that_a_proxy_has_joined_count_as_several() {
     let own = replica.put("k", "1", &V::none()).expect(201).v();
     let other = V::in_shard(
         OTHER_SHARD,
-        &[("[::1]:9@1f", stamp_in(0)), ("127.0.0.8:1@2", stamp_in(1))],
+        &[
+            ("[::1]:9@1f", timestamp_in(0)),
+            ("127.0.0.8:1@2", timestamp_in(1)),
+        ],
     );
     let joined = format!("{}, {}", own.text(), other.text());
     let found = with_header(&replica, "GET", "k", &joined).expect_result(200, "found");

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::support::http::Connection;
-use crate::support::metadata::stamp_in;
+use crate::support::metadata::timestamp_in;
 use crate::support::replica::{get, put};
 use crate::support::waiting::{PATIENCE, now};
 use crate::support::{Answer, Cluster, Launch, Replica, Request, V, eventually, until};
@@ -229,7 +229,7 @@ pub(crate) fn what_nobody_has(settings: &[(&str, &str)]) -> (Cluster, String, V)
     let clocks = v.clocks();
     let (shard, clock) = clocks.first_key_value().expect("it was written");
     let (writer, _) = clock.first_key_value().expect("by somebody");
-    let later = V::in_shard(shard, &[(writer, stamp_in(30_000))]);
+    let later = V::in_shard(shard, &[(writer, timestamp_in(30_000))]);
     (cluster, format!("key{n}"), later)
 }
 

@@ -2,14 +2,14 @@
 //! break time, and for each outage of the peer's present life, only when its settling is over.
 
 use causet::core::Millis;
-use causet::core::link::{Link, LinkRules, Standing};
+use causet::core::replication::link::{Link, LinkRules, Standing};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use causet::core::name::Life;
+use causet::core::id::writer::Generation;
 
-fn life(n: u64) -> Life {
-    Life::starting(1_000 + n, 0)
+fn generation(n: u64) -> Generation {
+    Generation::starting(1_000 + n, 0)
 }
 
 const RULES: LinkRules = LinkRules {
@@ -95,7 +95,7 @@ proptest! {
     fn a_link_carries_data_exactly_when_the_rule_says(history in any_history()) {
         let mut link = Link::new(RULES);
         let mut answers = Answers::default();
-        let (mut now, mut lives) = (0, 0);
+        let (mut now, mut generations) = (0, 0);
         for (gap, happens) in history {
             for at in [now, now + gap / 2, now + gap - 1, now + gap] {
                 let standing = link.standing(at);
@@ -114,17 +114,17 @@ proptest! {
             now += gap;
             match happens {
                 Happens::Answer => {
-                    link.answered(now, life(lives));
+                    link.answered(now, generation(generations));
                     answers.0.push(now);
                 }
                 Happens::AnswerReborn => {
-                    lives += 1;
-                    link.answered(now, life(lives));
+                    generations += 1;
+                    link.answered(now, generation(generations));
                     answers.0 = vec![now];
                 }
                 Happens::Reborn => {
-                    lives += 1;
-                    link.met(life(lives));
+                    generations += 1;
+                    link.met(generation(generations));
                     answers.0.clear();
                 }
             }
@@ -136,11 +136,11 @@ proptest! {
     #[test]
     fn a_flapping_link_is_joined_over_in_the_end(gaps in vec(500_u64..1_030, 1..30)) {
         let mut link = Link::new(RULES);
-        link.answered(0, life(0));
+        link.answered(0, generation(0));
         let (mut now, mut first) = (0, None);
         for gap in gaps {
             now += gap;
-            link.answered(now, life(0));
+            link.answered(now, generation(0));
             if gap >= RULES.outage_long_ms {
                 first = Some(now);
             }

@@ -1,13 +1,13 @@
 //! What replicas tell each other is merged, in whatever order it comes, and however often.
 
-use causet::core::clock::Floor;
-use causet::core::cluster::{Cluster, Decision};
-use causet::core::holding::Covered;
-use causet::core::name::{Group, Life, Member, Stream};
+use causet::core::causality::clock::Watermark;
+use causet::core::causality::range_state::Covered;
+use causet::core::causality::vector_clock::VectorClock;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Generation, Group, Member, Stream};
+use causet::core::membership::cluster::{Cluster, Decision};
 use causet::core::sharding::map::ShardMap;
-use causet::core::slots::Slots;
-use causet::core::stamp::Stamp;
-use causet::core::vector_clock::VectorClock;
+use causet::core::sharding::slots::Slots;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, prop_assert, prop_assert_eq, proptest};
 
@@ -19,37 +19,39 @@ pub(crate) fn stream(n: u8) -> Stream {
     Stream {
         group: Group::ALL,
         member: member(n % 4),
-        since: Life::starting(1_000 + u64::from(n), 0),
+        since: Generation::starting(1_000 + u64::from(n), 0),
     }
 }
 
 fn any_covered() -> impl Strategy<Value = Covered> {
     let entries = || vec((0..8_u8, 0..9_u64), 0..6);
-    (entries(), entries(), entries()).prop_map(|(floor, stable, recent)| {
+    (entries(), entries(), entries()).prop_map(|(watermark, stable, recent)| {
         let mut clock = VectorClock::default();
         for (entries, is_stable) in [(stable, true), (recent, false)] {
             for (n, ms) in entries {
-                clock.raise(stream(n), Stamp::at(ms));
+                clock.raise(stream(n), Timestamp::at(ms));
             }
             clock.stabilize(|_, _| is_stable);
         }
-        let floor = floor.iter().map(|(n, ms)| (member(*n), Stamp::at(*ms)));
-        let floor: Floor = floor.collect();
-        Covered { floor, clock }
+        let watermark = watermark
+            .iter()
+            .map(|(n, ms)| (member(*n), Timestamp::at(*ms)));
+        let watermark: Watermark = watermark.collect();
+        Covered { watermark, clock }
     })
 }
 
 /// What a node knows that has met or forgotten some others, each in some generation.
 fn any_cluster() -> impl Strategy<Value = Cluster> {
     vec((0..4_u8, 1..5_u64, 0..4_u8), 0..6).prop_map(|met| {
-        let (own, life) = (member(0), Life::starting(1, 0));
-        let mut cluster = Cluster::new(own, life, &[own, member(1)], ShardMap::implicit());
+        let (own, generation) = (member(0), Generation::starting(1, 0));
+        let mut cluster = Cluster::new(own, generation, &[own, member(1)], ShardMap::implicit());
         for (n, step, kind) in met {
-            let (at, by) = (Stamp::at(100 * step), member(kind));
+            let (at, by) = (Timestamp::at(100 * step), member(kind));
             let by_operator = kind == 0;
             match kind {
                 0 | 1 => {
-                    let mut decider = Cluster::new(own, life, &[], ShardMap::implicit());
+                    let mut decider = Cluster::new(own, generation, &[], ShardMap::implicit());
                     decider.forget(
                         member(n),
                         Decision {
@@ -60,7 +62,7 @@ fn any_cluster() -> impl Strategy<Value = Cluster> {
                     );
                     cluster.learn(&decider);
                 }
-                _ => cluster.meet(member(n), Life::starting(100 * step, 0)),
+                _ => cluster.meet(member(n), Generation::starting(100 * step, 0)),
             }
         }
         cluster
@@ -69,7 +71,7 @@ fn any_cluster() -> impl Strategy<Value = Cluster> {
 
 fn merged(one: &Covered, other: &Covered) -> Covered {
     let mut both = one.clone();
-    both.floor.merge(&other.floor);
+    both.watermark.merge(&other.watermark);
     both.clock.merge(&other.clock);
     both
 }
@@ -93,14 +95,14 @@ proptest! {
     #[test]
     fn what_is_merged_covers_what_either_covered(a in any_covered(), b in any_covered()) {
         let both = merged(&a, &b);
-        prop_assert!(both.floor.reaches(&a.floor) && both.floor.reaches(&b.floor));
+        prop_assert!(both.watermark.reaches(&a.watermark) && both.watermark.reaches(&b.watermark));
         let covers = |it: &Covered| both.clock.covers_clock(&it.clock, &Slots::all());
         prop_assert!(covers(&a) && covers(&b));
         for writer in (0..8).map(stream) {
             let larger = a.clock.get(&writer).max(b.clock.get(&writer));
             prop_assert_eq!(both.clock.get(&writer), larger);
         }
-        prop_assert!(a.floor.reaches(&a.floor.common(&b.floor)));
+        prop_assert!(a.watermark.reaches(&a.watermark.common(&b.watermark)));
     }
 
     #[test]

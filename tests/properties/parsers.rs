@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use causet::core::causal_buffer::BufferLimits;
-use causet::core::cluster::Cluster;
+use causet::core::causality::buffer::BufferLimits;
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::{Content, Value, Version};
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Generation, Name};
 use causet::core::id::{Address, Key};
-use causet::core::metadata::Metadata;
-use causet::core::name::{Life, Name};
-use causet::core::replica::{Replica, Rules};
+use causet::core::membership::cluster::Cluster;
+use causet::core::membership::swim::Datagram;
+use causet::core::replication::replica::{Replica, Rules};
 use causet::core::sharding::map::ShardMap;
-use causet::core::stamp::Stamp;
-use causet::core::swim::Datagram;
 use causet::core::wire::{
     self, Batch, Forward, ForwardAnswer, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest,
     PushAnswer, RepairQuery, Status,
 };
-use causet::core::write::{Content, Value, Version};
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 use proptest::sample::Index;
@@ -40,9 +40,9 @@ const RULES: Rules = Rules {
 
 /// A replica that has made some writes, and what it says.
 fn messages() -> Vec<Vec<u8>> {
-    let (own, life) = (member(0), Life::starting(1_000, 7));
-    let cluster = Cluster::new(own, life, &[own, member(1)], ShardMap::implicit());
-    let mut replica = Replica::new(own, life, Arc::new(cluster), RULES, 0);
+    let (own, generation) = (member(0), Generation::starting(1_000, 7));
+    let cluster = Cluster::new(own, generation, &[own, member(1)], ShardMap::implicit());
+    let mut replica = Replica::new(own, generation, Arc::new(cluster), RULES, 0);
     let write = |replica: &mut Replica, n: u64| {
         let key = Key::new(&format!("k{n}")).unwrap();
         let value = Content::Value(Value::new("[1,2.50]").unwrap());
@@ -133,9 +133,9 @@ proptest! {
     /// Whatever numbers a peer sends, a replica goes on.
     #[test]
     fn no_message_breaks_a_replica(which in 0..2_usize, damage in any_damage()) {
-        let (own, life) = (member(1), Life::starting(1_000, 9));
-        let cluster = Cluster::new(own, life, &[own, member(0)], ShardMap::implicit());
-        let mut replica = Replica::new(own, life, Arc::new(cluster), RULES, 0);
+        let (own, generation) = (member(1), Generation::starting(1_000, 9));
+        let cluster = Cluster::new(own, generation, &[own, member(0)], ShardMap::implicit());
+        let mut replica = Replica::new(own, generation, Arc::new(cluster), RULES, 0);
         let bytes = damaged(messages().swap_remove(which), &damage);
         if let Ok(heartbeat) = wire::decode::<Heartbeat>(&bytes) {
             replica.hear(Arc::new(heartbeat), 10);
@@ -170,7 +170,7 @@ proptest! {
     fn damaged_metadata_is_metadata_or_refused(entries in vec((0..9_u8, 1..99_u64), 1..5), damage in any_damage()) {
         let mut metadata = Metadata::default();
         for (n, ms) in entries {
-            let name = Name { stamp: Stamp::at(ms), stream: stream(n) };
+            let name = Name { timestamp: Timestamp::at(ms), stream: stream(n) };
             metadata.observe(&Version { name, past: Arc::default(), content: Content::Tombstone });
         }
         let text = damaged(metadata.to_json().into_bytes(), &damage);

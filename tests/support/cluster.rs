@@ -3,7 +3,7 @@
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
-use super::metadata::stamp_in;
+use super::metadata::timestamp_in;
 use super::replica::{Launch, Replica};
 use super::waiting::{PATIENCE, eventually};
 use super::wire::Wire;
@@ -141,7 +141,7 @@ impl Cluster {
     /// Like [`Cluster::await_watermarks`], among these nodes only.
     #[track_caller]
     pub(crate) fn await_watermarks_of(&self, nodes: &[usize]) {
-        let (present, names) = (stamp_in(1), self.names_of(nodes));
+        let (present, names) = (timestamp_in(1), self.names_of(nodes));
         eventually(2 * PATIENCE, &format!("watermarks pass {present}"), || {
             nodes.iter().try_for_each(|&node| {
                 let watermarks = self[node].digest()["floors"].take();

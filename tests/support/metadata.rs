@@ -22,7 +22,7 @@ pub(crate) type Clocks = BTreeMap<String, BTreeMap<String, u64>>;
 pub(crate) struct V(String);
 
 /// The stamp of so many milliseconds from now.
-pub(crate) fn stamp_in(ms: u64) -> u64 {
+pub(crate) fn timestamp_in(ms: u64) -> u64 {
     #[expect(
         clippy::disallowed_methods,
         reason = "stamps are made of the wall clock"
@@ -44,19 +44,19 @@ impl V {
 
     /// Metadata that depends on a write that nobody has, nor will be known not to exist for half a minute.
     pub(crate) fn unmet() -> Self {
-        Self::in_shard(UNSHARDED, &[(STRANGER, stamp_in(30_000))])
+        Self::in_shard(UNSHARDED, &[(STRANGER, timestamp_in(30_000))])
     }
 
     /// Metadata with entries in one shard.
     pub(crate) fn in_shard(shard: &str, entries: &[(&str, u64)]) -> Self {
         let clock: BTreeMap<_, _> = entries.iter().copied().collect();
-        let stamp = clock.values().max();
-        Self::raw(json!({"stamp": stamp, "clocks": {shard: clock}}).to_string())
+        let timestamp = clock.values().max();
+        Self::raw(json!({"stamp": timestamp, "clocks": {shard: clock}}).to_string())
     }
 
     /// Metadata without dependencies that has seen this stamp.
-    pub(crate) fn stamped(stamp: u64) -> Self {
-        Self::raw(json!({"stamp": stamp, "clocks": {}}).to_string())
+    pub(crate) fn stamped(timestamp: u64) -> Self {
+        Self::raw(json!({"stamp": timestamp, "clocks": {}}).to_string())
     }
 
     /// This, and the entries of `other` besides.
@@ -65,9 +65,9 @@ impl V {
         for (shard, entries) in other.clocks() {
             clocks.entry(shard).or_default().extend(entries);
         }
-        let stamp = self.stamp().max(other.stamp());
+        let timestamp = self.timestamp().max(other.timestamp());
         let base = self.base().max(other.base());
-        Self::raw(json!({"stamp": stamp, "base": base, "clocks": clocks}).to_string())
+        Self::raw(json!({"stamp": timestamp, "base": base, "clocks": clocks}).to_string())
     }
 
     /// Its text.
@@ -84,7 +84,7 @@ impl V {
 
     /// Its stamp.
     #[track_caller]
-    pub(crate) fn stamp(&self) -> u64 {
+    pub(crate) fn timestamp(&self) -> u64 {
         let json: Value = serde_json::from_str(&self.0).expect("metadata is JSON");
         json["stamp"].as_u64().expect("metadata has a stamp")
     }
@@ -110,23 +110,23 @@ impl V {
     #[track_caller]
     pub(crate) fn of_a_later_write(&self) -> Self {
         let (writer, _) = self.only_entry();
-        Self::in_shard(UNSHARDED, &[(&writer, stamp_in(30_000))])
+        Self::in_shard(UNSHARDED, &[(&writer, timestamp_in(30_000))])
     }
 
     /// Whether all that `other` depends on is here too.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         let here = self.clocks();
-        let has = |shard: &String, writer: &String, stamp: u64| {
+        let has = |shard: &String, writer: &String, timestamp: u64| {
             let clock = here.get(shard);
             let last = clock.and_then(|clock| clock.get(writer));
-            last.copied().unwrap_or(0).max(self.base()) >= stamp
+            last.copied().unwrap_or(0).max(self.base()) >= timestamp
         };
         let all = |(shard, clock): (&String, &BTreeMap<String, u64>)| {
             clock
                 .iter()
-                .all(|(writer, &stamp)| has(shard, writer, stamp))
+                .all(|(writer, &timestamp)| has(shard, writer, timestamp))
         };
-        self.stamp() >= other.stamp()
+        self.timestamp() >= other.timestamp()
             && self.base() >= other.base()
             && other.clocks().iter().all(all)
     }

@@ -24,7 +24,7 @@ pub(crate) enum Fault {
 struct State {
     requests: u64,
     /// Lives of its memory so far; its metadata names the one it is from, if any write does.
-    life: u64,
+    generation: u64,
     values: HashMap<String, Vec<Value>>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn start(fault: Fault) -> SocketAddr {
 pub(crate) fn start_all<const COUNT: usize>(faults: [Fault; COUNT]) -> [SocketAddr; COUNT] {
     let state = State {
         requests: 0,
-        life: 1,
+        generation: 1,
         values: HashMap::new(),
     };
     let state = Arc::new(Mutex::new(state));
@@ -98,11 +98,15 @@ impl State {
         self.requests += 1;
         if fault == Fault::Forgets(self.requests) {
             self.values.clear();
-            self.life += 1;
+            self.generation += 1;
         }
         let seen = [&body["causal-metadata"], header];
-        let refused = |life: &&Value| fault == Fault::Refuses || **life != self.life;
-        if seen.iter().any(|life| !life.is_null() && refused(life)) {
+        let refused =
+            |generation: &&Value| fault == Fault::Refuses || **generation != self.generation;
+        if seen
+            .iter()
+            .any(|generation| !generation.is_null() && refused(generation))
+        {
             return (
                 503,
                 json!({"error": "Causal dependencies not satisfied; try again later"}),
@@ -120,10 +124,13 @@ impl State {
             ("PUT", _) => versions.push(body["value"].clone()),
             ("DELETE", Some(_)) => versions.push(Value::Null),
             (_, Some(value)) => {
-                return (200, json!({"value": value, "causal-metadata": self.life}));
+                return (
+                    200,
+                    json!({"value": value, "causal-metadata": self.generation}),
+                );
             }
-            (_, None) => return (404, json!({"causal-metadata": self.life})),
+            (_, None) => return (404, json!({"causal-metadata": self.generation})),
         }
-        (200, json!({"causal-metadata": self.life}))
+        (200, json!({"causal-metadata": self.generation}))
     }
 }

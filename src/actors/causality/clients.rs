@@ -6,14 +6,14 @@ use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
 use crate::core::Millis;
-use crate::core::causal_buffer::Pushed;
-use crate::core::metadata::Metadata;
-use crate::core::name::Group;
-use crate::core::parking::Awaited;
-use crate::core::replica::{Admitted, Subject, Unready};
-use crate::core::stamp::Stamp;
-use crate::core::wall_time::{Support, WallTime};
-use crate::core::write::{Content, Past};
+use crate::core::causality::buffer::Pushed;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::parking::Awaited;
+use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::causality::write::{Content, Past};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Group;
+use crate::core::replication::replica::{Admitted, Subject, Unready};
 use crate::messages::causality::{
     Change, ClientReply, ClientRequest, Confirmed, Operation, Outcome, ReadStatus, Refusal,
     StoreFilled, TombstonesFilled,
@@ -67,7 +67,7 @@ impl Causality {
         }
         let first = missing.clock.iter().next();
         let awaited: Awaited = match first {
-            Some((stream, stamp)) => (Some(stream), stamp),
+            Some((stream, timestamp)) => (Some(stream), timestamp),
             None => (None, missing.base),
         };
         let deadline = self.now() + wait;
@@ -152,7 +152,7 @@ impl Causality {
         let wall_ms = wall.ms;
         let end = |ttl_ms| {
             let now = self.replica.time_for(metadata, wall);
-            Stamp::at(now.ms().saturating_add(ttl_ms))
+            Timestamp::at(now.ms().saturating_add(ttl_ms))
         };
         let content = match (change.value, change.ttl_ms) {
             (None, _) => Content::Tombstone,

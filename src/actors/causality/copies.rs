@@ -3,7 +3,7 @@
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::name::Member;
+use crate::core::id::writer::Member;
 use crate::messages::causality::{AwaitCopies, Copied};
 use crate::messages::mailbox::Mail;
 

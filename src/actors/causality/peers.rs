@@ -6,11 +6,11 @@ use std::time::Duration;
 use actix::{Context, Handler};
 
 use super::Causality;
-use crate::core::name::Member;
-use crate::core::replica::{Due, RepairOutcome, RepairPlan};
-use crate::core::stamp::Stamp;
+use crate::core::causality::write::Write;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::replication::replica::{Due, RepairOutcome, RepairPlan};
 use crate::core::wire::{JoinAnswer, JoinRefusal, Page, PushAnswer, PushRefusal, Status};
-use crate::core::write::Write;
 use crate::messages::causality::{
     Deliver, DigestReport, Export, JoinEnded, PeerReported, ReadDigest, ReadJoin,
 };
@@ -34,7 +34,7 @@ impl Causality {
             has_merged,
             collect,
             release,
-            leftovers,
+            handoff_copies,
             in_force,
         } = self.replica.progress(self.now(), wall);
         let edges = &self.parts.edges;
@@ -43,7 +43,7 @@ impl Causality {
             expire,
             recent_writers,
             upto: self.collected,
-            leftovers,
+            handoff_copies,
         });
         if let Some((scope, slots)) = digest {
             edges.digest.tell(ComputeDigest { scope, slots });
@@ -84,7 +84,7 @@ impl Causality {
     fn mind_tombstones(&mut self, wall_ms: u64) {
         let behind = wall_ms.saturating_sub(self.collected.ms());
         let metrics = &self.parts.metrics;
-        if self.collected > Stamp::ZERO {
+        if self.collected > Timestamp::ZERO {
             metrics.stable_age.set(as_gauge(behind / 1_000));
         }
         let holder = self.replica.held_back_by();
@@ -166,7 +166,7 @@ impl Causality {
             number: (asker, number),
             result,
         } = ended;
-        if asker != self.life {
+        if asker != self.generation {
             return;
         }
         let now = self.now();
@@ -299,7 +299,7 @@ impl Handler<Mail<ReadDigest>> for Causality {
     fn handle(&mut self, mail: Mail<ReadDigest>, _: &mut Context<Self>) {
         let report = DigestReport {
             stream: self.replica.stream(),
-            holdings: self.replica.held().cloned().collect(),
+            range_states: self.replica.held().cloned().collect(),
             kept: self.replica.kept(),
             merge_mark: self.replica.pending_merge(),
             summary: crate::core::store::Summary::default(),

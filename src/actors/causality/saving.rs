@@ -5,7 +5,7 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
-use crate::core::saving::{Saving, Sync};
+use crate::core::replication::persistence::{Saving, Sync};
 use crate::messages::causality::{SaveDue, Saved};
 use crate::messages::mailbox::Mail;
 use crate::messages::store::Save;

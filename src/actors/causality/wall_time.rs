@@ -1,9 +1,9 @@
 //! Reads the wall time that the node goes by, and holds requests back while it is pending.
 
 use super::Causality;
-use crate::core::metadata::Metadata;
-use crate::core::stamp::Stamp;
-use crate::core::wall_time::{Support, WallTime};
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::id::timestamp::Timestamp;
 use crate::messages::causality::{ClientRequest, Refusal};
 
 impl Causality {
@@ -12,9 +12,9 @@ impl Causality {
     }
 
     /// Returns the time by which values count as expired for a reader without metadata.
-    pub(super) fn expiry_time(&mut self) -> Stamp {
+    pub(super) fn expiry_time(&mut self) -> Timestamp {
         match self.wall_time() {
-            wall if wall.support == Support::Pending => Stamp::ZERO,
+            wall if wall.support == Support::Pending => Timestamp::ZERO,
             wall => self.replica.time_for(&Metadata::default(), wall),
         }
     }

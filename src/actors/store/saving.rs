@@ -104,9 +104,9 @@ mod tests {
 
     use super::super::{Store, StoreParts};
     use super::*;
-    use crate::core::cluster::Cluster;
-    use crate::core::name::Life;
-    use crate::core::replica::Replica;
+    use crate::core::id::writer::Generation;
+    use crate::core::membership::cluster::Cluster;
+    use crate::core::replication::replica::Replica;
     use crate::core::sharding::map::ShardMap;
     use crate::core::store::PageLimits;
     use crate::core::testing::{RULES, member, write_after};
@@ -178,9 +178,9 @@ mod tests {
             metrics: Metrics::new(),
         });
         let store = store.start();
-        let (own, life) = (member(1), Life::starting(1, 0));
-        let cluster = Arc::new(Cluster::new(own, life, &[], ShardMap::implicit()));
-        let memory = Replica::new(own, life, cluster, RULES, 0).memory(Status::Serving, 0);
+        let (own, generation) = (member(1), Generation::starting(1, 0));
+        let cluster = Arc::new(Cluster::new(own, generation, &[], ShardMap::implicit()));
+        let memory = Replica::new(own, generation, cluster, RULES, 0).memory(Status::Serving, 0);
         let (reply, mut answer) = oneshot::channel();
         let write = write_after(1, 1, &[]);
         let reply = ClientReply::new(reply);

@@ -1,7 +1,7 @@
 //! What has happened to the view, for the log.
 
 use crate::core::id::Address;
-use crate::core::view::{Event, ForgetReason, NoRoom};
+use crate::core::membership::view::{Event, ForgetReason, NoRoom};
 
 pub(super) fn log(event: Event) {
     match event {

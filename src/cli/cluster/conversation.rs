@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use super::plan::Plan;
 use crate::cli::ask::Standing;
+use crate::core::id::writer::Group;
 use crate::core::id::{Address, ShardId};
-use crate::core::name::Group;
 use crate::core::sharding::placement::slot_of_text;
 
 /// What the conversation is about.
@@ -14,7 +14,7 @@ const KEY: &str = "lunch";
 /// The addresses, the conversation and how to end all of it.
 pub(super) fn text(plan: &Plan, standing: &Standing, pids: &[u32]) -> String {
     let mut text = String::from("\nA causet cluster on this machine:\n");
-    let mut keepers = Vec::new();
+    let mut owners = Vec::new();
     let count = standing.shard_count;
     let mut groups = (0..count).filter_map(|shard| Group::new(ShardId(shard), count));
     let group = groups.find(|group| group.has(slot_of_text(KEY)));
@@ -33,12 +33,12 @@ pub(super) fn text(plan: &Plan, standing: &Standing, pids: &[u32]) -> String {
             _ => writeln!(text, "  http://{address}  (process {pid})"),
         };
         if its == shard.as_ref() {
-            keepers.push((*address, *pid));
+            owners.push((*address, *pid));
         }
     }
     text += &write_and_read(&plan.addresses);
     // One that keeps the key itself: others would ask somebody who has seen it.
-    if let [(first, _), .., (last, pid)] = keepers.as_slice() {
+    if let [(first, _), .., (last, pid)] = owners.as_slice() {
         text += &fall_behind(*first, *last, *pid);
     }
     text += "\nCtrl-C ends all of it.\n\n";

@@ -15,23 +15,24 @@ pub(super) struct Digest {
     /// The last write that it has, of each life that has written: `ADDRESS@LIFE`.
     clock: BTreeMap<String, u64>,
     /// Up to there it has everything, by whoever it is.
-    floors: BTreeMap<Address, u64>,
+    #[serde(rename = "floors")]
+    watermarks: BTreeMap<Address, u64>,
     /// Of all values.
     hash: String,
 }
 
 /// Milliseconds since the Unix epoch when this stamp was given, or somewhat before.
-fn wall_ms(stamp: u64) -> u64 {
-    stamp >> 10
+fn wall_ms(timestamp: u64) -> u64 {
+    timestamp >> 10
 }
 
 impl Digest {
     /// Up to which stamp it has all that this life has written.
     fn has(&self, writer: &str) -> u64 {
         let address = writer.split('@').next().unwrap_or_default();
-        let floor = address.parse().ok().and_then(|it| self.floors.get(&it));
+        let watermark = address.parse().ok().and_then(|it| self.watermarks.get(&it));
         let last = self.clock.get(writer).copied().unwrap_or_default();
-        last.max(floor.copied().unwrap_or_default())
+        last.max(watermark.copied().unwrap_or_default())
     }
 
     /// Whether it is about other values.
@@ -53,7 +54,7 @@ impl Digest {
             return None;
         }
         let writers = other.clock.iter();
-        let lacked = writers.filter(|(writer, stamp)| **stamp > self.has(writer));
+        let lacked = writers.filter(|(writer, timestamp)| **timestamp > self.has(writer));
         let mut lack: Option<Lack> = None;
         for (writer, _) in lacked {
             let since_ms = wall_ms(self.has(writer));
@@ -97,9 +98,9 @@ pub(super) fn now_ms() -> u64 {
 mod tests {
     use super::*;
 
-    fn digest(clock: &str, floor: u64, hash: &str) -> Digest {
+    fn digest(clock: &str, watermark: u64, hash: &str) -> Digest {
         let text = format!(
-            r#"{{"domain":"0/1","clock":{clock},"floors":{{"a:1":{floor}}},"hash":"{hash}"}}"#
+            r#"{{"domain":"0/1","clock":{clock},"floors":{{"a:1":{watermark}}},"hash":"{hash}"}}"#
         );
         serde_json::from_str(&text).unwrap()
     }

@@ -6,8 +6,8 @@ use super::found::Replica;
 use super::metrics::Metrics;
 use super::verdict::Problem;
 use crate::cli::output::list;
-use crate::core::envelope::RejectionReason;
 use crate::core::id::Address;
+use crate::core::wire::envelope::RejectionReason;
 
 /// The `peer` and `found` labels of a node's recent refusals for one reason.
 fn refusals(metrics: &Metrics, reason: RejectionReason) -> impl Iterator<Item = (String, String)> {

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::placement;
+use crate::core::id::writer::{Group, Member};
 use crate::core::id::{Address, Key, ShardId};
-use crate::core::name::{Group, Member};
-use crate::core::slots::Slots;
+use crate::core::sharding::slots::Slots;
 
 /// Nodes without which a shard would not survive the loss of one.
 pub const NODES_MIN: usize = 2;
@@ -26,7 +26,7 @@ pub struct MapId {
     /// Higher than that of the map before, unless a member was added to it.
     epoch: u64,
     /// Wall-clock milliseconds of its making; for a map without a maker a hash of what it says, or 0.
-    stamp: u64,
+    timestamp: u64,
     /// Who made it; `None` for a map that nodes derive from their settings.
     maker: Option<Member>,
 }
@@ -52,9 +52,9 @@ impl MapId {
 impl fmt::Display for MapId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.maker {
-            None if self.stamp == 0 => write!(f, "{}", self.epoch),
-            None => write!(f, "{}.{}", self.epoch, self.stamp),
-            Some(maker) => write!(f, "{}.{}.{maker}", self.epoch, self.stamp),
+            None if self.timestamp == 0 => write!(f, "{}", self.epoch),
+            None => write!(f, "{}.{}", self.epoch, self.timestamp),
+            Some(maker) => write!(f, "{}.{}.{maker}", self.epoch, self.timestamp),
         }
     }
 }
@@ -175,7 +175,7 @@ impl ShardMap {
         }
         let id = MapId {
             epoch: self.id.epoch.max(MapId::FIRST_EPOCH) + 1,
-            stamp: made.wall_ms,
+            timestamp: made.wall_ms,
             maker: Some(made.by),
         };
         Ok(Self::new(id, dealt))
@@ -195,7 +195,7 @@ impl ShardMap {
         // In the same epoch: a map that deals keys anew at the same time holds before it, or that would be undone.
         let id = MapId {
             epoch: self.id.epoch,
-            stamp: made.wall_ms.max(self.id.stamp + 1),
+            timestamp: made.wall_ms.max(self.id.timestamp + 1),
             maker: Some(made.by),
         };
         Some(Self::new(id, shards))
@@ -314,7 +314,7 @@ fn first_id(shards: &[Vec<Member>]) -> MapId {
     MapId {
         epoch: MapId::FIRST_EPOCH,
         // Below all wall clocks: a map that somebody asked for holds before it.
-        stamp: (hash.digest() >> 32).max(1),
+        timestamp: (hash.digest() >> 32).max(1),
         maker: None,
     }
 }
@@ -334,7 +334,7 @@ impl TryFrom<Parts> for ShardMap {
             (None, true) => id == MapId::default(),
             (None, false) => id == first_id(&shards),
         };
-        let plausible = id.epoch.max(id.stamp) < MapId::PLAUSIBLE;
+        let plausible = id.epoch.max(id.timestamp) < MapId::PLAUSIBLE;
         (sorted && filled && once && named && plausible)
             .then(|| Self::new(id, shards))
             .ok_or(NoMap)

@@ -6,8 +6,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::core::id::writer::Group;
 use crate::core::id::{Key, ShardId};
-use crate::core::name::Group;
 
 /// A fixed part of the keys.
 pub type Slot = u16;

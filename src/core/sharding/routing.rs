@@ -1,7 +1,7 @@
 //! Whom to ask for a key.
 
+use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId};
-use crate::core::name::Member;
 
 use super::map::ShardMap;
 

@@ -5,13 +5,13 @@
 use serde::{Deserialize, Serialize};
 
 use super::Store;
-use crate::core::clock::Clock;
+use crate::core::causality::clock::Clock;
+use crate::core::causality::write::{Content, Past, Value, Version, Write};
 use crate::core::id::Key;
-use crate::core::name::Name;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Name;
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of_text};
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
-use crate::core::write::{Content, Past, Value, Version, Write};
+use crate::core::sharding::slots::Slots;
 
 /// For so many bytes that change, as many that do not are saved again. So twice as much is kept as there is, and twice as much written as
 /// changes.
@@ -43,8 +43,8 @@ struct Saved<'a> {
 enum SavedContent<'a> {
     Value(&'a str),
     Tombstone,
-    Expiring(&'a str, Stamp),
-    Expired(Stamp),
+    Expiring(&'a str, Timestamp),
+    Expired(Timestamp),
 }
 
 impl From<Saved<'_>> for Version {

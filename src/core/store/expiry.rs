@@ -7,11 +7,11 @@
 use std::sync::Arc;
 
 use super::Store;
+use crate::core::causality::write::{Content, Version, Write, fingerprint};
 use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::slot_of;
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
-use crate::core::write::{Content, Version, Write, fingerprint};
+use crate::core::sharding::slots::Slots;
 
 /// The most values that are removed in one step, while the thread's other actors wait.
 const EXPIRING_AT_ONCE: usize = 10_000;
@@ -19,7 +19,7 @@ const EXPIRING_AT_ONCE: usize = 10_000;
 impl Store {
     /// Replaces the values whose deadline is at most `upto` by tombstones, or the first of them if
     /// there are many.
-    pub fn expire(&mut self, upto: Stamp) {
+    pub fn expire(&mut self, upto: Timestamp) {
         for _ in 0..EXPIRING_AT_ONCE {
             let due = self.expiring.pop_first();
             let Some((end, key)) = due else {
@@ -50,12 +50,12 @@ impl Store {
     }
 
     /// Returns the number of values in `slots` that are hidden at `now` but not removed yet.
-    pub fn hidden(&self, slots: &Slots, now: Stamp) -> u64 {
+    pub fn hidden(&self, slots: &Slots, now: Timestamp) -> u64 {
         self.expiring_before(now.next(), slots).count() as u64
     }
 
     /// Returns a hash of the values in `slots`, omitting those that expire before the given time.
-    pub fn digest(&self, slots: &Slots, expiring_before: Stamp) -> u64 {
+    pub fn digest(&self, slots: &Slots, expiring_before: Timestamp) -> u64 {
         let summary = self.summary_of(slots);
         let all = summary.hash.wrapping_add(summary.expiring_hash);
         let omitted = self.expiring_before(expiring_before, slots);
@@ -65,7 +65,7 @@ impl Store {
 
     fn expiring_before(
         &self,
-        time: Stamp,
+        time: Timestamp,
         slots: &Slots,
     ) -> impl Iterator<Item = (&Key, &Version)> {
         let due = self.expiring.iter().take_while(move |(end, _)| *end < time);

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Snapshot, Store};
-use crate::core::clock::Floor;
+use crate::core::causality::clock::Watermark;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Value;
 use crate::core::id::Key;
-use crate::core::metadata::Metadata;
-use crate::core::name::Group;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Group;
 use crate::core::sharding::placement::slot_of;
-use crate::core::stamp::Stamp;
-use crate::core::write::Value;
 
 /// What a client wants listed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,7 +118,13 @@ impl Store {
     }
 
     /// A page of the keys of this group that exist; `None` while there is no index. What everybody has up to `stable` need not be named.
-    pub fn list(&self, wanted: &Wanted, of: Group, now: Stamp, stable: &Floor) -> Option<Listed> {
+    pub fn list(
+        &self,
+        wanted: &Wanted,
+        of: Group,
+        now: Timestamp,
+        stable: &Watermark,
+    ) -> Option<Listed> {
         let index = self.index.as_ref().filter(|index| index.is_whole)?;
         let is_exact = index.making.is_none();
         let first = if wanted.after < wanted.prefix {
@@ -143,17 +149,17 @@ impl Store {
             }
             // Everybody has all that is there, and it stays: there is nothing to look at.
             if kept.newest <= settled && kept.fading == 0 && is_exact && !wanted.values {
-                page.seen.stamp = page.seen.stamp.max(kept.newest);
+                page.seen.timestamp = page.seen.timestamp.max(kept.newest);
                 page.keys.push(key.clone());
                 continue;
             }
             let Some(version) = kept.winners.get(key) else {
                 continue;
             };
-            if version.name.stamp > stable.get(&version.name.stream.member) {
+            if version.name.timestamp > stable.get(&version.name.stream.member) {
                 page.seen.observe(version);
             }
-            page.seen.stamp = page.seen.stamp.max(version.name.stamp);
+            page.seen.timestamp = page.seen.timestamp.max(version.name.timestamp);
             match version.value_at(now) {
                 Some(value) => {
                     page.keys.push(key.clone());
@@ -162,7 +168,10 @@ impl Store {
                         page.values.push(value.clone());
                     }
                 }
-                None => page.seen.stamp = page.seen.stamp.max(version.gone().unwrap_or_default()),
+                None => {
+                    page.seen.timestamp =
+                        page.seen.timestamp.max(version.gone().unwrap_or_default());
+                }
             }
         }
         if last.is_some() {

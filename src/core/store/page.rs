@@ -5,13 +5,13 @@
 //! every other version that this replica's clock covers: it was overwritten or deleted.
 
 use super::Store;
-use crate::core::holding::Holding;
+use crate::core::causality::range_state::RangeState;
+use crate::core::causality::vector_clock::VectorClock;
+use crate::core::causality::write::Write;
+use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::Slot;
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
-use crate::core::vector_clock::VectorClock;
+use crate::core::sharding::slots::Slots;
 use crate::core::wire::{Page, Part};
-use crate::core::write::Write;
 
 /// The most that a write ID takes in a page.
 const WRITE_ID_BYTES: usize = 48;
@@ -34,7 +34,7 @@ impl PageLimits {
 #[derive(Debug, Clone)]
 pub struct Asked {
     /// This replica's range state.
-    pub holding: Holding,
+    pub range_state: RangeState,
     /// A lower bound of the peer's clock.
     pub had: VectorClock,
     /// True if the peer wants a full repair in any case.
@@ -44,11 +44,11 @@ pub struct Asked {
 impl Asked {
     /// Returns the timestamp up to which the peer has all writes of this replica, given that it
     /// covers the stable part of the clock.
-    fn complete_upto(&self) -> Stamp {
-        let recent = self.holding.covered.clock.recent();
-        let behind = self.had.behind_on(recent, &self.holding.slots);
+    fn complete_upto(&self) -> Timestamp {
+        let recent = self.range_state.covered.clock.recent();
+        let behind = self.had.behind_on(recent, &self.range_state.slots);
         let had = behind.map(|writer| self.had.get(&writer));
-        had.min().unwrap_or(Stamp::MAX)
+        had.min().unwrap_or(Timestamp::MAX)
     }
 }
 
@@ -58,13 +58,18 @@ impl Store {
         let (mut page, mut bytes, mut steps) = (Page::default(), 0, 0);
         for asked in asked {
             let mut part = Part {
-                collected: asked.holding.covered.clock.recent().common(&self.collected),
-                holding: asked.holding.clone(),
+                collected: asked
+                    .range_state
+                    .covered
+                    .clock
+                    .recent()
+                    .common(&self.collected),
+                range_state: asked.range_state.clone(),
                 whole: asked.full,
             };
-            part.whole |= part.has_collected_beyond(&asked.had, &asked.holding.slots);
+            part.whole |= part.has_collected_beyond(&asked.had, &asked.range_state.slots);
             let (complete_upto, mut last) = (asked.complete_upto(), None);
-            for slot in asked.holding.slots.iter() {
+            for slot in asked.range_state.slots.iter() {
                 if bytes >= limits.bytes || steps >= limits.steps() {
                     break;
                 }
@@ -76,7 +81,7 @@ impl Store {
                 }
             }
             if let Some(last) = last {
-                part.holding.slots = part.holding.slots.and(&Slots::between(0, last));
+                part.range_state.slots = part.range_state.slots.and(&Slots::between(0, last));
                 page.parts.push(part);
             }
         }
@@ -115,9 +120,10 @@ impl Store {
             self.collected.merge(&part.collected);
             let is_deleted = |write: &Write| {
                 let id = write.name();
-                part.holding.covered.clock.covers(&id) && page.retained.binary_search(&id).is_err()
+                part.range_state.covered.clock.covers(&id)
+                    && page.retained.binary_search(&id).is_err()
             };
-            for slot in part.holding.slots.iter().filter(|_| part.whole) {
+            for slot in part.range_state.slots.iter().filter(|_| part.whole) {
                 let deleted: Vec<Write> = self.shelf(slot).filter(is_deleted).collect();
                 for write in deleted {
                     self.remove(&write.key);

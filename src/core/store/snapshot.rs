@@ -4,15 +4,15 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use super::{Shelf, Store};
-use crate::core::slots::Slots;
-use crate::core::stamp::Stamp;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::sharding::slots::Slots;
 
 /// See the module. What changes meanwhile is kept twice.
 #[derive(Debug)]
 pub struct Snapshot {
     pub(super) shelves: Vec<Arc<Shelf>>,
     /// Values whose deadline is at most this time are left out.
-    now: Stamp,
+    now: Timestamp,
     /// The number of those values.
     hidden: u64,
 }
@@ -20,11 +20,11 @@ pub struct Snapshot {
 impl Store {
     /// Returns a snapshot of all slots, including expired values that are not removed yet.
     pub fn snapshot(&self) -> Snapshot {
-        self.snapshot_of(&Slots::all(), Stamp::ZERO)
+        self.snapshot_of(&Slots::all(), Timestamp::ZERO)
     }
 
     /// Returns a snapshot of the values in these slots that have not expired by `now`.
-    pub fn snapshot_of(&self, slots: &Slots, now: Stamp) -> Snapshot {
+    pub fn snapshot_of(&self, slots: &Slots, now: Timestamp) -> Snapshot {
         let shelves = slots.iter().map(|slot| &self.shelves[usize::from(slot)]);
         Snapshot {
             shelves: shelves.cloned().collect(),
@@ -56,7 +56,7 @@ impl Snapshot {
     }
 }
 
-fn push_lines(lines: &mut String, shelf: &Shelf, now: Stamp) {
+fn push_lines(lines: &mut String, shelf: &Shelf, now: Timestamp) {
     for (key, version) in &shelf.winners {
         let Some(value) = version.value_at(now) else {
             continue;

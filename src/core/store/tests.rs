@@ -1,11 +1,11 @@
 use super::*;
-use crate::core::clock::Floor;
-use crate::core::holding::Holding;
-use crate::core::name::{Group, Name};
+use crate::core::causality::clock::Watermark;
+use crate::core::causality::range_state::RangeState;
+use crate::core::causality::vector_clock::VectorClock;
+use crate::core::causality::write::{Content, Value};
+use crate::core::id::writer::{Group, Name};
 use crate::core::testing::{member, name, write_after};
-use crate::core::vector_clock::VectorClock;
 use crate::core::wire::Page;
-use crate::core::write::{Content, Value};
 
 /// The write of key `k{key}` by the `n`-th member in that millisecond.
 fn write(key: u64, n: u16, ms: u64, content: Content) -> Write {
@@ -26,7 +26,7 @@ fn delete(key: u64, n: u16, ms: u64) -> Write {
 
 /// A write of the first member whose value has a deadline.
 fn expiring(key: u64, ms: u64, end_ms: u64) -> Write {
-    let content = Content::Expiring(Value::new("1").unwrap(), Stamp::at(end_ms));
+    let content = Content::Expiring(Value::new("1").unwrap(), Timestamp::at(end_ms));
     write(key, 1, ms, content)
 }
 
@@ -64,11 +64,11 @@ fn whatever_the_order_the_same_writes_make_the_same_store() {
 fn what_was_there_before_is_said() {
     let mut store = Store::default();
     let won = |previous_until| Applied::Won { previous_until };
-    assert_eq!(store.apply(put(1, 1, 5)), won(Stamp::ZERO));
+    assert_eq!(store.apply(put(1, 1, 5)), won(Timestamp::ZERO));
     assert_eq!(store.apply(put(1, 1, 4)), Applied::Superseded);
-    assert_eq!(store.apply(delete(1, 1, 6)), won(Stamp::MAX));
-    assert_eq!(store.apply(expiring(1, 7, 20)), won(Stamp::ZERO));
-    assert_eq!(store.apply(put(1, 1, 8)), won(Stamp::at(20)));
+    assert_eq!(store.apply(delete(1, 1, 6)), won(Timestamp::MAX));
+    assert_eq!(store.apply(expiring(1, 7, 20)), won(Timestamp::ZERO));
+    assert_eq!(store.apply(put(1, 1, 8)), won(Timestamp::at(20)));
 }
 
 #[test]
@@ -77,15 +77,15 @@ fn tombstones_go_up_to_a_stamp_and_slots_as_a_whole() {
     for write in [delete(1, 1, 5), delete(2, 1, 9), put(3, 1, 1)] {
         store.apply(write);
     }
-    assert_eq!(store.collect(Stamp::at(5)), 1);
+    assert_eq!(store.collect(Timestamp::at(5)), 1);
     assert_eq!((held(&store, 1), held(&store, 2)), (None, Some(name(1, 9))));
     assert_eq!(store.release(&Slots::all()).keys(), 1);
     assert_eq!(store.summary(), Summary::default());
-    assert_eq!(store.collect(Stamp::MAX), 0);
+    assert_eq!(store.collect(Timestamp::MAX), 0);
 }
 
 fn clock(upto: &[Name]) -> VectorClock {
-    let entries = upto.iter().map(|name| (name.stream, name.stamp));
+    let entries = upto.iter().map(|name| (name.stream, name.timestamp));
     entries.collect::<Clock>().into()
 }
 
@@ -94,24 +94,24 @@ fn clock(upto: &[Name]) -> VectorClock {
 fn pages(store: &Store, had: &VectorClock, bytes: usize) -> Vec<Page> {
     let (mut pages, mut rest) = (Vec::new(), Slots::all());
     while !rest.is_empty() {
-        let mut holding = Holding {
+        let mut range_state = RangeState {
             slots: rest.clone(),
             cut: [1, 2]
-                .map(|n| (member(n), Stamp::MAX))
+                .map(|n| (member(n), Timestamp::MAX))
                 .into_iter()
                 .collect(),
-            ..Holding::default()
+            ..RangeState::default()
         };
-        (holding.covered.floor, holding.covered.clock) =
-            (holding.cut.clone(), clock(&[name(1, 100)]));
+        (range_state.covered.watermark, range_state.covered.clock) =
+            (range_state.cut.clone(), clock(&[name(1, 100)]));
         let asked = Asked {
-            holding,
+            range_state,
             had: had.clone(),
             full: false,
         };
         let page = store.page(vec![asked], PageLimits { bytes });
         for part in &page.parts {
-            rest = rest.without(&part.holding.slots);
+            rest = rest.without(&part.range_state.slots);
         }
         pages.push(page);
     }
@@ -156,7 +156,7 @@ fn what_was_deleted_and_collected_elsewhere_is_thrown_away() {
     for write in [put(4, 1, 4), put(3, 1, 7), delete(1, 1, 8)] {
         store.apply(write);
     }
-    store.collect(Stamp::at(50));
+    store.collect(Timestamp::at(50));
     let is_full = |had| pages(&store, &clock(&[had]), 1 << 20)[0].parts[0].whole;
     assert!(is_full(name(1, 7)) && !is_full(name(1, 8)));
     for page in pages(&store, &clock(&[name(1, 5)]), 1 << 20) {
@@ -190,22 +190,30 @@ fn a_list_is_the_same_whether_everybody_has_all_that_is_there_or_not() {
         limit: 9,
         values: false,
     };
-    let floor = |ms| [(member(1), Stamp::at(ms)), (member(2), Stamp::at(ms))];
+    let watermark = |ms| {
+        [
+            (member(1), Timestamp::at(ms)),
+            (member(2), Timestamp::at(ms)),
+        ]
+    };
     for stable in [0, 6, 30] {
-        let stable: Floor = floor(stable).into_iter().collect();
-        let page = store.list(&wanted, Group::ALL, Stamp::at(30), &stable);
+        let stable: Watermark = watermark(stable).into_iter().collect();
+        let page = store.list(&wanted, Group::ALL, Timestamp::at(30), &stable);
         let page = page.unwrap();
         let keys: Vec<&str> = page.keys.iter().map(Key::as_str).collect();
         assert_eq!(keys, ["k1", "k3", "k5"], "{stable:?}");
         // A later request is told the same by all nodes: k4 has gone at 20.
-        assert_eq!(page.seen.stamp, Stamp::at(20));
+        assert_eq!(page.seen.timestamp, Timestamp::at(20));
         let names = [name(1, 5), name(2, 7), name(2, 8)];
-        for name in names.iter().filter(|name| name.stamp > stable.highest()) {
-            assert!(page.seen.past.clock.get(&name.stream) >= name.stamp);
+        for name in names
+            .iter()
+            .filter(|name| name.timestamp > stable.highest())
+        {
+            assert!(page.seen.past.clock.get(&name.stream) >= name.timestamp);
         }
     }
-    store.expire(Stamp::at(30));
-    store.collect(Stamp::at(30));
+    store.expire(Timestamp::at(30));
+    store.collect(Timestamp::at(30));
     assert_eq!((store.summary().keys, store.summary().tombstones), (3, 0));
 }
 
@@ -215,7 +223,7 @@ fn an_expired_value_is_not_counted_or_exported_before_it_is_removed() {
     for write in [put(1, 1, 5), expiring(2, 6, 20), expiring(3, 7, 40)] {
         store.apply(write);
     }
-    let snapshot = store.snapshot_of(&Slots::all(), Stamp::at(20));
+    let snapshot = store.snapshot_of(&Slots::all(), Timestamp::at(20));
     assert_eq!((store.summary().keys, snapshot.keys()), (3, 2));
     let lines: String = snapshot.lines(1).collect();
     assert!(lines.contains("k3") && !lines.contains("k2"), "{lines}");
@@ -230,10 +238,10 @@ fn a_digest_omits_only_the_values_that_expire_before_its_time() {
         }
         store
     };
-    let digest = |store: &Store| store.digest(&Slots::all(), Stamp::at(30));
+    let digest = |store: &Store| store.digest(&Slots::all(), Timestamp::at(30));
     let writes = [put(1, 1, 5), expiring(2, 6, 20), expiring(3, 7, 40)];
     let (all, mut swept) = (store_of(&writes), store_of(&writes));
-    swept.expire(Stamp::at(25));
+    swept.expire(Timestamp::at(25));
     assert_eq!(digest(&all), digest(&swept));
     assert_ne!(digest(&all), digest(&store_of(&writes[..2])));
     assert_ne!(digest(&all), digest(&store_of(&writes[1..])));

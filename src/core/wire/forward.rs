@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::core::causality::write::Value;
+use crate::core::id::writer::Group;
 use crate::core::id::{Address, Key, ShardId};
-use crate::core::name::Group;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::Wanted;
-use crate::core::write::Value;
 
 /// What a node that does not keep a key's shard asks of one that does. It is answered there and then, never passed on again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

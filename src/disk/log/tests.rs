@@ -8,14 +8,14 @@ use tokio::sync::oneshot;
 use super::super::record::{Known, Told};
 use super::super::{Directory, Disk, Outcome, Save};
 use super::*;
-use crate::core::clock::{Clock, Floor};
-use crate::core::cluster::Cluster;
-use crate::core::holding::Holding;
+use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::range_state::RangeState;
 use crate::core::id::Key;
-use crate::core::name::Life;
-use crate::core::replica::{Memory, MergeMarks};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Generation;
+use crate::core::membership::cluster::Cluster;
+use crate::core::replication::replica::{Memory, MergeMarks};
 use crate::core::sharding::map::ShardMap;
-use crate::core::stamp::Stamp;
 use crate::core::store::{Changes, Store};
 use crate::core::testing::{member, name, write_after};
 use crate::core::wire::{Report, Status};
@@ -34,13 +34,13 @@ impl Place {
 
     /// The lives that the log tells of, in order.
     fn read(&self) -> Result<Vec<u64>, LogError> {
-        let mut lives = Vec::new();
+        let mut generations = Vec::new();
         Log::open(&self.0, |record, _| {
-            if let Record::Life(life) = record {
-                lives.push(life.wall_ms() - 1_000);
+            if let Record::Generation(generation) = record {
+                generations.push(generation.wall_ms() - 1_000);
             }
         })?;
-        Ok(lives)
+        Ok(generations)
     }
 
     fn last_segment(&self) -> PathBuf {
@@ -60,7 +60,7 @@ fn log_of(place: &Place, records: u64, synced: u64) -> (Vec<u8>, usize) {
     let mut log = Log::open(&place.0, |_, _| ()).unwrap();
     let begins = fs::read(place.last_segment()).unwrap().len();
     for n in 1..=records {
-        let record = Record::Life(Life::starting(1_000 + n, 0));
+        let record = Record::Generation(Generation::starting(1_000 + n, 0));
         log.write(&record, n == synced).unwrap();
     }
     (fs::read(place.last_segment()).unwrap(), begins)
@@ -107,10 +107,10 @@ fn a_flipped_bit_is_damage_if_it_had_reached_the_disk_and_else_the_end() {
             // The last two were written when these were known to be on the disk.
             Err(LogError::Damaged(path, _)) => assert!(at < unsynced && path == file, "{at}"),
             Err(other) => panic!("{other:?}"),
-            Ok(lives) => {
+            Ok(generations) => {
                 assert!(at >= unsynced, "{at}");
                 let before = ((at - begins) / record) as u64;
-                assert_eq!(lives, (1..=before).collect::<Vec<_>>());
+                assert_eq!(generations, (1..=before).collect::<Vec<_>>());
                 fs::remove_file(place.last_segment()).unwrap();
             }
         }
@@ -136,7 +136,7 @@ fn a_segment_that_is_missing_or_cut_is_told_unless_it_is_the_last() {
 fn a_log_opens_again_after_segments_have_gone_that_nobody_needs() {
     let place = Place::new();
     let mut log = Log::open(&place.0, |_, _| ()).unwrap();
-    let memory = memory(Life::starting(1_000, 0));
+    let memory = memory(Generation::starting(1_000, 0));
     let mut save = |whole: Slots| {
         let changes = Changes {
             bytes: vec![0; 700_000],
@@ -166,18 +166,18 @@ fn a_log_opens_again_after_segments_have_gone_that_nobody_needs() {
 }
 
 /// What a replica that knows next to nothing saves along with what its store has.
-fn memory(life: Life) -> Memory {
-    let cluster = Cluster::new(member(1), life, &[], ShardMap::implicit());
+fn memory(generation: Generation) -> Memory {
+    let cluster = Cluster::new(member(1), generation, &[], ShardMap::implicit());
     Memory {
         member: member(1),
-        life,
-        time: Stamp::ZERO,
+        generation,
+        time: Timestamp::ZERO,
         report: Arc::new(Report {
             status: Status::Serving,
             wall_ms: 0,
-            promise: Stamp::ZERO,
-            floor: Floor::default(),
-            holdings: Vec::new(),
+            promise: Timestamp::ZERO,
+            watermark: Watermark::default(),
+            range_states: Vec::new(),
             ready: true,
         }),
         stable: Arc::default(),
@@ -189,7 +189,7 @@ fn memory(life: Life) -> Memory {
 fn contents(store: &Store) -> BTreeMap<Key, u64> {
     let writes = store.writes();
     writes
-        .map(|write| (write.key.clone(), write.name().stamp.ms()))
+        .map(|write| (write.key.clone(), write.name().timestamp.ms()))
         .collect()
 }
 
@@ -201,7 +201,7 @@ fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
         let mut log = Log::open(&place.0, |_, _| ()).unwrap();
         let (mut store, mut known) = (Store::default(), Known::default());
         store.note_changes(0);
-        let memory = memory(Life::starting(1_000, 0));
+        let memory = memory(Generation::starting(1_000, 0));
         let (mut saved, mut synced) = (vec![contents(&store)], 0);
         for n in 1..=40 {
             for _ in 0..rng.random_range(1..6) {
@@ -243,7 +243,7 @@ fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
 fn empty_save(sync: bool) -> Save {
     Save {
         changes: Changes::default(),
-        memory: memory(Life::starting(1_000, 0)),
+        memory: memory(Generation::starting(1_000, 0)),
         sync,
     }
 }
@@ -256,7 +256,8 @@ async fn after_a_sync_has_failed_nothing_is_saved_and_the_replica_is_told_to_end
     let (_reader, writer) = io::pipe().unwrap();
     let segment = std::mem::replace(&mut log.file, std::os::fd::OwnedFd::from(writer).into());
     let (failed, failure) = oneshot::channel();
-    let disk = Directory::start(log, (place.0.clone(), Life::UNKNOWN), segment, failed).unwrap();
+    let disk =
+        Directory::start(log, (place.0.clone(), Generation::UNKNOWN), segment, failed).unwrap();
     assert_ne!(disk.save(empty_save(false)).await, Outcome::Failed);
     assert_eq!(disk.save(empty_save(true)).await, Outcome::Failed);
     assert_eq!(disk.save(empty_save(false)).await, Outcome::Failed);
@@ -266,20 +267,25 @@ async fn after_a_sync_has_failed_nothing_is_saved_and_the_replica_is_told_to_end
 
 #[test]
 fn the_stable_clock_is_written_once_a_segment_and_read_back_with_the_merge_state() {
-    let mut holding = Holding::default();
+    let mut range_state = RangeState::default();
     for n in 0..1_000 {
         let mut write = name(2, 7 + n);
-        write.stream.since = Life::starting(2 * n + 1, 0);
-        holding.covered.clock.raise(write.stream, write.stamp);
+        write.stream.since = Generation::starting(2 * n + 1, 0);
+        range_state
+            .covered
+            .clock
+            .raise(write.stream, write.timestamp);
     }
-    holding.covered.clock.stabilize(|_, _| true);
-    let mut saved = memory(Life::starting(1_000, 0));
-    Arc::make_mut(&mut saved.report).holdings = vec![holding];
-    saved.merge_marks.latest = Stamp::at(9);
+    range_state.covered.clock.stabilize(|_, _| true);
+    let mut saved = memory(Generation::starting(1_000, 0));
+    Arc::make_mut(&mut saved.report).range_states = vec![range_state];
+    saved.merge_marks.latest = Timestamp::at(9);
 
     let place = Place::new();
     let (mut log, mut known) = (Log::open(&place.0, |_, _| ()).unwrap(), Known::default());
-    let collected: Clock = [(name(1, 5).stream, Stamp::at(5))].into_iter().collect();
+    let collected: Clock = [(name(1, 5).stream, Timestamp::at(5))]
+        .into_iter()
+        .collect();
     let [first, second] = [(); 2].map(|()| {
         let mut save = empty_save(true);
         (save.memory, save.changes.collected) = (saved.clone(), collected.clone());
@@ -290,7 +296,7 @@ fn the_stable_clock_is_written_once_a_segment_and_read_back_with_the_merge_state
     let mut told = Told::nothing();
     Log::open(&place.0, |record, void| told.take(record, void)).unwrap();
     let (_, read, mut store) = told.finish().unwrap();
-    let clock = &read.as_ref().unwrap().report.holdings[0].covered.clock;
+    let clock = &read.as_ref().unwrap().report.range_states[0].covered.clock;
     assert_eq!(clock.stable().entries().len(), 1_000);
     assert_eq!(read, Some(saved));
     store.note_changes(0);

@@ -36,7 +36,7 @@ pub(super) struct State {
     pub(super) count: u64,
     pub(super) tally: Tally,
     /// How many lives of each node have begun.
-    pub(super) lives: BTreeMap<Address, u64>,
+    pub(super) generations: BTreeMap<Address, u64>,
     /// What each node has said in its last heartbeat.
     pub(super) heartbeats: BTreeMap<Address, Bytes>,
     /// Told of each end of a life.
@@ -58,7 +58,7 @@ impl State {
             events: Xxh3::new(),
             count: 0,
             tally: Tally::default(),
-            lives: BTreeMap::new(),
+            generations: BTreeMap::new(),
             heartbeats: BTreeMap::new(),
             ended: Rc::default(),
         }

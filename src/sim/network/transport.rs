@@ -13,14 +13,15 @@ use crate::transport::{Call, CallError, PeerTransport};
 #[derive(Debug)]
 pub(super) struct Transport {
     pub(super) me: Address,
-    pub(super) life: u64,
+    pub(super) generation: u64,
     pub(super) network: Network,
 }
 
 impl Transport {
     fn is_over(&self) -> bool {
         let state = self.network.0.borrow();
-        state.lives.get(&self.me) != Some(&self.life) || !state.nodes.contains_key(&self.me)
+        state.generations.get(&self.me) != Some(&self.generation)
+            || !state.nodes.contains_key(&self.me)
     }
 }
 

@@ -6,7 +6,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use super::{Action, CLIENTS, FAR_MS, Fault, Kind, Lineage, Plan, Request, Shape, Timed};
+use super::{Action, CLIENTS, FAR_MS, Fault, Kind, Plan, Request, Session, Shape, Timed};
 use crate::sim::network::Weather;
 
 /// Length of the part with faults, in milliseconds.
@@ -395,7 +395,7 @@ impl Draft {
             node,
             key: self.key(),
             action: self.action(),
-            lineage: self.lineage(),
+            session: self.session(),
             wait_s: self.wait(),
             elsewhere_ms: None,
         };
@@ -417,14 +417,14 @@ impl Draft {
         chosen.map_or(Action::Get, |(action, _)| *action)
     }
 
-    fn lineage(&mut self) -> Lineage {
+    fn session(&mut self) -> Session {
         let other = self.rng.random_range(0..CLIENTS);
         match self.rng.random_range(0..100) {
-            0..70 => Lineage::Own,
-            70..75 => Lineage::Fresh,
-            75..83 => Lineage::HandedOver(other),
-            83..93 => Lineage::Merged(other),
-            _ => Lineage::Repeated(self.rng.random_range(0..1_000)),
+            0..70 => Session::Own,
+            70..75 => Session::Fresh,
+            75..83 => Session::HandedOver(other),
+            83..93 => Session::Merged(other),
+            _ => Session::Repeated(self.rng.random_range(0..1_000)),
         }
     }
 

@@ -125,10 +125,10 @@ impl Draft {
     /// One node is told a wrong number; two of them would be a cluster of their own. It restarts with it, and is asked for something before
     /// it can have heard of the others' map.
     fn add_wrong_count(&mut self, shards: &Shards) {
-        let keepers: Vec<usize> = shards.keepers().collect();
+        let owners: Vec<usize> = shards.owners().collect();
         let is_wrong = |at: &&usize| shards.told[**at] != Some(shards.count);
-        let known = keepers.iter().find(is_wrong);
-        let node = known.or_else(|| keepers.choose(&mut self.rng)).copied();
+        let known = owners.iter().find(is_wrong);
+        let node = known.or_else(|| owners.choose(&mut self.rng)).copied();
         let (Some(node), Some(wrong)) = (node, shards.wrong_count()) else {
             return;
         };

@@ -8,9 +8,9 @@ use super::super::rest;
 use super::super::samples::{counted, samples};
 use super::{Run, Verdict};
 use crate::checker::{self, Absence, Action, FinalState, Held, History, OperationId, Outcome};
+use crate::core::causality::metadata::Metadata;
 use crate::core::id::Key;
-use crate::core::metadata::Metadata;
-use crate::core::name::Name;
+use crate::core::id::writer::Name;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::{KvsMethod, KvsRequest};
 
@@ -236,7 +236,7 @@ impl Run {
             let names = |it: &&(&OperationId, &Made)| {
                 let name = it.1.name;
                 self.losses.lost().contains(it.0)
-                    && clock.get(&name.stream) == name.stamp
+                    && clock.get(&name.stream) == name.timestamp
                     && self.is_gone(**it, winners)
             };
             let lost = made.iter().find(|it| names(&it));

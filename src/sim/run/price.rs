@@ -35,7 +35,7 @@ impl Run {
         let writer = addresses.position(|it| *it == write.name.stream.member.address());
         let offset_ms = writer.map_or(0, |writer| self.plan.closed_offset_ms(writer));
         let closed_ms = (EPOCH_MS + offset_ms).unsigned_abs() + operation.start_ms;
-        write.name.stamp.ms() + MARGIN_MS < closed_ms
+        write.name.timestamp.ms() + MARGIN_MS < closed_ms
     }
 
     /// Returns the writes that a returning write has undone: a later delete or expiring value of

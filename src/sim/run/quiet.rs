@@ -8,10 +8,10 @@ use super::super::clients::TTL_MAX_MS;
 use super::super::network::Weather;
 use super::super::samples::{family, samples};
 use super::{Cluster, Run};
-use crate::core::holding::Holding;
-use crate::core::name::Member;
-use crate::core::replica::Standing;
-use crate::core::stamp::Stamp;
+use crate::core::causality::range_state::RangeState;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::replication::replica::Standing;
 use crate::messages::causality::DigestReport;
 
 /// After the last fault has ended, everything must be as one within this (contract §3: 5 s for a replica that
@@ -22,7 +22,7 @@ const QUIET_AT_MOST: Duration = Duration::from_secs(6);
 const UNNOTICED: Duration = Duration::from_secs(1);
 
 /// Floors are that much behind the slowest wall clock, and a few heartbeats more.
-const FLOORS_AT_MOST: Duration = Duration::from_secs(6);
+const WATERMARKS_AT_MOST: Duration = Duration::from_secs(6);
 
 /// What gauges of a node show at rest: nothing is on its way, and every link is steady.
 const AT_REST: [(&str, u64); 2] = [("causet_outbox_writes", 0), ("causet_link_state", 2)];
@@ -58,7 +58,7 @@ impl Run {
                 self.mind_forgotten().await;
             }
         }
-        self.wait_for_floors().await;
+        self.wait_for_watermarks().await;
         if let Some(why) = self.differing_values().await {
             self.violation("replicas differ", why);
         }
@@ -122,26 +122,26 @@ impl Run {
     }
 
     /// Ended writers leave the recent part of the clocks, merges settle and tombstones go, once the slowest wall clock has passed all stamps.
-    async fn wait_for_floors(&mut self) {
+    async fn wait_for_watermarks(&mut self) {
         loop {
-            let latest = self.latest_stamp().await;
+            let latest = self.latest_timestamp().await;
             let Some(why) = self.left_over_after(latest).await else {
                 return;
             };
             // A request that was parked may have written meanwhile, and the floors get their time for that too.
-            if self.latest_stamp().await <= latest {
+            if self.latest_timestamp().await <= latest {
                 return self.violation("something is left over", why);
             }
         }
     }
 
     /// What is still there when the floors should have passed this stamp.
-    async fn left_over_after(&mut self, latest: Stamp) -> Option<String> {
+    async fn left_over_after(&mut self, latest: Timestamp) -> Option<String> {
         // By then all has expired that will.
-        let latest = Stamp::at(latest.ms() + TTL_MAX_MS);
+        let latest = Timestamp::at(latest.ms() + TTL_MAX_MS);
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let reached = Instant::now() + Duration::from_millis(behind_ms);
-        let until = reached + FLOORS_AT_MOST;
+        let until = reached + WATERMARKS_AT_MOST;
         loop {
             let why = self.left_over(latest).await?;
             if Instant::now() > until {
@@ -154,9 +154,9 @@ impl Run {
     }
 
     /// Of all that clients were ever told, or nodes name.
-    async fn latest_stamp(&self) -> Stamp {
+    async fn latest_timestamp(&self) -> Timestamp {
         let clients = self.clients.clone();
-        let mut latest = Stamp::ZERO;
+        let mut latest = Timestamp::ZERO;
         for metadata in clients.borrow().handed_out() {
             latest = latest.max(metadata.past.latest());
         }
@@ -164,14 +164,14 @@ impl Run {
             let digest = self.cluster.digest(node).await;
             let mark = digest.as_ref().and_then(|digest| digest.merge_mark);
             latest = latest.max(mark.unwrap_or_default());
-            let holdings = digest.into_iter().flat_map(|digest| digest.holdings);
-            let stamps = holdings.map(|it| it.covered.clock.recent().highest());
-            latest = stamps.fold(latest, Stamp::max);
+            let range_states = digest.into_iter().flat_map(|digest| digest.range_states);
+            let timestamps = range_states.map(|it| it.covered.clock.recent().highest());
+            latest = timestamps.fold(latest, Timestamp::max);
         }
         latest
     }
 
-    async fn left_over(&self, latest: Stamp) -> Option<String> {
+    async fn left_over(&self, latest: Timestamp) -> Option<String> {
         // A client may wait for a write that is lost, until the floors have passed that.
         let gone = [
             ("causet_parked_requests", 0),
@@ -184,19 +184,21 @@ impl Run {
         for node in 0..self.cluster.addresses.len() {
             let digest = self.cluster.digest(node).await?;
             let DigestReport {
-                holdings, summary, ..
+                range_states,
+                summary,
+                ..
             } = &digest;
-            let is_settled = |it: &Holding| {
+            let is_settled = |it: &RangeState| {
                 it.unstable_writes().next().is_none()
                     && it.covered.clock.recent().len() <= self.cluster.addresses.len()
-                    && it.covered.floor.highest() >= latest
+                    && it.covered.watermark.highest() >= latest
             };
             // A repair whose only source died leaves range states that differ in their clocks.
-            let is_united = holdings.windows(2).all(|pair| {
+            let is_united = range_states.windows(2).all(|pair| {
                 let (one, other) = (&pair[0].covered, &pair[1].covered);
-                one.floor == other.floor && one.clock != other.clock
+                one.watermark == other.watermark && one.clock != other.clock
             });
-            let is_settled = holdings.iter().all(is_settled) && is_united;
+            let is_settled = range_states.iter().all(is_settled) && is_united;
             if summary.tombstones > 0 || !is_settled {
                 let least = self.cluster.gateway(node)?.standing().await.ok();
                 let known: Option<Vec<Member>> =

@@ -63,10 +63,13 @@ pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
     };
     for (node, address) in cluster.addresses.iter().enumerate() {
         if let Some(digest) = cluster.digest(node).await {
-            note("holdings", digest.holdings.len());
-            for holding in &digest.holdings {
-                note("recent clock entries", holding.covered.clock.recent().len());
-                note("floors", holding.covered.floor.len());
+            note("holdings", digest.range_states.len());
+            for range_state in &digest.range_states {
+                note(
+                    "recent clock entries",
+                    range_state.covered.clock.recent().len(),
+                );
+                note("floors", range_state.covered.watermark.len());
             }
         }
         if let Some(bytes) = cluster.network.last_heartbeat(*address) {

@@ -12,9 +12,9 @@ use super::super::cluster::Cluster;
 use super::super::network::Network;
 use super::super::run::Violation;
 use super::Course;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Value;
 use crate::core::id::{Address, Key};
-use crate::core::metadata::Metadata;
-use crate::core::write::Value;
 use crate::messages::causality::{Change, Operation, Outcome};
 
 /// Keys that all clients write and nobody deletes.

@@ -130,7 +130,7 @@ fn a_map_survives_the_round_trip_and_one_that_contradicts_itself_is_refused() {
         assert_eq!(decode(good).as_ref(), Ok(good));
     }
     let mut other_id = map.clone();
-    other_id.id.stamp += 1;
+    other_id.id.timestamp += 1;
     let mut unsorted = map.clone();
     Arc::make_mut(&mut unsorted.shards)[0].reverse();
     let mut twice = map.clone();
@@ -138,7 +138,7 @@ fn a_map_survives_the_round_trip_and_one_that_contradicts_itself_is_refused() {
     let mut thin = map.clone();
     Arc::make_mut(&mut thin.shards)[0].pop();
     let mut for_ever = next;
-    for_ever.id.stamp = u64::MAX;
+    for_ever.id.timestamp = u64::MAX;
     for bad in [other_id, unsorted, twice, thin, for_ever] {
         assert!(decode(&bad).is_err(), "{bad:?}");
     }

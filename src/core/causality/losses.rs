@@ -1,0 +1,90 @@
+//! How a replica tells a client that writes in its metadata are missing.
+//!
+//! A write is *lost* if the watermark has passed it and the vector clock does not cover it. The
+//! write may still return with a forgotten node or a disk; the clock then covers it, and it is not
+//! reported any more.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Stream;
+
+/// Writes that are lost, by writer: after which timestamp, up to which.
+pub type Lost = BTreeMap<Stream, (Timestamp, Timestamp)>;
+
+/// The JSON form, as in `"lost"`: by writer the first and the last timestamp that is lost. `*`
+/// stands for all writers up to `base`.
+pub fn lost_to_json(lost: &Lost, base: Option<Timestamp>) -> String {
+    let base = base.map(|base| format!(r#""*":[0,{base}]"#));
+    let lost = lost.iter().map(|(stream, (after, upto))| {
+        let first = after.next();
+        format!(r#""{}":[{first},{upto}]"#, stream.writer())
+    });
+    format!(
+        "{{{}}}",
+        base.into_iter().chain(lost).collect::<Vec<_>>().join(",")
+    )
+}
+
+/// How far back the history of a range state reaches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct HistoryBounds {
+    /// The first watermark after the slots started empty; zero while there has been none.
+    pub origin: Timestamp,
+    /// The clock may lack writers that ended up to this timestamp, because it was rebuilt from a
+    /// format-1 directory. Zero otherwise.
+    pub untracked_upto: Timestamp,
+}
+
+impl HistoryBounds {
+    /// True if a client's `base` was issued before the slots started empty.
+    pub fn has_lost(self, base: Timestamp) -> bool {
+        base > Timestamp::ZERO && base <= self.origin
+    }
+
+    /// Adds another replica's history of the same slots: the longer history counts, so data that
+    /// returns after an empty start is not reported as lost.
+    pub fn merge(&mut self, other: Self) {
+        let origins = [self.origin, other.origin].into_iter();
+        let earliest = origins.filter(|origin| *origin > Timestamp::ZERO).min();
+        self.origin = earliest.unwrap_or_default();
+        self.untracked_upto = self.untracked_upto.max(other.untracked_upto);
+    }
+
+    /// Adds the history of other slots: the shorter history counts, so no loss goes unreported.
+    pub fn unite(&mut self, other: Self) {
+        self.origin = self.origin.max(other.origin);
+        self.untracked_upto = self.untracked_upto.max(other.untracked_upto);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn since(ms: u64) -> HistoryBounds {
+        HistoryBounds {
+            origin: Timestamp::at(ms),
+            ..HistoryBounds::default()
+        }
+    }
+
+    #[test]
+    fn a_base_from_before_an_empty_start_is_lost_until_older_data_returns() {
+        let (mut history, base) = (since(900), Timestamp::at(500));
+        assert!(history.has_lost(base) && !history.has_lost(Timestamp::ZERO));
+        history.merge(HistoryBounds::default());
+        assert!(history.has_lost(base), "an empty replica adds nothing");
+        history.merge(since(100));
+        assert!(!history.has_lost(base));
+    }
+
+    #[test]
+    fn the_history_of_other_slots_does_not_hide_a_loss() {
+        let mut history = since(100);
+        history.unite(since(900));
+        assert!(history.has_lost(Timestamp::at(500)));
+    }
+}

@@ -1,0 +1,190 @@
+//! Decides which wall time a node goes by.
+//!
+//! A node goes by its own clock, except while more than half of all members agree on a time that is
+//! more than the allowed drift away: then it goes by their median. Without such a majority a wrong
+//! clock is believed, so a single node, or a laptop that has slept, follows its clock.
+//!
+//! Peers' clocks are kept as offsets from this node's monotonic clock, so a sample stays usable as
+//! it ages. After a start or a jump of the own clock no sample is trusted, because all clocks may
+//! have jumped together; the time is *pending* until fresh heartbeats decide, or for 500 ms.
+
+use std::collections::BTreeMap;
+
+use crate::core::Millis;
+use crate::core::id::writer::Member;
+
+/// The longest time for which the wall time stays pending, and so clients wait.
+pub const PENDING_MAX_MS: Millis = 500;
+
+/// A delayed heartbeat looks like a clock that was set back. A peer's clock therefore counts as set
+/// back only after all its heartbeats have said so for this long.
+const SET_BACK_AFTER_MS: Millis = 1_000;
+
+/// A silent peer keeps its vote for an hour. Beyond that, monotonic clocks may have drifted apart.
+const SAMPLE_MAX_AGE_MS: Millis = 3_600_000;
+
+/// How well a [`WallTime`] is supported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Support {
+    /// The node has just started or its clock has jumped. Nothing irreversible may be based on it.
+    Pending,
+    /// No majority agrees on any time, so the node's own clock is believed.
+    OwnClock,
+    /// More than half of all members agree with it.
+    Majority,
+}
+
+/// The wall time that a node goes by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WallTime {
+    /// Milliseconds since the Unix epoch.
+    pub ms: u64,
+    /// What the node's own clock shows; differs from `ms` while it is overruled or has just jumped.
+    pub raw_ms: u64,
+    /// How well `ms` is supported.
+    pub support: Support,
+}
+
+impl WallTime {
+    /// Milliseconds by which the own clock is ahead of a majority that overrules it; otherwise 0.
+    pub fn overruled_by_ms(self) -> i64 {
+        match self.support {
+            Support::Majority => offset(self.raw_ms, self.ms),
+            Support::Pending | Support::OwnClock => 0,
+        }
+    }
+}
+
+/// One peer's wall clock.
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    /// Its wall clock minus this node's monotonic clock.
+    offset: i64,
+    heard_at: Millis,
+    /// Since when its heartbeats have shown a much earlier time than `offset` predicts.
+    behind_since: Option<Millis>,
+}
+
+/// The outcome of a vote.
+#[derive(Debug, Clone, Copy)]
+enum Verdict {
+    NoMajority,
+    Confirmed,
+    /// The majority's median, as an offset from the monotonic clock.
+    Overruled(i64),
+}
+
+/// Compares this node's wall clock with those of the other members.
+#[derive(Debug)]
+pub struct ClockVote {
+    max_drift_ms: u64,
+    members: usize,
+    samples: BTreeMap<Member, Sample>,
+    /// `None` if it has to be computed again.
+    verdict: Option<Verdict>,
+    /// The offsets of the own clock and of the time in use at the last reading.
+    last: Option<(i64, i64)>,
+    /// `None` unless the time is pending.
+    pending_until: Option<Millis>,
+}
+
+impl ClockVote {
+    /// Starts with a pending time, in a cluster of so many members.
+    pub fn new(max_drift_ms: u64, members: usize, now: Millis) -> Self {
+        Self {
+            max_drift_ms,
+            members,
+            samples: BTreeMap::new(),
+            verdict: None,
+            last: None,
+            pending_until: Some(now + PENDING_MAX_MS),
+        }
+    }
+
+    /// Records the raw wall clock from a peer's heartbeat.
+    pub fn hear(&mut self, peer: Member, raw_ms: u64, now: Millis) {
+        let fresh = Sample {
+            offset: offset(raw_ms, now),
+            heard_at: now,
+            behind_since: None,
+        };
+        let sample = self.samples.entry(peer).or_insert(fresh);
+        let is_behind =
+            sample.offset.saturating_sub(fresh.offset) > SET_BACK_AFTER_MS.cast_signed();
+        if !is_behind || now - *sample.behind_since.get_or_insert(now) >= SET_BACK_AFTER_MS {
+            *sample = fresh;
+        }
+        self.verdict = None;
+    }
+
+    /// Drops the samples that are too old or not of these members, which include this node.
+    pub fn set_members(&mut self, members: &[Member], now: Millis) {
+        self.members = members.len();
+        self.samples.retain(|peer, sample| {
+            members.contains(peer) && now - sample.heard_at < SAMPLE_MAX_AGE_MS
+        });
+        self.verdict = None;
+    }
+
+    /// Returns the time to go by, given the own wall clock.
+    pub fn read(&mut self, raw_ms: u64, now: Millis) -> WallTime {
+        let own = offset(raw_ms, now);
+        let (own_before, in_use_before) = self.last.unwrap_or((own, own));
+        if own.abs_diff(own_before) > self.max_drift_ms.max(PENDING_MAX_MS) {
+            self.samples.clear();
+            (self.verdict, self.pending_until) = (None, Some(now + PENDING_MAX_MS));
+        }
+        let verdict = self.verdict.unwrap_or_else(|| self.vote(own));
+        let awaits_peers = self.samples.len() + 1 < self.members;
+        let is_pending = awaits_peers && self.pending_until.is_some_and(|until| now < until);
+        let (in_use, support) = match verdict {
+            Verdict::Confirmed => (own, Support::Majority),
+            Verdict::Overruled(median) => (median, Support::Majority),
+            Verdict::NoMajority if is_pending => (in_use_before, Support::Pending),
+            Verdict::NoMajority => (own, Support::OwnClock),
+        };
+        self.pending_until = self.pending_until.filter(|_| support == Support::Pending);
+        (self.verdict, self.last) = (Some(verdict), Some((own, in_use)));
+        WallTime {
+            ms: now.saturating_add_signed(in_use),
+            raw_ms,
+            support,
+        }
+    }
+
+    /// Returns the time of the last reading, carried forward to `now`.
+    pub fn extrapolated_ms(&self, now: Millis) -> u64 {
+        let in_use = self.last.map_or(0, |(_, in_use)| in_use);
+        now.saturating_add_signed(in_use)
+    }
+
+    /// Returns when the time stops being pending at the latest, if it is pending.
+    pub fn pending_until(&self) -> Option<Millis> {
+        self.pending_until
+    }
+
+    fn vote(&self, own: i64) -> Verdict {
+        let peers = self.samples.values().map(|sample| sample.offset);
+        let mut offsets: Vec<i64> = peers.chain([own]).collect();
+        offsets.sort_unstable();
+        let size = self.members / 2 + 1;
+        let agrees = |group: &&[i64]| group[0].abs_diff(group[size - 1]) <= self.max_drift_ms;
+        let medians = offsets.windows(size).filter(agrees);
+        let nearest = medians
+            .map(|group| group[(size - 1) / 2])
+            .min_by_key(|median| median.abs_diff(own));
+        match nearest {
+            None => Verdict::NoMajority,
+            Some(median) if median.abs_diff(own) <= self.max_drift_ms => Verdict::Confirmed,
+            Some(median) => Verdict::Overruled(median),
+        }
+    }
+}
+
+fn offset(of: u64, from: u64) -> i64 {
+    let signed = |ms| i64::try_from(ms).unwrap_or(i64::MAX);
+    signed(of) - signed(from)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,5 @@
+//! Membership.
+
+pub mod cluster;
+pub mod swim;
+pub mod view;

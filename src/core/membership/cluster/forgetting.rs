@@ -1,0 +1,65 @@
+//! Decisions to forget a member.
+//!
+//! Forgetting only means that no member waits for the node: watermarks advance and tombstones are
+//! collected without it. If the node returns, it takes a later generation, keeps its data, and
+//! repairs as usual. Decisions merge like all membership state, entry by entry.
+
+use serde::{Deserialize, Serialize};
+
+use super::Cluster;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{Generation, Member};
+
+/// A decision also covers generations that began this much later by the decider's clock, because
+/// clocks differ.
+const MARGIN_MS: u64 = 100;
+
+/// A decision to forget a member. Of two about the same member the later one counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Decision {
+    /// The decider's wall clock.
+    pub at: Timestamp,
+    /// The node that decided.
+    pub by: Member,
+    /// True if an operator asked for it, false if the node decided by itself.
+    pub by_operator: bool,
+}
+
+/// The sender of a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stranger {
+    /// The node.
+    pub member: Member,
+    /// Its generation.
+    pub generation: Generation,
+}
+
+impl Cluster {
+    /// Forgets all generations that a member has begun so far, known or not.
+    pub fn forget(&mut self, member: Member, decision: Decision) {
+        let until = Generation::starting(decision.at.ms() + MARGIN_MS, u64::MAX);
+        let standing = self.standings.entry(member).or_default();
+        (standing.generation, standing.forgotten) = (standing.generation.max(until), true);
+        self.decisions.insert(member, decision);
+        self.limit_forgotten();
+    }
+
+    /// Returns the last decision about each member that was ever forgotten.
+    pub fn decisions(&self) -> impl Iterator<Item = (Member, Decision)> + '_ {
+        let decisions = self.decisions.iter();
+        decisions.map(|(member, decision)| (*member, *decision))
+    }
+
+    /// True if the node's generation is forgotten or superseded by a later one.
+    pub fn has_ended(&self, node: Stranger) -> bool {
+        self.forgets(node.member, node.generation) || self.generation(node.member) > node.generation
+    }
+
+    /// True if an operator has forgotten the member and has not added it since. Its address may
+    /// belong to another cluster by now, so no node calls it.
+    pub fn is_retired(&self, member: Member) -> bool {
+        let decision = self.decisions.get(&member);
+        let by_operator = decision.is_some_and(|decision| decision.by_operator);
+        by_operator && !self.has(member) && self.removes(member, Generation::UNKNOWN)
+    }
+}

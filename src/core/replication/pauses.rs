@@ -1,0 +1,41 @@
+//! Whether this process stood still a moment ago: what it finds waiting then may be from before, and its client may have written anew.
+
+use crate::core::Millis;
+
+/// A shorter pause is none, and after so long nothing is left of what had waited.
+const PAUSE_MS: Millis = 1_000;
+
+/// What can be told by heartbeats that come late.
+#[derive(Debug)]
+pub struct Pauses {
+    period: Millis,
+    beaten: Millis,
+    /// When there was one that came late, and how long after the one before.
+    last: Option<(Millis, Millis)>,
+}
+
+impl Pauses {
+    /// Heartbeats come every `period`.
+    pub fn new(period: Millis, now: Millis) -> Self {
+        Self {
+            period,
+            beaten: now,
+            last: None,
+        }
+    }
+
+    /// There is a heartbeat.
+    pub fn beat(&mut self, now: Millis) {
+        let before = std::mem::replace(&mut self.beaten, now);
+        if now - before > PAUSE_MS {
+            self.last = Some((now, now - before));
+        }
+    }
+
+    /// Whether it stood still for longer than that.
+    pub fn stood_still(&self, ms: Millis, now: Millis) -> bool {
+        let still = self.last.filter(|(end, _)| now - end < PAUSE_MS);
+        let still = still.map_or(0, |(_, still)| still);
+        still.max(now - self.beaten) > ms.max(PAUSE_MS) + self.period
+    }
+}

@@ -1,0 +1,121 @@
+//! The safety net: replicas with the same vector clocks compare digests of their values.
+//!
+//! When its clocks have stood still for a second, a replica has its store compute a digest and puts
+//! it in its heartbeats. Two digests are comparable if they have the same [`DigestScope`]. A
+//! difference is reported and starts a full repair, at most once a minute for each peer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Replica;
+use crate::core::Millis;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::membership::cluster::Cluster;
+use crate::core::wire::{Digest, DigestScope};
+
+/// A digest is computed only after the clocks have stood still for this long: under load they would
+/// hardly ever equal a peer's.
+const QUIET_MS: Millis = 1_000;
+
+/// Digests omit values that expire in this period or the next. Replicas whose wall clocks are in
+/// the same period therefore name the same time, which is later than both clocks.
+const PERIOD_MS: u64 = 60_000;
+
+/// The least time between two full repairs with a peer whose digest differs.
+const REPAIR_EVERY_MS: Millis = 60_000;
+
+/// A replica's own digest and the results of comparing it.
+#[derive(Debug, Default)]
+pub(super) struct Comparisons {
+    /// The replica's current scope, and since when it has been the same.
+    scope: Option<(DigestScope, Millis)>,
+    own: Option<Digest>,
+    differing: BTreeSet<Member>,
+    repair_started_at: BTreeMap<Member, Millis>,
+}
+
+impl Comparisons {
+    pub(super) fn own_digest(&self) -> Option<Digest> {
+        self.own
+    }
+
+    /// A repair may change values without changing a clock, which outdates the digest.
+    pub(super) fn discard_own_digest(&mut self) {
+        (self.scope, self.own) = (None, None);
+    }
+
+    pub(super) fn note_repaired(&mut self, peer: Member) {
+        self.differing.remove(&peer);
+    }
+
+    /// Forgets the results for nodes that have restarted or do not share slots with `own` any more.
+    pub(super) fn prune(&mut self, own: Member, before: &Cluster, after: &Cluster) {
+        let peers = after.shard_peers(own);
+        let stays = |peer: &Member| {
+            peers.contains(peer) && before.generation(*peer) == after.generation(*peer)
+        };
+        self.differing.retain(stays);
+        self.repair_started_at.retain(|peer, _| stays(peer));
+    }
+}
+
+impl Replica {
+    /// Returns the scope for which the store is to compute a digest now, if any.
+    pub(super) fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<DigestScope> {
+        // Replicas may differ until a merge has settled.
+        if self.pending_merge().is_some() || !self.unjoined().is_empty() {
+            self.comparisons.discard_own_digest();
+            return None;
+        }
+        let scope = DigestScope {
+            clocks: self.hash_of_clocks(),
+            expiring_before: Timestamp::at((wall_ms / PERIOD_MS + 2) * PERIOD_MS),
+        };
+        let comparisons = &mut self.comparisons;
+        let unchanged = comparisons.scope.filter(|(known, _)| *known == scope);
+        let (_, since) = *comparisons.scope.insert(unchanged.unwrap_or((scope, now)));
+        let is_known = comparisons.own.is_some_and(|own| own.scope == scope);
+        (!is_known && now - since >= QUIET_MS).then_some(scope)
+    }
+
+    fn hash_of_clocks(&self) -> u64 {
+        let hashes = self.range_states.iter().map(|it| {
+            let bytes = postcard::to_stdvec(&(&it.slots, &it.covered.clock));
+            xxh3_64(&bytes.unwrap_or_default())
+        });
+        hashes.fold(0, u64::wrapping_add)
+    }
+
+    /// Takes the digest that the store has computed, unless a repair has outdated it meanwhile.
+    pub fn set_digest(&mut self, digest: Digest) {
+        let scope = self.comparisons.scope.map(|(scope, _)| scope);
+        if scope == Some(digest.scope) {
+            self.comparisons.own = Some(digest);
+        }
+    }
+
+    /// Compares a peer's digest with the own one, if they have the same scope.
+    pub(super) fn compare(&mut self, peer: Member, theirs: Digest, now: Millis) {
+        let comparisons = &mut self.comparisons;
+        let Some(own) = comparisons.own.filter(|own| own.scope == theirs.scope) else {
+            return;
+        };
+        if own == theirs {
+            comparisons.differing.remove(&peer);
+            return;
+        }
+        comparisons.differing.insert(peer);
+        let started_at = comparisons.repair_started_at.get(&peer);
+        if started_at.is_none_or(|at| now - at >= REPAIR_EVERY_MS) {
+            comparisons.repair_started_at.insert(peer, now);
+            self.full_repairs.insert(peer, self.range_states.slots());
+        }
+    }
+
+    /// Returns the peers that have applied the same writes as this replica but hold other values.
+    pub fn differing_peers(&self) -> &BTreeSet<Member> {
+        &self.comparisons.differing
+    }
+}

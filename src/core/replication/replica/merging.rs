@@ -1,0 +1,108 @@
+//! Settles the merge of returning data: a forgotten node, a disk or a snapshot.
+//!
+//! A write that arrives below the watermark may meet its key's tombstone on one replica and miss it
+//! on another, which has collected it already. Both then have the same clock and different values,
+//! which a repair by difference cannot see. So a replica that takes such a write, or makes a full
+//! repair other than a bootstrap, sets its *merge mark*, and repairs pass the mark on. Once the
+//! stable watermark has passed the mark, all replicas cover the same writes. Each replica that
+//! knows the mark then makes one full repair with each other owner of its slots.
+
+use serde::{Deserialize, Serialize};
+
+use super::Replica;
+use super::joining::joined_slots;
+use crate::core::Millis;
+use crate::core::causality::write::Write;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::replication::stability::Heard;
+use crate::core::sharding::placement::slot_of;
+use crate::core::sharding::slots::Slots;
+use crate::core::wire::{Page, Part};
+
+/// The merge marks of a replica. They survive restarts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct MergeMarks {
+    /// The latest mark that the replica has set or received; zero if there is none.
+    pub latest: Timestamp,
+    /// The latest mark whose full repairs the replica has completed.
+    pub settled: Timestamp,
+}
+
+impl Replica {
+    /// Returns the merge mark, if its full repairs are not complete. A settled mark is not passed
+    /// on: a replica that copies settled data has nothing to settle.
+    pub fn pending_merge(&self) -> Option<Timestamp> {
+        let MergeMarks { latest, settled } = self.merge_marks;
+        (latest > settled).then_some(latest)
+    }
+
+    /// Updates the merge mark for a page that is about to be applied and holds only new writes.
+    pub(super) fn note_merge(&mut self, page: &Page, now: Millis) {
+        let mut mark = self.merge_marks.latest.max(page.merge_mark);
+        if page.writes.iter().any(|write| self.is_late(write))
+            || page.parts.iter().any(|part| self.has_missed_deletes(part))
+        {
+            // Watermarks follow the slowest wall clock, so none has reached it yet.
+            let slowest =
+                Timestamp::at(self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now)));
+            let passed = self.stable_watermark().max(self.merge_marks.settled);
+            mark = mark.max(slowest.max(self.promise).max(passed).next());
+        }
+        self.merge_marks.latest = mark;
+    }
+
+    fn is_late(&self, write: &Write) -> bool {
+        let range_state = self.range_states.of(slot_of(&write.key));
+        range_state.is_some_and(|it| write.name().timestamp <= it.covered.watermark.highest())
+    }
+
+    /// True if the peer may have collected tombstones that this replica's data has never met.
+    fn has_missed_deletes(&self, part: &Part) -> bool {
+        self.range_states
+            .within(&part.range_state.slots)
+            .any(|own| {
+                let clock = &own.covered.clock;
+                let is_bootstrap = !own.joined || clock.is_empty();
+                !is_bootstrap && part.has_collected_beyond(clock, &own.slots)
+            })
+    }
+
+    /// Schedules the full repairs of a mark that the stable watermark has passed. Returns true when
+    /// the last of them has completed.
+    pub(super) fn settle_merge(&mut self) -> bool {
+        let own = self.range_states.slots();
+        self.full_repairs.retain(|owner, slots| {
+            *slots = slots.and(&own).and(&self.cluster.slots_of(*owner));
+            self.cluster.has(*owner) && !slots.is_empty()
+        });
+        if let Some(mark) = self.settling.take_if(|_| self.full_repairs.is_empty()) {
+            self.merge_marks.settled = mark;
+            return true;
+        }
+        let is_due = |mark: &Timestamp| *mark <= self.stable_watermark() && self.settling.is_none();
+        if let Some(mark) = self.pending_merge().filter(is_due) {
+            self.settling = Some(mark);
+            let others = self.cluster.members().filter(|it| *it != self.own);
+            self.full_repairs = others.map(|owner| (owner, own.clone())).collect();
+            // A page in flight was read too early to count.
+            self.asking = None;
+        }
+        false
+    }
+
+    /// Returns the slots for which a full repair with this peer is scheduled and possible.
+    pub(super) fn due_in_full(&self, peer: &Heard) -> Slots {
+        let due = self.full_repairs.get(&peer.latest.from.member);
+        due.map_or_else(Slots::none, |due| due.and(&joined_slots(peer)))
+    }
+
+    pub(super) fn note_repaired_in_full(&mut self, peer: Member, slots: &Slots) {
+        if let Some(due) = self.full_repairs.get_mut(&peer) {
+            *due = due.without(slots);
+            if !due.meets(&self.cluster.slots_of(peer)) {
+                self.comparisons.note_repaired(peer);
+            }
+        }
+    }
+}

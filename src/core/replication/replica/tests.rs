@@ -1,0 +1,394 @@
+//! Repairs and merges between a few replicas with their stores. Messages go through their encoding,
+//! so that stable clock parts have to be resolved.
+
+use super::*;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::causality::write::{Content, Value};
+use crate::core::id::Key;
+use crate::core::id::writer::Name;
+use crate::core::sharding::placement::slot_of;
+use crate::core::store::{PageLimits, Store};
+use crate::core::testing::{RULES, member, name, replica, wall};
+use crate::core::wire::{Digest, JoinAnswer, Page, RepairQuery, decode, encode};
+
+const DAY_MS: u64 = 86_400_000;
+
+/// A replica and its store. Monotonic time and wall time are the same.
+struct Node {
+    replica: Replica,
+    store: Store,
+}
+
+fn key(text: &str) -> Key {
+    Key::new(text).unwrap()
+}
+
+fn sent<M: serde::Serialize + serde::de::DeserializeOwned>(message: &M) -> M {
+    decode(&encode(message)).unwrap()
+}
+
+impl Node {
+    /// Member `n` among these others. It has found no peer to bootstrap from.
+    fn empty(n: u16, others: &[u16]) -> Self {
+        let mut replica = replica(n, others);
+        assert_eq!(replica.next_join(10), None);
+        let store = Store::default();
+        Self { replica, store }
+    }
+
+    fn write(&mut self, text: &str, content: Content, now: Millis) -> Name {
+        let written = (self.replica).write(key(text), content, &Metadata::default(), now);
+        let (write, _) = written.unwrap();
+        self.store.apply(write.clone());
+        write.name()
+    }
+
+    fn put(&mut self, text: &str, now: Millis) -> Name {
+        self.write(text, Content::Value(Value::new("1").unwrap()), now)
+    }
+
+    fn keys(&self) -> BTreeSet<String> {
+        let live = self.store.writes();
+        let live = live.filter(|it| it.version.content.value().is_some());
+        live.map(|it| it.key.as_str().to_owned()).collect()
+    }
+
+    fn tick(&mut self, now: Millis) -> Due {
+        let wall = WallTime {
+            support: Support::Majority,
+            ..self.replica.wall_time(now, now)
+        };
+        let due = self.replica.progress(now, wall);
+        self.store.collect(due.collect);
+        self.store.retain_collected(&due.recent_writers);
+        if let Some((scope, slots)) = due.digest.clone() {
+            let hash = self.store.digest(&slots, scope.expiring_before);
+            self.replica.set_digest(Digest { scope, hash });
+        }
+        due
+    }
+
+    fn hear(&mut self, peer: &Self, now: Millis) {
+        let heartbeat = sent(&peer.replica.heartbeat(Status::Serving, wall(now)));
+        let mut cluster = Cluster::clone(self.replica.cluster());
+        cluster.learn(&heartbeat.cluster);
+        let up = cluster.members().collect();
+        self.replica.set_cluster(Arc::new(cluster), up, now);
+        self.replica.hear(Arc::new(heartbeat), now);
+    }
+
+    /// Makes one repair request to `peer`, if one is due, and returns it.
+    fn ask(&mut self, peer: &mut Self, limits: PageLimits, now: Millis) -> Option<RepairQuery> {
+        let (whom, request) = self.replica.next_join(now)?;
+        assert_eq!(whom, peer.replica.own);
+        let response = match peer.replica.asked(sent(&request), now) {
+            RepairPlan::Respond(response) => response,
+            RepairPlan::ReadPage(asked) => JoinAnswer::Page(Page {
+                merge_mark: peer.replica.pending_merge().unwrap_or_default(),
+                ..peer.store.page(asked, limits)
+            }),
+        };
+        let outcome = (self.replica).joined(request.number, Some(sent(&response)), now);
+        if let RepairOutcome::Apply(page, _) = outcome {
+            self.store.take(page);
+        }
+        Some(request.query)
+    }
+
+    /// Hears two heartbeats of `peer` and repairs from it until nothing is due. Returns the requests.
+    fn repair_from(&mut self, peer: &mut Self, now: Millis) -> Vec<RepairQuery> {
+        self.hear(peer, now);
+        self.hear(peer, now);
+        let limits = PageLimits { bytes: 1 << 20 };
+        let requests = std::iter::from_fn(|| self.ask(peer, limits, now));
+        let requests: Vec<RepairQuery> = requests.take(100).collect();
+        assert!(requests.len() < 100, "the repair does not end");
+        requests
+    }
+
+    /// Takes a later generation, in a cluster of these other members.
+    fn renew(&mut self, others: &[u16], now: Millis) {
+        let (own, generation) = (self.replica.own, Generation::starting(10_000 + now, 0));
+        let mut cluster = Cluster::clone(replica(9, others).cluster());
+        cluster.forget(member(9), forgetting());
+        cluster.meet(own, generation);
+        self.replica.renew(generation);
+        (self.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), now);
+    }
+}
+
+fn forgetting() -> crate::core::membership::cluster::Decision {
+    crate::core::membership::cluster::Decision {
+        at: Timestamp::at(5_000),
+        by: member(1),
+        by_operator: false,
+    }
+}
+
+/// Lets all nodes tick and repair from each other for ten rounds. Returns the time afterwards.
+fn run(nodes: &mut [Node], mut now: Millis) -> Millis {
+    for _ in 0..10 {
+        for at in 0..nodes.len() {
+            nodes[at].tick(now);
+            for other in (0..nodes.len()).filter(|other| *other != at) {
+                // Only one peer counts as reachable at a time.
+                now += RULES.silence_ms;
+                let [node, peer] = nodes.get_disjoint_mut([at, other]).unwrap();
+                node.repair_from(peer, now);
+            }
+        }
+    }
+    now
+}
+
+fn set(keys: &[&str]) -> BTreeSet<String> {
+    keys.iter().map(|key| (*key).to_owned()).collect()
+}
+
+/// An empty replica that has asked the other one at 20 ms, and the number of its request.
+fn asking() -> (Replica, u64) {
+    let (mut newcomer, source) = (replica(1, &[2]), Node::empty(2, &[1]));
+    let heartbeat = source.replica.heartbeat(Status::Serving, wall(20));
+    newcomer.hear(Arc::new(heartbeat), 20);
+    let (_, request) = newcomer.next_join(20).unwrap();
+    (newcomer, request.number)
+}
+
+fn is_used(replica: &mut Replica, number: u64, now: Millis) -> bool {
+    let outcome = replica.joined(number, Some(JoinAnswer::Page(Page::default())), now);
+    matches!(outcome, RepairOutcome::Apply(..))
+}
+
+fn newcomer(others: &[u16]) -> Node {
+    Node {
+        replica: replica(1, others),
+        store: Store::default(),
+    }
+}
+
+#[test]
+fn a_replica_serves_once_it_has_what_the_others_have() {
+    let (mut newcomer, mut source) = (newcomer(&[2]), Node::empty(2, &[1]));
+    source.put("x", 15);
+    assert!(!newcomer.replica.has_joined());
+    newcomer.repair_from(&mut source, 20);
+    assert!(newcomer.replica.has_joined());
+    assert_eq!(newcomer.keys(), set(&["x"]));
+}
+
+#[test]
+fn only_the_answer_to_the_last_question_is_used() {
+    let (mut newcomer, first) = asking();
+    newcomer.joined(first, None, 21);
+    let (_, second) = newcomer.next_join(22).unwrap();
+    assert!(!is_used(&mut newcomer, first, 23));
+    assert!(is_used(&mut newcomer, second.number, 23));
+}
+
+#[test]
+fn the_answer_of_a_member_that_has_restarted_since_is_void() {
+    let (mut newcomer, number) = asking();
+    let mut cluster = Cluster::clone(newcomer.cluster());
+    cluster.meet(member(2), Generation::starting(9_000, 0));
+    newcomer.set_cluster(Arc::new(cluster), BTreeSet::new(), 21);
+    assert!(!is_used(&mut newcomer, number, 22));
+}
+
+#[test]
+fn what_the_only_source_had_when_it_died_in_the_middle_of_a_join_is_told_to_be_lost() {
+    let (mut newcomer, mut source) = (newcomer(&[2]), Node::empty(2, &[1]));
+    let mut keys = [key("a"), key("b")];
+    keys.sort_by_key(slot_of);
+    source.put(keys[0].as_str(), 15);
+    let newest = source.put(keys[1].as_str(), 16);
+    newcomer.hear(&source, 20);
+    newcomer.ask(&mut source, PageLimits { bytes: 1 }, 20);
+
+    let alone = replica(1, &[]).cluster;
+    newcomer.replica.set_cluster(alone, BTreeSet::new(), 40);
+    assert_eq!(newcomer.replica.next_join(60), None);
+    newcomer.tick(60);
+    let mut metadata = Metadata::default();
+    metadata.observe(source.store.get(&keys[1]).unwrap());
+    let lost = keys.map(|key| {
+        let admitted = newcomer.replica.admit(Subject::Key(&key), &metadata);
+        admitted.unwrap().lost.get(&newest.stream).copied()
+    });
+    assert_eq!(lost, [None, Some((Timestamp::ZERO, newest.timestamp))]);
+}
+
+#[test]
+fn a_watermark_that_rose_on_an_empty_node_deletes_nothing() {
+    let mut old = Node::empty(1, &[]);
+    let before = old.put("before", 15);
+    old.tick(20);
+    let mut metadata = Metadata::default();
+    metadata.observe(old.store.get(&key("before")).unwrap());
+
+    // This node knows the first one only as a forgotten member, so its watermark passes the write.
+    let mut fresh = Node::empty(2, &[]);
+    let mut cluster = Cluster::clone(fresh.replica.cluster());
+    cluster.forget(member(1), forgetting());
+    (fresh.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), 20);
+    fresh.put("meanwhile", 25);
+    fresh.tick(30);
+    let lost = |node: &Node| node.replica.admit(Subject::Any, &metadata).unwrap().lost;
+    assert!(lost(&fresh).contains_key(&before.stream));
+
+    old.renew(&[], 30);
+    let mut nodes = [old, fresh];
+    run(&mut nodes, 40);
+    for node in &nodes {
+        assert_eq!(node.keys(), set(&["before", "meanwhile"]));
+        assert!(lost(node).is_empty());
+    }
+}
+
+#[test]
+fn a_replica_that_missed_a_collected_tombstone_drops_the_key_and_does_not_spread_it() {
+    let (mut stale, mut deleter) = (newcomer(&[2]), Node::empty(2, &[1]));
+    deleter.put("x", 15);
+    deleter.put("y", 16);
+    stale.repair_from(&mut deleter, 20);
+    deleter.write("x", Content::Tombstone, 25);
+    deleter.store.collect(Timestamp::at(25));
+    deleter.repair_from(&mut stale, 30);
+    stale.repair_from(&mut deleter, 30);
+    assert_eq!((stale.keys(), deleter.keys()), (set(&["y"]), set(&["y"])));
+}
+
+/// Member 3 wrote `x` while it was forgotten. Member 1 deleted `x` later and still has the
+/// tombstone, which member 2 has collected. Both have now taken the old write.
+fn diverged() -> [Node; 3] {
+    let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
+    let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));
+    three.put("x", 15);
+    one.write("x", Content::Tombstone, 20);
+    two.repair_from(&mut one, 25);
+    two.store.collect(Timestamp::at(20));
+    for node in [&mut one, &mut two] {
+        for range_state in node.replica.range_states.iter_mut() {
+            range_state
+                .covered
+                .watermark
+                .raise(member(3), Timestamp::at(30));
+        }
+        node.tick(40);
+        node.repair_from(&mut three, 40);
+    }
+    assert_eq!((one.keys(), two.keys()), (set(&[]), set(&["x"])));
+    [one, two, three]
+}
+
+#[test]
+fn a_write_that_met_its_tombstone_on_only_one_replica_is_settled_by_the_merge_mark() {
+    let mut nodes = diverged();
+    assert!(nodes[1].replica.pending_merge().is_some());
+    run(&mut nodes, 60);
+    for node in &nodes {
+        assert_eq!(
+            (node.keys(), node.replica.pending_merge()),
+            (set(&[]), None)
+        );
+    }
+}
+
+#[test]
+fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica() {
+    let [_, mut two, _] = diverged();
+    let (mark, memory) = (
+        two.replica.pending_merge(),
+        two.replica.memory(Status::Serving, 50),
+    );
+    let next = (member(2), Generation::starting(9_000, 0));
+    let resumed = Replica::resume(&memory, next, memory.cluster.clone(), RULES, 0);
+    assert_eq!(resumed.pending_merge(), mark);
+    let mut newcomer = newcomer(&[2, 3]);
+    newcomer.repair_from(&mut two, 60);
+    assert_eq!(newcomer.replica.pending_merge(), mark);
+}
+
+#[test]
+fn a_bootstrap_fetches_the_stable_clock_in_pages_and_sets_no_merge_mark() {
+    let mut source = Node::empty(2, &[]);
+    for turn in 0..5 {
+        let now = 20 + 10 * turn;
+        source.put("x", now);
+        source.renew(&[], now);
+        source.tick(now + 5);
+    }
+    assert_eq!(source.replica.clock_entries(), 5);
+    let mut newcomer = newcomer(&[2]);
+    let requests = newcomer.repair_from(&mut source, 80);
+    let is_fetch = |query: &&RepairQuery| matches!(query, RepairQuery::StableClock { .. });
+    assert_eq!(requests.iter().filter(is_fetch).count(), 3, "two in a page");
+    assert_eq!(newcomer.replica.clock_entries(), 5);
+    assert_eq!(newcomer.keys(), set(&["x"]));
+    assert_eq!(newcomer.replica.pending_merge(), None);
+}
+
+#[test]
+fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_minute() {
+    let mut nodes = [Node::empty(1, &[2]), Node::empty(2, &[1])];
+    nodes[0].put("x", 15);
+    run(&mut nodes, 20);
+    let [one, two] = &mut nodes;
+    let mut corrupt_and_compare = |text: &str, now: Millis| {
+        let mut stray = crate::core::testing::write_after(1, 1, &[]);
+        (stray.key, Arc::make_mut(&mut stray.version).name) = (key(text), name(1, 2));
+        one.store.apply(stray);
+        one.replica.comparisons.discard_own_digest();
+        for at in [now, now + 1_000] {
+            one.tick(at);
+            two.tick(at);
+        }
+        one.hear(two, now + 1_000);
+        assert_eq!(*one.replica.differing_peers(), [member(2)].into());
+        one.repair_from(two, now + 1_000);
+        (one.keys(), one.replica.differing_peers().len())
+    };
+    assert_eq!(corrupt_and_compare("stray", 1_000), (set(&["x"]), 0));
+    assert_eq!(
+        corrupt_and_compare("again", 3_000),
+        (set(&["again", "x"]), 1)
+    );
+    assert_eq!(corrupt_and_compare("again", 63_000), (set(&["x"]), 0));
+}
+
+#[test]
+fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_its_deadline() {
+    let (mut node, peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
+    let believed = WallTime {
+        support: Support::OwnClock,
+        ..wall(DAY_MS)
+    };
+    assert_eq!(node.replica.progress(20, believed).expire, Timestamp::ZERO);
+    assert_eq!(
+        node.replica.promise,
+        Timestamp::ZERO,
+        "no member has checked it"
+    );
+    node.hear(&peer, 30);
+    assert_eq!(
+        node.replica.progress(30, believed).expire,
+        Timestamp::at(30)
+    );
+    assert_eq!(node.replica.progress(90, believed).expire, Timestamp::ZERO);
+}
+
+#[test]
+fn a_timestamp_far_ahead_of_a_confirmed_clock_hides_no_value() {
+    let mut node = Node::empty(1, &[2, 3]);
+    let time_for = |node: &Node, timestamp| {
+        let metadata = Metadata {
+            timestamp,
+            ..Metadata::default()
+        };
+        node.replica.time_for(&metadata, wall(20))
+    };
+    let plausible = Timestamp::at(2 * RULES.max_drift_ms);
+    assert_eq!(time_for(&node, plausible), plausible);
+    let wrong = node.put("x", DAY_MS).timestamp;
+    assert_eq!(time_for(&node, wrong), Timestamp::at(20));
+}

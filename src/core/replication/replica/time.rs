@@ -1,0 +1,83 @@
+//! The rules that depend on wall time: the closed timestamp, and when values expire.
+//!
+//! Hiding an expired value is reversible and follows the node's own view of time. Removing it is
+//! not, so it needs the other members' clocks: no minority of wrong clocks can remove a value.
+
+use super::Replica;
+use crate::core::Millis;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+
+impl Replica {
+    /// Returns the wall time to go by, given what the node's own clock shows.
+    pub fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
+        self.clock_vote.read(raw_ms, now)
+    }
+
+    /// Returns when the wall time stops being pending at the latest, if it is pending.
+    pub fn wall_time_pending_until(&self) -> Option<Millis> {
+        self.clock_vote.pending_until()
+    }
+
+    /// Lets only the current members vote on the wall time.
+    pub(super) fn update_voters(&mut self, now: Millis) {
+        let members: Vec<Member> = self.cluster.members().collect();
+        self.clock_vote.set_members(&members, now);
+    }
+
+    /// Returns the time at which a request is evaluated: values whose deadline it has reached are
+    /// hidden, and new deadlines count from it. It is not before anything that the client has seen
+    /// or the replica has closed, so a client that saw a key expire never sees that value again.
+    ///
+    /// Two majorities overlap, so the clocks that they confirm are at most twice the drift apart. A
+    /// timestamp further ahead stems from a wrong clock and is ignored.
+    pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
+        let limit = match wall.support {
+            Support::Majority => Timestamp::at(wall.ms.saturating_add(2 * self.rules.max_drift_ms)),
+            Support::OwnClock | Support::Pending => Timestamp::MAX,
+        };
+        let seen = [self.time, self.promise, metadata.timestamp].into_iter();
+        let plausible = seen.filter(|timestamp| *timestamp <= limit);
+        plausible.fold(Timestamp::at(wall.ms), Timestamp::max)
+    }
+
+    /// Advances the closed timestamp to the slowest member's wall clock, less the margin. It never
+    /// goes back, so a clock that no other member has checked does not advance it.
+    pub(super) fn advance_closed_timestamp(&mut self, wall: WallTime) {
+        let mut others = self.cluster.members().filter(|it| *it != self.own);
+        let is_checked = match wall.support {
+            Support::Majority => true,
+            Support::OwnClock => others.all(|it| self.everybody.heard(it, &self.cluster).is_some()),
+            Support::Pending => false,
+        };
+        if is_checked {
+            let closed = self
+                .slowest_clock_ms(wall.ms)
+                .saturating_sub(self.rules.margin_ms);
+            self.promise = self.promise.max(Timestamp::at(closed));
+        }
+    }
+
+    /// Returns the earliest wall time that any member, up or down, has last reported.
+    pub(super) fn slowest_clock_ms(&self, own_ms: u64) -> u64 {
+        let slowest = self.everybody.slowest_clock();
+        slowest.map_or(own_ms, |slowest| slowest.min(own_ms))
+    }
+
+    /// Returns the time up to which expired values may be removed: the stable watermark, or the
+    /// slowest clock of the reachable members if these are a majority.
+    pub(super) fn expired_upto(&self, now: Millis, wall: WallTime) -> Timestamp {
+        if wall.support == Support::Pending {
+            return Timestamp::ZERO;
+        }
+        let peers = self.reachable(now).map(|peer| peer.latest.report.wall_ms);
+        let clocks: Vec<u64> = peers.chain([wall.ms]).collect();
+        let is_majority = 2 * clocks.len() > self.cluster.members().count();
+        let slowest = clocks.into_iter().min().filter(|_| is_majority);
+        // The watermark stays ahead after the clock of a whole cluster has been corrected.
+        let watermark = self.stable_watermark().min(Timestamp::at(wall.ms));
+        watermark.max(Timestamp::at(slowest.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,257 @@
+//! The envelope of every peer call and datagram: cluster, sender and intended receiver.
+//!
+//! Addresses are reused and DNS records go stale, so a message can reach a node that it was not
+//! meant for. A node accepts a message only if it is the named receiver and, where both sides have
+//! a cluster name, the names are equal. Otherwise it responds with a [`Rejection`], which tells the
+//! sender why. A rejection is never answered.
+//!
+//! A packet is the protocol version, a kind byte, and text fields that each start with their length
+//! (two bytes, big-endian). The payload of a message follows its fields unchanged. Addresses travel
+//! as canonical text, so accepting a message compares bytes and neither parses nor allocates.
+//!
+//! The envelope guards against accidents. It does not authenticate the sender.
+
+mod recent;
+#[cfg(test)]
+mod tests;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+pub use self::recent::{Direction, RecentRejections, RejectedPeer};
+use crate::core::id::Address;
+use crate::core::wire::{PROTOCOL, WireError};
+
+const MESSAGE: u8 = 0;
+const REJECTION: u8 = 1;
+
+/// A longer cluster name travels as its beginning and a hash, so that datagrams stay small.
+const CLUSTER_MAX_BYTES: usize = 64;
+/// The longest host name, a colon and a port.
+const ADDRESS_MAX_BYTES: usize = 253 + 6;
+
+/// The most bytes that sealing adds to a payload.
+pub const ENVELOPE_MAX_BYTES: usize = 2 + 3 * 2 + CLUSTER_MAX_BYTES + 2 * ADDRESS_MAX_BYTES;
+
+/// A node as envelopes name it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeIdentity {
+    /// Empty if the cluster has no name.
+    cluster: String,
+    address: String,
+}
+
+/// The contents of a well-formed packet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Opened<'a> {
+    /// The payload of a message for this node.
+    Accepted(&'a [u8]),
+    /// A message for another node or cluster; its payload must not be used.
+    Rejected(Rejection),
+    /// Another node has rejected a message of this node.
+    Returned(Rejection),
+    /// A rejection of some other node's message; it is dropped.
+    Stray,
+}
+
+/// A message that reached the wrong node. Nothing of it was applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rejection {
+    sender: NodeIdentity,
+    /// The address that the message was sent to.
+    intended: String,
+    /// The node that the message reached.
+    reached: NodeIdentity,
+}
+
+/// Why a message was rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RejectionReason {
+    /// Both nodes have a cluster name, and the names differ.
+    Cluster,
+    /// The message names another receiver.
+    Receiver,
+}
+
+impl RejectionReason {
+    /// Its label in the metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Receiver => "receiver",
+        }
+    }
+}
+
+impl NodeIdentity {
+    /// The node at `address`, in a cluster that may have a name.
+    pub fn new(cluster: Option<&str>, address: Address) -> Self {
+        Self {
+            cluster: cluster.map(shortened).unwrap_or_default(),
+            address: address.to_string(),
+        }
+    }
+
+    /// Wraps a payload that this node sends to `receiver`.
+    pub fn seal(&self, receiver: Address, payload: &[u8]) -> Vec<u8> {
+        let fields = [&self.cluster, &self.address, &receiver.to_string()];
+        packet(MESSAGE, &fields, payload)
+    }
+
+    /// Checks a packet that has reached this node.
+    ///
+    /// # Errors
+    /// [`WireError`] if the bytes are no packet of this protocol version.
+    pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<Opened<'a>, WireError> {
+        let (kind, mut fields) = Fields::of(bytes)?;
+        if kind == REJECTION {
+            let rejection = Rejection::decode(bytes)?;
+            return Ok(if rejection.sender == *self {
+                Opened::Returned(rejection)
+            } else {
+                Opened::Stray
+            });
+        }
+        let (cluster, sender, receiver) = (fields.take()?, fields.take()?, fields.take()?);
+        if receiver == self.address.as_bytes() && !conflict(cluster, self.cluster.as_bytes()) {
+            return Ok(Opened::Accepted(fields.0));
+        }
+        Ok(Opened::Rejected(Rejection {
+            sender: Self::from_fields(cluster, sender)?,
+            intended: text(receiver, ADDRESS_MAX_BYTES)?,
+            reached: self.clone(),
+        }))
+    }
+
+    fn from_fields(cluster: &[u8], address: &[u8]) -> Result<Self, WireError> {
+        Ok(Self {
+            cluster: text(cluster, CLUSTER_MAX_BYTES)?,
+            address: text(address, ADDRESS_MAX_BYTES)?,
+        })
+    }
+}
+
+impl Rejection {
+    /// Why the message was rejected. If both reasons apply, the cluster is named.
+    pub fn reason(&self) -> RejectionReason {
+        let (sender, reached) = (&self.sender.cluster, &self.reached.cluster);
+        if conflict(sender.as_bytes(), reached.as_bytes()) {
+            RejectionReason::Cluster
+        } else {
+            RejectionReason::Receiver
+        }
+    }
+
+    /// The packet that reports this rejection to the sender.
+    pub fn encode(&self) -> Vec<u8> {
+        let fields = [
+            &self.sender.cluster,
+            &self.sender.address,
+            &self.intended,
+            &self.reached.cluster,
+            &self.reached.address,
+        ];
+        packet(REJECTION, &fields, &[])
+    }
+
+    /// Reads a packet made by [`Rejection::encode`].
+    ///
+    /// # Errors
+    /// [`WireError`] if the bytes are anything else.
+    pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
+        let (REJECTION, mut fields) = Fields::of(bytes)? else {
+            return Err(malformed("not a rejection"));
+        };
+        let rejection = Self {
+            sender: NodeIdentity::from_fields(fields.take()?, fields.take()?)?,
+            intended: text(fields.take()?, ADDRESS_MAX_BYTES)?,
+            reached: NodeIdentity::from_fields(fields.take()?, fields.take()?)?,
+        };
+        if fields.0.is_empty() {
+            Ok(rejection)
+        } else {
+            Err(malformed("bytes left over"))
+        }
+    }
+}
+
+impl std::fmt::Display for Rejection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (sender, reached) = (&self.sender.address, &self.reached.address);
+        match self.reason() {
+            RejectionReason::Cluster => write!(
+                f,
+                "{sender} belongs to cluster {:?}, but {reached} to cluster {:?}",
+                self.sender.cluster, self.reached.cluster
+            ),
+            RejectionReason::Receiver => write!(
+                f,
+                "{sender} sent it to {}, but it reached {reached}",
+                self.intended
+            ),
+        }
+    }
+}
+
+/// Whether two cluster names keep their nodes apart. A node without a name matches any cluster.
+fn conflict(one: &[u8], other: &[u8]) -> bool {
+    !one.is_empty() && !other.is_empty() && one != other
+}
+
+fn shortened(cluster: &str) -> String {
+    if cluster.len() <= CLUSTER_MAX_BYTES {
+        return cluster.to_owned();
+    }
+    let hash = format!("~{:016x}", xxh3_64(cluster.as_bytes()));
+    let ends = cluster.char_indices().map(|(at, _)| at);
+    let end = ends.take_while(|at| at + hash.len() <= CLUSTER_MAX_BYTES);
+    [&cluster[..end.last().unwrap_or(0)], &hash].concat()
+}
+
+fn packet(kind: u8, fields: &[&String], payload: &[u8]) -> Vec<u8> {
+    let header: usize = fields.iter().map(|field| 2 + field.len()).sum();
+    let mut bytes = Vec::with_capacity(2 + header + payload.len());
+    bytes.extend([PROTOCOL, kind]);
+    for field in fields {
+        debug_assert!(field.len() <= ADDRESS_MAX_BYTES);
+        let length = u16::try_from(field.len()).unwrap_or(u16::MAX);
+        bytes.extend(length.to_be_bytes());
+        bytes.extend_from_slice(field.as_bytes());
+    }
+    bytes.extend_from_slice(payload);
+    bytes
+}
+
+/// The unread part of a packet.
+struct Fields<'a>(&'a [u8]);
+
+impl<'a> Fields<'a> {
+    /// Checks the version, and returns the kind and the rest.
+    fn of(bytes: &'a [u8]) -> Result<(u8, Self), WireError> {
+        match bytes {
+            [PROTOCOL, kind @ (MESSAGE | REJECTION), rest @ ..] => Ok((*kind, Self(rest))),
+            [PROTOCOL, ..] => Err(malformed("no envelope")),
+            _ => Err(WireError::Version(bytes.first().copied())),
+        }
+    }
+
+    fn take(&mut self) -> Result<&'a [u8], WireError> {
+        let split = self.0.split_first_chunk().and_then(|(length, rest)| {
+            rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
+        });
+        let (field, rest) = split.ok_or_else(|| malformed("truncated envelope"))?;
+        self.0 = rest;
+        Ok(field)
+    }
+}
+
+/// Validates a field that will appear in logs and metric labels.
+fn text(field: &[u8], max_bytes: usize) -> Result<String, WireError> {
+    let text = std::str::from_utf8(field).ok();
+    text.filter(|text| text.len() <= max_bytes && !text.contains(char::is_control))
+        .map(str::to_owned)
+        .ok_or_else(|| malformed("invalid name in the envelope"))
+}
+
+fn malformed(detail: &str) -> WireError {
+    WireError::Malformed(detail.to_owned())
+}
