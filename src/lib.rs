@@ -6,7 +6,7 @@
 //! judges recorded histories, `sim`, which runs whole clusters under virtual time and is built for tests alone, and [`verify`], which
 //! drives a running one from outside.
 //!
-//! Comments cite the documents beside the code: *contract §2* is chapter 2 of `docs/http.md`, *mechanism 6* of `docs/mechanism.md`,
+//! Comments cite the documents beside the code: *contract §2* is chapter 2 of `docs/reference/http.md`, *mechanism 6* of `docs/internals/protocol.md`,
 //! and ADR 14 is in `docs/adr/`.
 
 pub mod actors;

@@ -11,7 +11,7 @@
 //! identified by their name. The causal order is the transitive closure of the metadata steps and of
 //! reads-from; with bitsets, a history of 1,000 operations takes about a millisecond.
 //!
-//! `docs/checkers.md` has each check with an example. Absent on purpose: liveness, bounds of time, the size
+//! `docs/internals/checkers.md` has each check with an example. Absent on purpose: liveness, bounds of time, the size
 //! of metadata (these are for whoever runs the cluster), and whether PUT said `created` or `replaced`.
 
 mod bits;

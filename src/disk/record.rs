@@ -1,4 +1,4 @@
-//! The records of the write-ahead log, which docs/storage.md describes.
+//! The records of the write-ahead log, which docs/internals/storage.md describes.
 //!
 //! Directories outlive versions: when a type in a record changes, the record becomes a new kind and
 //! the old kind is still read. `tests/fixtures/` has a directory of each format.

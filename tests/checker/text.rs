@@ -79,7 +79,7 @@ fn a_history_that_cannot_be_is_not_written() {
 
 #[test]
 fn the_examples_of_the_documentation_are_what_is_printed() {
-    let page = include_str!("../../docs/checkers.md");
+    let page = include_str!("../../docs/internals/checkers.md");
     let example = history(&[
         put(1, "x", "a"),
         absent(2, "x", Absence::Initial).after(&[1]),

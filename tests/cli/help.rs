@@ -77,7 +77,7 @@ async fn the_version_is_that_of_the_package() {
 
 #[test]
 fn the_page_of_settings_says_of_each_what_the_help_says() {
-    let page = include_str!("../../docs/settings.md").replace('`', "");
+    let page = include_str!("../../docs/reference/settings.md").replace('`', "");
     for setting in SETTINGS {
         let (flag, variable) = (setting.flag, setting.variable);
         let row = format!("| --{flag} | {variable} | {}", setting.default_text());

@@ -49,6 +49,5 @@ mod shutdown;
 mod start;
 mod status;
 mod stored;
-mod table;
 mod timing;
 mod values;

@@ -19,7 +19,7 @@ const AGAIN: u64 = 1;
 /// What is saved without any key takes room, too.
 const NO_KEY_BYTES: u64 = 512;
 
-/// One change, after its length. The form is that of the data directory (docs/storage.md).
+/// One change, after its length. The form is that of the data directory (docs/internals/storage.md).
 #[derive(Debug, Deserialize)]
 enum Change<'a> {
     /// This is its key's winner.
