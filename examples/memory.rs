@@ -14,8 +14,8 @@ use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::{Content, Value};
 use causet::core::id::Key;
 use causet::core::id::writer::{Generation, Member};
-use causet::core::membership::cluster::Cluster;
-use causet::core::replication::replica::{Replica, Rules};
+use causet::core::membership::cluster::ClusterState;
+use causet::core::replication::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::Store;
 use clap::Parser;
@@ -35,14 +35,14 @@ struct Arguments {
 }
 
 fn replica() -> Replica {
-    let own = Member::at("10.10.0.2:8090".parse().expect("an address"));
-    let generation = Generation::starting(WALL_MS, 0);
-    let cluster = Cluster::new(own, generation, &[own], ShardMap::implicit());
-    let rules = Rules {
+    let own = Member::new("10.10.0.2:8090".parse().expect("an address"));
+    let generation = Generation::new(WALL_MS, 0);
+    let cluster = ClusterState::new(own, generation, &[own], ShardMap::unsharded());
+    let rules = ReplicaConfig {
         margin_ms: 0,
         bootstrap_ms: 0,
         silence_ms: 0,
-        answer_ms: 0,
+        repair_timeout_ms: 0,
         max_drift_ms: 60_000,
         clock_page_entries: 1,
         buffer: BufferLimits {
@@ -58,7 +58,7 @@ fn bytes_each(keys: u64, chained: bool) -> usize {
     let before = ALLOCATED.current_usage();
     let (mut replica, mut store, mut seen) = (replica(), Store::default(), Metadata::default());
     let (number, nothing) = store.begin_index();
-    store.indexed(number, nothing.index());
+    store.install_index(number, nothing.build_index());
     drop(nothing);
     for n in 0..keys {
         let key = Key::new(&format!("{n:020}")).expect("twenty characters");

@@ -16,9 +16,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use causet::sim::batch::Batch;
+use causet::sim::batch::BatchSummary;
 use causet::sim::plan::Plan;
-use causet::sim::run::{Verdict, run};
+use causet::sim::run::{RunReport, run};
 use causet::sim::shrink::shrink;
 use clap::Parser;
 
@@ -77,8 +77,8 @@ struct PlanKind {
 impl PlanKind {
     fn plan(&self, seed: u64) -> Plan {
         let plan = match self.flag() {
-            " --ends" => Plan::with_ends(seed),
-            " --reshard --ends" => Plan::with_reshards_and_ends(seed),
+            " --ends" => Plan::with_lifecycle_faults(seed),
+            " --reshard --ends" => Plan::with_reshards_and_lifecycle_faults(seed),
             " --shards" => Plan::with_shards(seed),
             " --reshard" => Plan::with_reshards(seed),
             _ => Plan::from_seed(seed),
@@ -156,20 +156,20 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
     log::set_max_level(log::LevelFilter::Off);
     let short = shrink(&plan, tries, fails);
     log::set_max_level(level);
-    let shape = &short.shape;
+    let shape = &short.cluster;
     println!(
         "{} nodes, starts {:?} ms, skews {:?} ms",
         shape.nodes, shape.starts_ms, shape.skews_ms
     );
-    println!("{:?}, tight: {}", short.weather, shape.tight);
+    println!("{:?}, tight: {}", short.network, shape.small_limits);
     if let Some(shards) = &shape.shards {
         println!("{shards:?}");
     }
     for fault in &short.faults {
-        println!("  {:>6} ms  {:?}", fault.at_ms, fault.what);
+        println!("  {:>6} ms  {:?}", fault.at_ms, fault.event);
     }
     for request in &short.operations {
-        println!("  {:>6} ms  {:?}", request.at_ms, request.what);
+        println!("  {:>6} ms  {:?}", request.at_ms, request.event);
     }
     let verdict = run(&short, paused);
     println!("{:#?}", verdict.counts);
@@ -184,9 +184,9 @@ fn run_all(arguments: &Arguments) -> ExitCode {
     let threads = arguments.threads.unwrap_or(cores).max(1);
     let (next, stop) = (AtomicU64::new(arguments.from), AtomicBool::new(false));
     let end = arguments.from + arguments.seeds;
-    let (done, verdicts) = mpsc::channel::<(Plan, Verdict)>();
+    let (done, verdicts) = mpsc::channel::<(Plan, RunReport)>();
     let began = tokio::time::Instant::now();
-    let mut batch = Batch::default();
+    let mut batch = BatchSummary::default();
     std::thread::scope(|scope| {
         for _ in 0..threads {
             let (done, next, stop) = (done.clone(), &next, &stop);
@@ -224,7 +224,7 @@ fn run_all(arguments: &Arguments) -> ExitCode {
     finish(&batch, began.elapsed(), threads)
 }
 
-fn report_failure(plan: &Plan, verdict: &Verdict, plans: &str) {
+fn report_failure(plan: &Plan, verdict: &RunReport, plans: &str) {
     if let Some(violation) = verdict.violations.first() {
         println!("seed {}: {}", plan.seed, violation.name);
         println!("  {}", violation.text.replace('\n', "\n  "));
@@ -236,7 +236,7 @@ fn report_failure(plan: &Plan, verdict: &Verdict, plans: &str) {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "figures for a human")]
-fn progress(batch: &Batch, elapsed: Duration, of: u64) {
+fn progress(batch: &BatchSummary, elapsed: Duration, of: u64) {
     let seconds = elapsed.as_secs_f64();
     println!(
         "{:>6.0} s: {} of {of} seeds, {:.1}/s, {:.1} simulated hours, {:.0} simulated seconds per second, {} failed",
@@ -251,14 +251,14 @@ fn progress(batch: &Batch, elapsed: Duration, of: u64) {
     let _ = std::io::stdout().flush();
 }
 
-fn finish(batch: &Batch, elapsed: Duration, threads: usize) -> ExitCode {
+fn finish(batch: &BatchSummary, elapsed: Duration, threads: usize) -> ExitCode {
     progress(batch, elapsed, batch.seeds);
     println!("on {threads} threads; what happened:");
     for (name, count) in batch.kinds.iter().chain(&batch.counts) {
         println!("  {count:>12}  {name}");
     }
     write_summary(batch);
-    let never = batch.never_happened();
+    let never = batch.coverage_gaps();
     for name in &never {
         println!("never happened, so nothing is known about it: {name}");
     }
@@ -270,7 +270,7 @@ fn finish(batch: &Batch, elapsed: Duration, threads: usize) -> ExitCode {
     }
 }
 
-fn write_summary(batch: &Batch) {
+fn write_summary(batch: &BatchSummary) {
     let path = "target/simulation-summary.json";
     let written = serde_json::to_string_pretty(batch)
         .map_err(std::io::Error::other)

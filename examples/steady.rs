@@ -12,7 +12,7 @@
 
 use std::process::ExitCode;
 
-use causet::sim::steady::{Course, Figures, grown, run};
+use causet::sim::steady::{Measurement, SteadyPlan, grown, run};
 use clap::{Parser, Subcommand};
 use peak_alloc::PeakAlloc;
 
@@ -55,8 +55,8 @@ enum What {
 }
 
 impl What {
-    fn course(self, seed: u64) -> Course {
-        let course = Course {
+    fn course(self, seed: u64) -> SteadyPlan {
+        let course = SteadyPlan {
             nodes: 3,
             seed,
             clients: 4,
@@ -64,7 +64,7 @@ impl What {
             request_every_ms: 1_000,
             restart_every_ms: 20_000,
             down_ms: 2_000,
-            count_after: Vec::new(),
+            measure_after: Vec::new(),
             idle_week: false,
         };
         match self {
@@ -75,17 +75,17 @@ impl What {
             } => {
                 let whole = (1..=days / count_days).map(|count| count * count_days);
                 let rest = Some(days).filter(|days| days % count_days > 0);
-                Course {
+                SteadyPlan {
                     keys_each: 100,
                     request_every_ms: every_ms,
                     restart_every_ms: 8 * 3_600_000,
                     down_ms: 60_000,
-                    count_after: whole.chain(rest).map(|day| day * 3).collect(),
+                    measure_after: whole.chain(rest).map(|day| day * 3).collect(),
                     ..course
                 }
             }
-            Self::Restarts { restarts, hasty } => Course {
-                count_after: vec![10, restarts],
+            Self::Restarts { restarts, hasty } => SteadyPlan {
+                measure_after: vec![10, restarts],
                 idle_week: !hasty,
                 ..course
             },
@@ -129,7 +129,7 @@ fn main() -> ExitCode {
         );
     });
     println!();
-    print_table(&outcome.figures);
+    print_table(&outcome.measurements);
     println!("\nwhat happened:");
     for (name, count) in &outcome.counts {
         println!("  {count:>10}  {name}");
@@ -139,8 +139,8 @@ fn main() -> ExitCode {
         fails = true;
         println!("broken: {}: {}", violation.name, violation.text);
     }
-    for (at, later) in outcome.figures.iter().enumerate().skip(1) {
-        for name in grown(&outcome.figures[0], later) {
+    for (at, later) in outcome.measurements.iter().enumerate().skip(1) {
+        for name in grown(&outcome.measurements[0], later) {
             let of = &later.sizes[&name];
             println!("count {}: {name} has grown to {of}", at + 1);
             fails = true;
@@ -154,18 +154,18 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn print_table(figures: &[Figures]) {
+fn print_table(figures: &[Measurement]) {
     let Some(last) = figures.last() else { return };
     let head = |name: &str, cells: Vec<String>| {
         let cells: Vec<String> = cells.iter().map(|cell| format!("{cell:>12}")).collect();
         println!("{name:<52}{}", cells.concat());
     };
-    let day = |f: &Figures| format!("day {:.2}", f.after.as_secs_f64() / 86_400.0);
+    let day = |f: &Measurement| format!("day {:.2}", f.after.as_secs_f64() / 86_400.0);
     head("after", figures.iter().map(day).collect());
-    let restarts = |f: &Figures| f.restarts.to_string();
+    let restarts = |f: &Measurement| f.restarts.to_string();
     head("restarts", figures.iter().map(restarts).collect());
     for name in last.sizes.keys() {
-        let cell = |f: &Figures| f.sizes.get(name).map_or("-".to_owned(), u64::to_string);
+        let cell = |f: &Measurement| f.sizes.get(name).map_or("-".to_owned(), u64::to_string);
         head(name, figures.iter().map(cell).collect());
     }
 }

@@ -12,16 +12,16 @@ mod table;
 mod tests;
 mod validate;
 
-pub use error::{SettingsError, Source};
-pub use table::{Kind, Number, SETTINGS, Setting, Unit};
-pub use validate::{Given, as_meant};
+pub use error::{SettingSource, SettingsError};
+pub use table::{NumberSetting, SETTINGS, Setting, SettingKind, Unit};
+pub use validate::{RawSetting, trim_value};
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
-use crate::core::replication::persistence::Sync;
+use crate::core::replication::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
 
 /// Stands for all origins.
@@ -39,13 +39,13 @@ pub struct Settings {
     /// `SHARD_COUNT`: how many shards the nodes of `view` are dealt to; `None` joins what it finds.
     pub shard_count: Option<usize>,
     /// Links, batches, buffers, joins.
-    pub replication: Replication,
+    pub replication: ReplicationSettings,
     /// Failure detection.
-    pub membership: Membership,
+    pub membership: MembershipSettings,
     /// What clients may use up.
     pub limits: Limits,
     /// What outlives the process.
-    pub storage: Storage,
+    pub storage: StorageSettings,
     /// Origins of web pages whose scripts may ask this replica, as browsers name them, or [`ANY_ORIGIN`].
     pub allowed_origins: Vec<String>,
     /// What is logged, in the filter syntax of `env_logger`: our own events, and what libraries warn of.
@@ -68,10 +68,10 @@ impl Settings {
             },
             view,
             shard_count: None,
-            replication: Replication::default(),
-            membership: Membership::default(),
+            replication: ReplicationSettings::default(),
+            membership: MembershipSettings::default(),
             limits: Limits::default(),
-            storage: Storage::default(),
+            storage: StorageSettings::default(),
             allowed_origins: Vec::new(),
             log: "warn,actix_http=off,causet=info".to_owned(),
         }
@@ -83,8 +83,8 @@ impl Settings {
     /// [`TooFewNodes`] if some shard would have fewer than it must; validated settings never fail.
     pub fn shard_map(&self) -> Result<ShardMap, TooFewNodes> {
         match self.shard_count {
-            None => Ok(ShardMap::implicit()),
-            Some(shards) => ShardMap::first(self.view.iter().copied().map(Member::at), shards),
+            None => Ok(ShardMap::unsharded()),
+            Some(shards) => ShardMap::initial(self.view.iter().copied().map(Member::new), shards),
         }
     }
 }
@@ -95,7 +95,7 @@ fn is_ipv6(address: Address) -> bool {
 
 /// How writes travel between replicas, and how gaps are repaired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Replication {
+pub struct ReplicationSettings {
     /// Time between heartbeats (report and link probe in one). Half of `link_break_ms`.
     pub heartbeat_ms: u64,
     /// Silence after which a link counts as broken: two heartbeats.
@@ -130,7 +130,7 @@ pub struct Replication {
     pub flush_ms: u64,
 }
 
-impl Default for Replication {
+impl Default for ReplicationSettings {
     fn default() -> Self {
         Self {
             heartbeat_ms: 250,
@@ -155,7 +155,7 @@ impl Default for Replication {
 
 /// Failure detection by SWIM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Membership {
+pub struct MembershipSettings {
     /// Every such period one member is probed.
     pub probe_period_ms: u64,
     /// Wait for a direct answer before others are asked to probe. Smaller than the period.
@@ -171,7 +171,7 @@ pub struct Membership {
     pub members_max: usize,
 }
 
-impl Default for Membership {
+impl Default for MembershipSettings {
     fn default() -> Self {
         Self {
             probe_period_ms: 250,
@@ -186,7 +186,7 @@ impl Default for Membership {
 
 /// Where and how a replica saves.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Storage {
+pub struct StorageSettings {
     /// In this directory; `None` keeps everything in memory.
     pub data_dir: Option<PathBuf>,
     /// The cluster's name in lower case. Peers and a directory with another name are refused.
@@ -197,7 +197,7 @@ pub struct Storage {
     pub sync_interval_ms: u64,
 }
 
-impl Default for Storage {
+impl Default for StorageSettings {
     fn default() -> Self {
         Self {
             data_dir: None,
@@ -208,13 +208,13 @@ impl Default for Storage {
     }
 }
 
-impl Storage {
+impl StorageSettings {
     /// When saves are to outlive a power cut.
-    pub fn sync(&self) -> Sync {
+    pub fn sync(&self) -> SyncPolicy {
         match self.sync {
-            SyncMode::Always => Sync::Always,
-            SyncMode::Interval => Sync::Interval(self.sync_interval_ms),
-            SyncMode::Never => Sync::Never,
+            SyncMode::Always => SyncPolicy::Always,
+            SyncMode::Interval => SyncPolicy::Interval(self.sync_interval_ms),
+            SyncMode::Never => SyncPolicy::Never,
         }
     }
 }

@@ -12,8 +12,8 @@ use prometheus::{
     core::{Collector, MetricVec, MetricVecBuilder},
 };
 
-use crate::core::store::Summary;
-use crate::messages::mailbox::Depth;
+use crate::core::store::StoreSummary;
+use crate::messages::mailbox::MailboxDepth;
 
 /// Every counter and gauge of one replica. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ macro_rules! families {
         #[derive(Debug)]
         pub struct Families {
             registry: Registry,
-            mailboxes: Mutex<Vec<(&'static str, Depth)>>,
+            mailboxes: Mutex<Vec<(&'static str, MailboxDepth)>>,
             mailbox_depth: IntGaugeVec,
             directory: OnceLock<PathBuf>,
             $($(#[doc = $help])+ pub $field: $kind,)*
@@ -89,7 +89,7 @@ families! {
     /// Shards that there are.
     shards: IntGauge("causet_shards");
     /// Keys that are kept by others, and held until these have them.
-    keys_left_over: IntGauge("causet_keys_left_over");
+    handoff_keys: IntGauge("causet_keys_left_over");
     /// Writes accepted from clients.
     writes_accepted: IntCounter("causet_writes_accepted_total");
     /// Peers' writes applied after a push.
@@ -125,7 +125,7 @@ families! {
     /// Keys that joins have brought from another replica than the one that wrote them.
     relayed_keys: IntCounter("causet_relayed_keys_total");
     /// Bytes of the answers to joins of other replicas.
-    join_bytes: IntCounter("causet_join_bytes_total");
+    repair_bytes: IntCounter("causet_join_bytes_total");
     /// Replicas in the view, this one included.
     members_up: IntGauge("causet_members_up");
     /// For a member that is waited for, though it is not in the view: the Unix time when this replica missed it.
@@ -141,11 +141,11 @@ families! {
     /// Seconds by which the stamp up to which all members have everything is behind the wall clock. It grows while a member is away.
     stable_age: IntGauge("causet_stable_age_seconds");
     /// 1 while there are as many tombstones as are kept for members that are down, and some member holds them back.
-    tombstones_crowded: IntGauge("causet_tombstones_crowded");
+    tombstones_at_limit: IntGauge("causet_tombstones_crowded");
     /// 1 for the member that holds tombstones back.
     held_back_by: IntGaugeVec("causet_tombstones_held_back_by", &["member"]);
     /// Answers to metadata that named writes which are lost for ever.
-    lost_named: IntCounter("causet_answers_with_lost_writes_total");
+    responses_with_losses: IntCounter("causet_answers_with_lost_writes_total");
     /// Seconds by which a peer's wall clock was seen ahead of the wall clock here, at most.
     clock_ahead: GaugeVec("causet_peer_clock_ahead_seconds", &["peer"]);
     /// Deprecated, since seconds are the usual unit: the same in milliseconds.
@@ -159,7 +159,7 @@ families! {
     /// Bytes that are free where the data directory is.
     directory_free: IntGaugeVec("causet_directory_free_bytes", &[]);
     /// Times this node took a later generation because its own was forgotten or superseded.
-    begun_anew: IntCounter("causet_begun_anew_total");
+    rejoins: IntCounter("causet_begun_anew_total");
     /// Entries in this replica's vector clock: one for each writer that ever wrote to its slots.
     clock_entries: IntGauge("causet_clock_entries");
     /// 1 from the moment that returning data arrives until all owners have been compared in full.
@@ -211,14 +211,14 @@ impl Metrics {
         metrics
     }
 
-    fn mailboxes(&self) -> MutexGuard<'_, Vec<(&'static str, Depth)>> {
+    fn mailboxes(&self) -> MutexGuard<'_, Vec<(&'static str, MailboxDepth)>> {
         // A list that is only appended to is whole even if its holder panicked.
         let lock = self.mailboxes.lock();
         lock.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A mailbox to report the depth of.
-    pub fn watch_mailbox(&self, actor: &'static str, depth: &Depth) {
+    pub fn watch_mailbox(&self, actor: &'static str, depth: &MailboxDepth) {
         self.mailboxes().push((actor, depth.clone()));
     }
 
@@ -237,7 +237,7 @@ impl Metrics {
     }
 
     /// Takes over the store's sizes.
-    pub fn set_store(&self, summary: Summary) {
+    pub fn set_store(&self, summary: StoreSummary) {
         self.keys.set(as_gauge(summary.keys));
         self.tombstones.set(as_gauge(summary.tombstones));
         self.store_bytes.set(as_gauge(summary.bytes));
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn every_family_registers_and_prints() {
         let metrics = Metrics::new();
-        metrics.watch_mailbox("store", &Depth::with_limit(1));
+        metrics.watch_mailbox("store", &MailboxDepth::with_limit(1));
         metrics.keys.set(3);
         let text = metrics.to_text();
         assert!(text.contains("\ncauset_keys 3\n"), "{text}");

@@ -40,17 +40,17 @@ use crate::core::membership::swim::{DATAGRAM_MAX, Identity};
 use crate::core::membership::view::Membership;
 use crate::core::sharding::routing::Topology;
 use crate::core::store::PageLimits;
-use crate::core::wire::envelope::{ENVELOPE_MAX_BYTES, NodeIdentity};
-use crate::disk::{self, Disk, DiskError, Kept};
+use crate::core::wire::envelope::{ENVELOPE_MAX_BYTES, EnvelopeIdentity};
+use crate::disk::{self, Disk, DiskError, RecoveredState};
 use crate::http;
 use crate::http::forward::Forwarder;
 use crate::http::gateway::{Gateway, GatewayParts};
 use crate::http::identity::InboundDatagram;
-use crate::messages::causality::{Await, Drain, Everywhere};
+use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
 use crate::messages::lifecycle::Halt;
-use crate::messages::mailbox::{Depth, Edge, Reply};
-use crate::messages::shown::Shown;
-use crate::messages::view::{Leave, SwimDatagram};
+use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
+use crate::messages::shown::SharedValue;
+use crate::messages::view::{DatagramReceived, Leave};
 use crate::metrics::Metrics;
 use crate::time::{SystemClock, Uptime, WallClock};
 use crate::transport::PeerTransport;
@@ -70,25 +70,25 @@ const DATAGRAM_MAX_BYTES: usize = DATAGRAM_MAX + ENVELOPE_MAX_BYTES + 1;
 
 /// The world around one replica.
 #[derive(Debug)]
-pub struct World {
+pub struct Environment {
     /// The gate to the network.
     pub transport: Rc<dyn PeerTransport>,
     /// Wall time.
-    pub wall: Arc<dyn WallClock>,
+    pub wall_clock: Arc<dyn WallClock>,
     /// All randomness of the replica comes from this.
     pub seed: u64,
     /// What it begins with, if it saves.
-    pub kept: Option<Kept>,
+    pub recovered: Option<RecoveredState>,
 }
 
 /// One running replica: its actors, and the ways in.
 #[derive(Debug)]
 pub struct Node {
-    gateway: Gateway,
+    handle: Gateway,
     transport: Rc<dyn PeerTransport>,
-    datagrams: Edge<SwimDatagram>,
+    datagrams: Edge<DatagramReceived>,
     drain: Edge<Drain>,
-    written: Edge<Await>,
+    written: Edge<AwaitCondition>,
     leave: Edge<Leave>,
     halt: [Edge<Halt>; 4],
     disk: Option<Rc<dyn Disk>>,
@@ -101,18 +101,18 @@ impl Node {
     ///
     /// # Panics
     /// If the settings ask for more shards than there are nodes for; validated ones do not.
-    pub fn start(settings: &Settings, world: World) -> Self {
+    pub fn start(settings: &Settings, world: Environment) -> Self {
         let metrics = Metrics::with_directory(settings.storage.data_dir.as_deref());
         let uptime = Uptime::starting();
         let mut rng = ChaCha8Rng::seed_from_u64(world.seed);
-        let own = Member::at(settings.address);
-        let wall_ms = world.wall.now_ms();
-        let beginning = Beginning::of(world.kept, settings, wall_ms, rng.next_u64());
-        let topology = Shown::new(Topology {
-            own: settings.address,
-            map: beginning.cluster.map().clone(),
+        let own = Member::new(settings.address);
+        let wall_ms = world.wall_clock.now_ms();
+        let beginning = Beginning::of(world.recovered, settings, wall_ms, rng.next_u64());
+        let topology = SharedValue::new(Topology {
+            own_address: settings.address,
+            map: beginning.cluster.active_map().clone(),
             view: settings.view.clone(),
-            silent: Vec::new(),
+            unreachable: Vec::new(),
         });
         // Contexts first, so that every actor can be given edges to every other.
         let causality = Context::<Causality>::new();
@@ -132,7 +132,10 @@ impl Node {
         let (edges, counted) = (graph.of_gateway(), metrics.clone());
         let gateway = Gateway::new(GatewayParts {
             edges,
-            identity: NodeIdentity::new(settings.storage.cluster_name.as_deref(), settings.address),
+            identity: EnvelopeIdentity::new(
+                settings.storage.cluster_name.as_deref(),
+                settings.address,
+            ),
             routes: topology.clone(),
             directory: beginning.id.map(Into::into),
             limits,
@@ -145,22 +148,22 @@ impl Node {
         let transport = gateway.seal(world.transport);
 
         store.run(Store::new(StoreParts {
-            winners: beginning.winners,
+            versions: beginning.winners,
             disk: beginning.disk.clone(),
-            saved: graph.to_causality(),
-            pages: PageLimits {
+            persisted: graph.to_causality(),
+            page_limits: PageLimits {
                 bytes: settings.replication.batch_max_bytes / 4,
             },
             bytes_max: limits.store_max_bytes,
             tombstones_max: limits.tombstones_max,
-            confirm: graph.to_causality(),
-            filled: graph.to_causality(),
-            crowded: graph.to_causality(),
-            digested: graph.to_causality(),
+            condition_met: graph.to_causality(),
+            store_full: graph.to_causality(),
+            tombstones_full: graph.to_causality(),
+            digest_computed: graph.to_causality(),
             metrics: metrics.clone(),
         }));
         let links = PeerLinkParts {
-            rules: link_rules(&settings.replication),
+            config: link_rules(&settings.replication),
             edges: graph.of_links(),
             transport: transport.clone(),
             metrics: metrics.clone(),
@@ -168,7 +171,7 @@ impl Node {
         };
         broadcaster.run(Broadcaster::new(BroadcasterParts {
             start_link: link_starter(links, graph.mail.links.clone()),
-            joined: graph.to_causality(),
+            repair_ended: graph.to_causality(),
             metrics: metrics.clone(),
         }));
         view.run(View::new(ViewParts {
@@ -182,25 +185,25 @@ impl Node {
             ),
             topology,
             uptime,
-            wall: world.wall.clone(),
+            wall: world.wall_clock.clone(),
             transport: transport.clone(),
-            links: graph.to_broadcaster(),
-            called: graph.to_broadcaster(),
-            changed: graph.to_causality(),
-            reported: graph.to_causality(),
+            links_changed: graph.to_broadcaster(),
+            heartbeat_received: graph.to_broadcaster(),
+            view_changed: graph.to_causality(),
+            peer_reported: graph.to_causality(),
             metrics: metrics.clone(),
         }));
         causality.run(Causality::new(CausalityParts {
             own,
             generation: beginning.generation,
             cluster: Arc::new(beginning.cluster),
-            memory: beginning.memory,
+            checkpoint: beginning.memory,
             sync: beginning.disk.is_some().then(|| settings.storage.sync()),
-            rules: causality_rules(settings),
+            config: causality_rules(settings),
             edges: graph.of_causality(),
             metrics,
             uptime,
-            wall: world.wall,
+            wall: world.wall_clock,
         }));
         graph.of_node(gateway, transport, beginning.disk, &settings.replication)
     }
@@ -213,21 +216,21 @@ impl Node {
     }
 
     /// The entrance for clients and peers.
-    pub fn gateway(&self) -> &Gateway {
-        &self.gateway
+    pub fn handle(&self) -> &Gateway {
+        &self.handle
     }
 
     /// The entrance for requests that other nodes may have to answer, in the node's own thread.
-    pub fn forwarder(&self) -> Forwarder {
-        Forwarder::new(self.gateway.clone(), self.transport.clone())
+    pub fn router(&self) -> Forwarder {
+        Forwarder::new(self.handle.clone(), self.transport.clone())
     }
 
     /// Handles an inbound datagram; under overload it is dropped. If it is meant for another node
     /// or cluster, returns the rejection to send back to its source.
-    pub fn datagram(&self, bytes: &Bytes) -> Option<Bytes> {
-        match self.gateway.open_datagram(bytes) {
+    pub fn receive_datagram(&self, bytes: &Bytes) -> Option<Bytes> {
+        match self.handle.open_datagram(bytes) {
             InboundDatagram::Deliver(bytes) => {
-                if self.datagrams.offer(SwimDatagram { bytes }).is_err() {
+                if self.datagrams.offer(DatagramReceived { bytes }).is_err() {
                     log::debug!("a datagram was dropped");
                 }
                 None
@@ -241,10 +244,10 @@ impl Node {
     /// for at most the time set; peers are told, so that they drop this node from their views.
     pub async fn stop(&self) {
         log::info!("draining");
-        self.gateway.stop_forwarding();
+        self.handle.stop_forwarding();
         answered(&self.drain, |reply| Drain { reply }).await;
-        let written = answered(&self.written, |reply| Await {
-            what: Everywhere::Written,
+        let written = answered(&self.written, |reply| AwaitCondition {
+            condition: ClusterCondition::WritesReplicated,
             reply,
         });
         if tokio::time::timeout(self.flush_at_most, written)
@@ -270,16 +273,16 @@ async fn answered<M: Send + 'static>(edge: &Edge<M>, message: impl FnOnce(Reply<
     let _ = answer.await;
 }
 
-fn link_starter(parts: PeerLinkParts, depth: Depth) -> Rc<dyn Fn(Address) -> LinkEdges> {
+fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> Rc<dyn Fn(Address) -> LinkEdges> {
     Rc::new(move |peer| {
         let link = PeerLink::new(peer, parts.clone()).start();
         LinkEdges {
-            beat: Edge::new(&link, &depth),
-            publish: Edge::new(&link, &depth),
-            fetch: Edge::new(&link, &depth),
-            called: Edge::new(&link, &depth),
-            take_batch: Edge::new(&link, &depth),
-            mark: Edge::new(&link, &depth),
+            send_heartbeat: Edge::new(&link, &depth),
+            push_write: Edge::new(&link, &depth),
+            fetch_repair: Edge::new(&link, &depth),
+            heartbeat_received: Edge::new(&link, &depth),
+            receive_batch: Edge::new(&link, &depth),
+            set_removed: Edge::new(&link, &depth),
         }
     })
 }
@@ -301,7 +304,7 @@ pub enum ServeError {
     #[error(
         "{0} is held by another replica, which answers there; give this one an address of its own (SOCKET_ADDRESS)"
     )]
-    Held(Address),
+    AddressInUse(Address),
     /// The HTTP server broke down.
     #[error("the HTTP server failed: {0}")]
     Http(std::io::Error),
@@ -310,7 +313,7 @@ pub enum ServeError {
         "{directory} is that of the replica at {0}, which is up; to move it end that one first, to add a replica give this one an empty directory",
         directory = .1.display()
     )]
-    Copied(Member, PathBuf),
+    DirectoryCopied(Member, PathBuf),
     /// Its data directory cannot be used, or not any more.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -337,7 +340,7 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
         .map_err(failed("TCP"))?;
     let held = own_address::is_held_by_another(&listener, settings.address);
     if held.await.map_err(failed("TCP"))? {
-        return Err(ServeError::Held(settings.address));
+        return Err(ServeError::AddressInUse(settings.address));
     }
     let (disk_failed, disk_failure) = oneshot::channel();
     let kept = open_disk(&settings, disk_failed).await?;
@@ -345,15 +348,15 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     let (socket, sender) = datagram_socket(listen).map_err(failed("UDP"))?;
     let peer_max = peer_message_max(&settings);
     let transport = HttpUdp::new(sender, peer_max);
-    let world = World {
+    let world = Environment {
         transport: Rc::new(transport),
-        wall: Arc::new(SystemClock),
+        wall_clock: Arc::new(SystemClock),
         seed: rand::random(),
-        kept,
+        recovered: kept,
     };
     let connecting = Duration::from_millis(connect_timeout_ms(&settings.replication));
     let node = Rc::new(Node::start(&settings, world));
-    let gateway = node.gateway().clone();
+    let gateway = node.handle().clone();
     let entrance = move || {
         // Each thread has connections of its own to the other nodes.
         let transport = HttpUdp::without_datagrams(peer_max).connecting_within(connecting);
@@ -384,20 +387,20 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
 async fn open_disk(
     settings: &Settings,
     failed: oneshot::Sender<DiskError>,
-) -> Result<Option<Kept>, ServeError> {
+) -> Result<Option<RecoveredState>, ServeError> {
     let Some(path) = &settings.storage.data_dir else {
         return Ok(None);
     };
     let cluster = settings.storage.cluster_name.as_deref();
     let kept = disk::open(path, cluster, SystemClock.now_ms(), rand::random(), failed)?;
-    let before = kept.memory.as_ref().map(|memory| memory.member);
+    let before = kept.checkpoint.as_ref().map(|memory| memory.member);
     let elsewhere = before.filter(|before| before.address() != settings.address);
     if let Some(before) = elsewhere
-        && own_address::is_there(before.address(), &kept.id).await
+        && own_address::is_there(before.address(), &kept.directory_id).await
     {
-        return Err(ServeError::Copied(before, path.clone()));
+        return Err(ServeError::DirectoryCopied(before, path.clone()));
     }
-    let keys = kept.winners.summary().keys;
+    let keys = kept.versions.summary().keys;
     log::info!("{keys} keys from {}", path.display());
     Ok(Some(kept))
 }
@@ -443,7 +446,7 @@ async fn receive_datagrams(socket: UdpSocket, node: Rc<Node>) {
         match socket.recv_from(&mut buffer).await {
             Ok((length, source)) => {
                 let bytes = Bytes::copy_from_slice(&buffer[..length]);
-                if let Some(rejection) = node.datagram(&bytes)
+                if let Some(rejection) = node.receive_datagram(&bytes)
                     && let Err(error) = socket.send_to(&rejection, source).await
                 {
                     log::debug!("datagram to {source}: {error}");

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::{Content, Value, Version, Write};
-use causet::core::id::writer::Name;
+use causet::core::id::writer::WriteId;
 use causet::core::id::{Address, Key};
 use causet::core::sharding::placement::{shard_of, slot_of};
 use causet::core::wire;
@@ -82,10 +82,13 @@ impl Keys {
     fn encoded(&self, n: usize, answer: &str) -> Option<u32> {
         let (_, metadata) = answer.split_once(r#""causal-metadata":"#)?;
         let metadata = Metadata::from_json(metadata.strip_suffix('}')?).ok()?;
-        let (stream, timestamp) = metadata.past.clock.iter().next()?;
+        let (stream, timestamp) = metadata.deps.clock.iter().next()?;
         let version = Version {
-            name: Name { timestamp, stream },
-            past: Arc::default(),
+            id: WriteId {
+                timestamp,
+                writer: stream,
+            },
+            deps: Arc::default(),
             content: Content::Value(Value::new(&self.value)?),
         };
         let write = Write {

@@ -7,12 +7,13 @@ use std::rc::Rc;
 use actix::{Actor, ActorContext, Context, Handler};
 
 use crate::core::id::Address;
-use crate::core::wire::{PushAnswer, PushRefusal};
-use crate::messages::causality::JoinEnded;
+use crate::core::wire::{PushRefusal, PushResponse};
+use crate::messages::causality::RepairFetched;
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
-    Beat, FetchJoin, LinksChanged, MarkRemoved, PeerCalled, Publish, TakeBatch,
+    FetchRepair, HeartbeatReceived, LinksChanged, PushWrite, ReceiveBatch, SendHeartbeat,
+    SetRemoved,
 };
 use crate::metrics::Metrics;
 
@@ -20,17 +21,17 @@ use crate::metrics::Metrics;
 #[derive(Debug, Clone)]
 pub struct LinkEdges {
     /// Send a heartbeat.
-    pub beat: Edge<Beat>,
+    pub send_heartbeat: Edge<SendHeartbeat>,
     /// Push a write.
-    pub publish: Edge<Publish>,
+    pub push_write: Edge<PushWrite>,
     /// Fetch a join.
-    pub fetch: Edge<FetchJoin>,
+    pub fetch_repair: Edge<FetchRepair>,
     /// A heartbeat came in.
-    pub called: Edge<PeerCalled>,
+    pub heartbeat_received: Edge<HeartbeatReceived>,
     /// A batch came in.
-    pub take_batch: Edge<TakeBatch>,
+    pub receive_batch: Edge<ReceiveBatch>,
     /// The peer stands removed, or not.
-    pub mark: Edge<MarkRemoved>,
+    pub set_removed: Edge<SetRemoved>,
 }
 
 /// What a [`Broadcaster`] is made of.
@@ -38,7 +39,7 @@ pub struct BroadcasterParts {
     /// Starts the link to a peer. A link ends when its edges are dropped.
     pub start_link: Rc<dyn Fn(Address) -> LinkEdges>,
     /// To `Causality`: a join could not even be begun.
-    pub joined: Edge<JoinEnded>,
+    pub repair_ended: Edge<RepairFetched>,
     /// Where links count.
     pub metrics: Metrics,
 }
@@ -53,7 +54,7 @@ impl std::fmt::Debug for BroadcasterParts {
 #[derive(Debug)]
 pub struct Broadcaster {
     links: BTreeMap<Address, LinkEdges>,
-    last_beat: Option<Beat>,
+    last_beat: Option<SendHeartbeat>,
     parts: BroadcasterParts,
 }
 
@@ -80,11 +81,11 @@ impl Broadcaster {
             let link = self.links.entry(address).or_insert_with(|| {
                 let link = (self.parts.start_link)(address);
                 if let Some(beat) = &self.last_beat {
-                    link.beat.tell(beat.clone());
+                    link.send_heartbeat.tell(beat.clone());
                 }
                 link
             });
-            link.mark.tell(MarkRemoved { removed });
+            link.set_removed.tell(SetRemoved { removed });
         }
     }
 }
@@ -101,66 +102,66 @@ impl Handler<Mail<LinksChanged>> for Broadcaster {
     }
 }
 
-impl Handler<Mail<Beat>> for Broadcaster {
+impl Handler<Mail<SendHeartbeat>> for Broadcaster {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Beat>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<SendHeartbeat>, _: &mut Context<Self>) {
         let beat = mail.open();
         for link in self.links.values() {
-            link.beat.tell(beat.clone());
+            link.send_heartbeat.tell(beat.clone());
         }
         self.last_beat = Some(beat);
     }
 }
 
-impl Handler<Mail<Publish>> for Broadcaster {
+impl Handler<Mail<PushWrite>> for Broadcaster {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Publish>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
         let publish = mail.open();
-        for peer in &*publish.to {
+        for peer in &*publish.recipients {
             if let Some(link) = self.links.get(peer) {
-                link.publish.tell(publish.clone());
+                link.push_write.tell(publish.clone());
             }
         }
     }
 }
 
-impl Handler<Mail<FetchJoin>> for Broadcaster {
+impl Handler<Mail<FetchRepair>> for Broadcaster {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<FetchJoin>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<FetchRepair>, _: &mut Context<Self>) {
         let fetch = mail.open();
-        match self.links.get(&fetch.from) {
-            Some(link) => link.fetch.tell(fetch),
-            None => self.parts.joined.tell(JoinEnded {
-                from: fetch.from,
-                number: (fetch.request.from.generation, fetch.request.number),
+        match self.links.get(&fetch.peer) {
+            Some(link) => link.fetch_repair.tell(fetch),
+            None => self.parts.repair_ended.tell(RepairFetched {
+                from: fetch.peer,
+                request_id: (fetch.request.from.generation, fetch.request.number),
                 result: Err("it is no member any more".to_owned()),
             }),
         }
     }
 }
 
-impl Handler<Mail<PeerCalled>> for Broadcaster {
+impl Handler<Mail<HeartbeatReceived>> for Broadcaster {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<PeerCalled>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<HeartbeatReceived>, _: &mut Context<Self>) {
         let called = mail.open();
         if let Some(link) = self.links.get(&called.from) {
-            link.called.tell(called);
+            link.heartbeat_received.tell(called);
         }
     }
 }
 
-impl Handler<Mail<TakeBatch>> for Broadcaster {
+impl Handler<Mail<ReceiveBatch>> for Broadcaster {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<TakeBatch>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ReceiveBatch>, _: &mut Context<Self>) {
         let take = mail.open();
-        let unknown = PushAnswer::Refused(PushRefusal::Unknown);
-        match self.links.get(&take.batch.stream.member.address()) {
-            Some(link) => link.take_batch.tell(take),
+        let unknown = PushResponse::Refused(PushRefusal::UnknownSender);
+        match self.links.get(&take.batch.writer.member.address()) {
+            Some(link) => link.receive_batch.tell(take),
             None => drop(take.reply.send(unknown)),
         }
     }

@@ -24,28 +24,28 @@ use crate::core::causality::parking::ParkingLot;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
-use crate::core::membership::cluster::Cluster;
-use crate::core::replication::pauses::Pauses;
-use crate::core::replication::persistence::{Saving, Sync};
-use crate::core::replication::replica::{Memory, Replica, Rules, status_of};
-use crate::core::wire::{self, Status};
-use crate::messages::causality::{AwaitCopies, ClientRequest, Drain, Refusal, SaveDue};
+use crate::core::membership::cluster::ClusterState;
+use crate::core::replication::pauses::PauseDetector;
+use crate::core::replication::persistence::{PersistSchedule, SyncPolicy};
+use crate::core::replication::replica::{Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
+use crate::core::wire::{self, ServingStatus};
+use crate::messages::causality::{AwaitCopies, ClientRefusal, ClientRequest, Drain, PersistTick};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
-use crate::messages::peers::{Beat, FetchJoin, Publish};
+use crate::messages::peers::{FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
-    Acknowledge, ApplyOwn, ApplyWrites, Collect, ComputeDigest, Probe, ReadAll, ReadKey, ReadList,
-    ReadPage, ReadSummary, Release, Save, TakePage,
+    AcknowledgePush, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage,
+    ComputeDigest, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
 };
-use crate::messages::view::{ForgetLongestDown, Joined, MapReady, ViewChanged};
+use crate::messages::view::{BootstrapChanged, ForgetLongestDown, MapReady, ViewChanged};
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::{Uptime, WallClock};
 
 /// Limits and times of [`Causality`].
 #[derive(Debug, Clone, Copy)]
-pub struct CausalityRules {
+pub struct CausalityConfig {
     /// Those of the protocol.
-    pub replica: Rules,
+    pub replica: ReplicaConfig,
     /// Requests parked at once.
     pub parked_max: usize,
     /// Longest wait of a parked request, in milliseconds.
@@ -60,47 +60,47 @@ pub struct CausalityRules {
 #[derive(Debug)]
 pub struct CausalityEdges {
     /// To `Store`.
-    pub apply_own: Edge<ApplyOwn>,
+    pub apply_local_write: Edge<ApplyLocalWrite>,
     /// To `Store`.
-    pub apply: Edge<ApplyWrites>,
+    pub apply_writes: Edge<ApplyWrites>,
     /// To `Store`.
-    pub acknowledge: Edge<Acknowledge>,
+    pub acknowledge_push: Edge<AcknowledgePush>,
     /// To `Store`.
-    pub take: Edge<TakePage>,
+    pub apply_page: Edge<ApplyPage>,
     /// To `Store`.
-    pub read: Edge<ReadKey>,
+    pub read_key: Edge<ReadKey>,
     /// To `Store`.
-    pub probe: Edge<Probe>,
+    pub check_condition: Edge<CheckCondition>,
     /// To `Store`.
-    pub list: Edge<ReadList>,
+    pub read_list: Edge<ReadList>,
     /// To `Store`.
-    pub page: Edge<ReadPage>,
+    pub read_page: Edge<ReadPage>,
     /// To `Store`.
-    pub read_all: Edge<ReadAll>,
+    pub read_snapshot: Edge<ReadSnapshot>,
     /// To `Store`.
-    pub summary: Edge<ReadSummary>,
+    pub read_summary: Edge<ReadSummary>,
     /// To `Store`.
-    pub collect: Edge<Collect>,
+    pub collect_garbage: Edge<CollectGarbage>,
     /// To `Store`.
-    pub release: Edge<Release>,
+    pub release_slots: Edge<ReleaseSlots>,
     /// To `Store`.
-    pub digest: Edge<ComputeDigest>,
+    pub compute_digest: Edge<ComputeDigest>,
     /// To `Store`.
-    pub save: Edge<Save>,
+    pub persist: Edge<Persist>,
     /// To itself.
-    pub save_due: Edge<SaveDue>,
+    pub persist_tick: Edge<PersistTick>,
     /// To `Broadcaster`.
-    pub publish: Edge<Publish>,
+    pub push_write: Edge<PushWrite>,
     /// To `Broadcaster`.
-    pub beat: Edge<Beat>,
+    pub send_heartbeat: Edge<SendHeartbeat>,
     /// To `Broadcaster`.
-    pub fetch: Edge<FetchJoin>,
+    pub fetch_repair: Edge<FetchRepair>,
     /// To `View`.
-    pub joined: Edge<Joined>,
+    pub bootstrap_changed: Edge<BootstrapChanged>,
     /// To `View`.
     pub map_ready: Edge<MapReady>,
     /// To `View`.
-    pub make_room: Edge<ForgetLongestDown>,
+    pub forget_longest_down: Edge<ForgetLongestDown>,
 }
 
 /// What a [`Causality`] is made of.
@@ -111,13 +111,13 @@ pub struct CausalityParts {
     /// The life that it starts.
     pub generation: Generation,
     /// The cluster as its settings have it, or as it knew it.
-    pub cluster: Arc<Cluster>,
+    pub cluster: Arc<ClusterState>,
     /// What it knew when it last saved.
-    pub memory: Option<Memory>,
+    pub checkpoint: Option<ReplicaCheckpoint>,
     /// When its saves are to outlive a power cut, if it saves.
-    pub sync: Option<Sync>,
+    pub sync: Option<SyncPolicy>,
     /// Its limits.
-    pub rules: CausalityRules,
+    pub config: CausalityConfig,
     /// Its neighbours.
     pub edges: CausalityEdges,
     /// Where it counts.
@@ -139,32 +139,32 @@ pub struct Causality {
     /// Requests that wait until the wall time is no longer pending.
     awaiting_time: Vec<ClientRequest>,
     /// The peers that are reported as holding other values.
-    differing: BTreeSet<Member>,
+    differing_peers: BTreeSet<Member>,
     waiters: Waiters,
     /// Clients that want several replicas to have what they have written.
-    copies_awaited: Vec<AwaitCopies>,
+    copy_waiters: Vec<AwaitCopies>,
     removed: bool,
     stopping: bool,
     /// Whether `View` was told that this replica has what there is to have.
-    told_joined: bool,
+    reported_bootstrapped: bool,
     store_full: bool,
     /// Whether there are as many tombstones as are kept for members that are down.
     tombstones_full: bool,
     /// Since when that is so, and some member holds them back.
-    crowded_since: Option<Millis>,
+    tombstones_blocked_since: Option<Millis>,
     /// Who was said to hold tombstones back.
-    holder: Option<Member>,
+    gc_blocker: Option<Member>,
     /// Who is waited for, and not in the view.
-    missed: BTreeSet<Member>,
+    down_members: BTreeSet<Member>,
     /// Those that get this node's writes.
     shard_peers: Arc<BTreeSet<Address>>,
     /// Up to which stamp the store was told to collect.
-    collected: Timestamp,
-    pauses: Pauses,
+    gc_horizon: Timestamp,
+    pauses: PauseDetector,
     /// When parked requests are looked at next; `None` while none is parked.
-    alarm: Option<(Millis, SpawnHandle)>,
+    deadline_timer: Option<(Millis, SpawnHandle)>,
     /// When it saves, if it does.
-    saving: Option<Saving>,
+    persistence: Option<PersistSchedule>,
     parts: CausalityParts,
 }
 
@@ -173,39 +173,39 @@ impl Causality {
     pub fn new(mut parts: CausalityParts) -> Self {
         let (cluster, rules, now) = (
             parts.cluster.clone(),
-            parts.rules.replica,
+            parts.config.replica,
             parts.uptime.now(),
         );
-        let mut replica = match parts.memory.take() {
+        let mut replica = match parts.checkpoint.take() {
             Some(memory) => {
                 Replica::resume(&memory, (parts.own, parts.generation), cluster, rules, now)
             }
             None => Replica::new(parts.own, parts.generation, cluster, rules, now),
         };
         if parts.sync.is_some() {
-            replica.begin_to_save();
+            replica.enable_persistence();
         }
         Self {
             replica,
-            saving: parts.sync.map(|sync| Saving::new(sync, now)),
+            persistence: parts.sync.map(|sync| PersistSchedule::new(sync, now)),
             generation: parts.generation,
-            parking: ParkingLot::new(parts.rules.parked_max),
+            parking: ParkingLot::new(parts.config.parked_max),
             awaiting_time: Vec::new(),
-            differing: BTreeSet::new(),
+            differing_peers: BTreeSet::new(),
             waiters: Waiters::default(),
-            copies_awaited: Vec::new(),
+            copy_waiters: Vec::new(),
             removed: false,
             stopping: false,
-            told_joined: false,
+            reported_bootstrapped: false,
             store_full: false,
             tombstones_full: false,
-            crowded_since: None,
-            holder: None,
-            missed: BTreeSet::new(),
+            tombstones_blocked_since: None,
+            gc_blocker: None,
+            down_members: BTreeSet::new(),
             shard_peers: Arc::default(),
-            collected: Timestamp::ZERO,
-            pauses: Pauses::new(parts.rules.heartbeat_ms, now),
-            alarm: None,
+            gc_horizon: Timestamp::ZERO,
+            pauses: PauseDetector::new(parts.config.heartbeat_ms, now),
+            deadline_timer: None,
             parts,
         }
     }
@@ -214,30 +214,30 @@ impl Causality {
         self.parts.uptime.now()
     }
 
-    fn status(&self) -> Status {
-        status_of(self.replica.has_joined(), self.removed, self.stopping)
+    fn status(&self) -> ServingStatus {
+        status_of(self.replica.is_bootstrapped(), self.removed, self.stopping)
     }
 
     /// Why no client is answered now, if so.
-    fn closed(&self) -> Option<Refusal> {
+    fn status_refusal(&self) -> Option<ClientRefusal> {
         match self.status() {
-            Status::Serving => None,
-            Status::Starting => Some(Refusal::Starting),
-            Status::Removed => Some(Refusal::Removed),
-            Status::Stopping => Some(Refusal::Stopping),
+            ServingStatus::Serving => None,
+            ServingStatus::Starting => Some(ClientRefusal::Starting),
+            ServingStatus::Removed => Some(ClientRefusal::Removed),
+            ServingStatus::Stopping => Some(ClientRefusal::Stopping),
         }
     }
 
     fn heartbeat_tick(&mut self, ctx: &mut Context<Self>) {
-        self.pauses.beat(self.now());
-        self.progress();
-        self.mind_deadlines(ctx);
-        self.save_progress();
-        self.join();
-        self.beat();
-        let period = self.parts.rules.heartbeat_ms;
+        self.pauses.tick(self.now());
+        self.advance_watermarks();
+        self.check_deadlines(ctx);
+        self.persist_progress();
+        self.start_repair();
+        self.send_heartbeat();
+        let period = self.parts.config.heartbeat_ms;
         let period = match self.status() {
-            Status::Starting => period / 2,
+            ServingStatus::Starting => period / 2,
             _ => period,
         };
         let period = Duration::from_millis(period.max(1));
@@ -245,23 +245,25 @@ impl Causality {
     }
 
     /// Says to everybody what this replica has and knows.
-    fn beat(&mut self) {
+    fn send_heartbeat(&mut self) {
         let wall = self.wall_time();
         let heartbeat = wire::encode(&self.replica.heartbeat(self.status(), wall));
-        self.parts.edges.beat.tell(Beat {
+        self.parts.edges.send_heartbeat.tell(SendHeartbeat {
             heartbeat: heartbeat.into(),
         });
     }
 
     /// To be called when the replica may have got what it lacked, or lack something anew.
-    fn mind_joined(&mut self) {
-        let joined = self.replica.has_joined();
-        if std::mem::replace(&mut self.told_joined, joined) != joined {
-            self.parts.edges.joined.tell(Joined { joined });
+    fn report_bootstrap_state(&mut self) {
+        let joined = self.replica.is_bootstrapped();
+        if std::mem::replace(&mut self.reported_bootstrapped, joined) != joined {
+            self.parts.edges.bootstrap_changed.tell(BootstrapChanged {
+                bootstrapped: joined,
+            });
             if joined {
                 log::info!("serving as {}", self.generation_name());
             }
-            self.beat();
+            self.send_heartbeat();
         }
     }
 
@@ -270,8 +272,8 @@ impl Causality {
     }
 
     /// Continues in the later generation that `View` has taken.
-    fn renew(&mut self, generation: Generation) {
-        self.parts.metrics.begun_anew.inc();
+    fn rejoin(&mut self, generation: Generation) {
+        self.parts.metrics.rejoins.inc();
         self.replica.renew(generation);
         self.generation = generation;
     }
@@ -281,7 +283,7 @@ impl Actor for Causality {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
-        self.mind_saving(ctx);
+        self.start_sync_timer(ctx);
         self.heartbeat_tick(ctx);
     }
 }
@@ -290,32 +292,32 @@ impl Handler<Mail<ViewChanged>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ViewChanged>, _: &mut Context<Self>) {
-        let known = mail.open().known;
+        let known = mail.open().membership;
         let metrics = &self.parts.metrics;
         metrics.members_up.set(as_gauge(known.view.len()));
         self.removed = known.removed;
         self.shard_peers = Arc::new(known.shard_peers);
         if known.generation != self.generation {
-            self.renew(known.generation);
+            self.rejoin(known.generation);
         }
         if known.removed {
             self.refuse_parked();
         }
         let is_news = *known.cluster != **self.replica.cluster();
-        let before = self.replica.cluster().map().id();
-        let up = known.view.into_iter().map(Member::at).collect();
+        let before = self.replica.cluster().active_map().id();
+        let up = known.view.into_iter().map(Member::new).collect();
         self.replica.set_cluster(known.cluster, up, self.now());
-        self.note_missed();
-        self.note_map();
-        if self.replica.cluster().map().id() != before {
-            self.move_parked();
+        self.update_down_gauges();
+        self.update_map_gauges();
+        if self.replica.cluster().active_map().id() != before {
+            self.refuse_parked_as_moved();
         }
-        self.mind_joined();
-        self.mind_waiters();
+        self.report_bootstrap_state();
+        self.answer_waiters();
         if is_news {
-            self.save();
+            self.schedule_persist();
             // Who is waited for by this has to hear it soon.
-            self.beat();
+            self.send_heartbeat();
         }
     }
 }
@@ -326,7 +328,7 @@ impl Handler<Mail<Drain>> for Causality {
     fn handle(&mut self, mail: Mail<Drain>, _: &mut Context<Self>) {
         self.stopping = true;
         self.refuse_parked();
-        self.beat();
+        self.send_heartbeat();
         let _ = mail.open().reply.send(());
     }
 }

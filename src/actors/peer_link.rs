@@ -12,14 +12,18 @@ use serde::de::DeserializeOwned;
 
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::replication::link::{Change, LinkRules, Standing};
+use crate::core::replication::link::{LinkChange, LinkRules, LinkState};
 use crate::core::replication::outbox::OutboxLimits;
-use crate::core::replication::peer::{Ended, Flight, Peer, Published, Turn};
-use crate::core::wire::{self, HeartbeatAnswer, JoinAnswer, PushAnswer, WireError};
-use crate::messages::causality::{Copied, Deliver, JoinEnded};
+use crate::core::replication::peer::{
+    LinkTransition, PeerChannel, PublishOutcome, PushEpoch, PushOutcome,
+};
+use crate::core::wire::{self, HeartbeatResponse, PushResponse, RepairResponse, WireError};
+use crate::messages::causality::{DeliverBatch, PushAcknowledged, RepairFetched};
 use crate::messages::mailbox::{Edge, Mail};
-use crate::messages::peers::{Beat, FetchJoin, MarkRemoved, PeerCalled, Publish, TakeBatch};
-use crate::messages::view::{ClusterHeard, LinkTurned};
+use crate::messages::peers::{
+    FetchRepair, HeartbeatReceived, PushWrite, ReceiveBatch, SendHeartbeat, SetRemoved,
+};
+use crate::messages::view::{ClusterReported, ReachabilityChanged};
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::Uptime;
 use crate::transport::{Call, CallError, PeerTransport};
@@ -29,7 +33,7 @@ const HEARTBEATS_MAX: usize = 2;
 
 /// Limits and times of every link.
 #[derive(Debug, Clone, Copy)]
-pub struct PeerLinkRules {
+pub struct PeerLinkConfig {
     /// When a link is broken, settling, steady.
     pub link: LinkRules,
     /// The outbox.
@@ -42,22 +46,22 @@ pub struct PeerLinkRules {
 #[derive(Debug, Clone)]
 pub struct PeerLinkEdges {
     /// A batch came in.
-    pub deliver: Edge<Deliver>,
+    pub deliver: Edge<DeliverBatch>,
     /// The peer has what was pushed to it.
-    pub copied: Edge<Copied>,
+    pub push_acknowledged: Edge<PushAcknowledged>,
     /// A join has ended.
-    pub joined: Edge<JoinEnded>,
+    pub repair_ended: Edge<RepairFetched>,
     /// To `View`: the peer knows another cluster.
-    pub cluster: Edge<ClusterHeard>,
+    pub cluster_reported: Edge<ClusterReported>,
     /// To `View`: the peer has fallen silent, or answers again.
-    pub turned: Edge<LinkTurned>,
+    pub reachability_changed: Edge<ReachabilityChanged>,
 }
 
 /// What a [`PeerLink`] is made of; all but the peer is the same for every link of a node.
 #[derive(Debug, Clone)]
 pub struct PeerLinkParts {
     /// Limits and times.
-    pub rules: PeerLinkRules,
+    pub config: PeerLinkConfig,
     /// To `Causality` and `View`.
     pub edges: PeerLinkEdges,
     /// The gate to the network.
@@ -71,12 +75,12 @@ pub struct PeerLinkParts {
 /// The actor; see the module.
 #[derive(Debug)]
 pub struct PeerLink {
-    peer: Peer,
+    peer: PeerChannel,
     /// The peer's name in the metrics.
     label: String,
     /// Heartbeats that are unanswered now.
     heartbeats: usize,
-    last_beat: Option<Beat>,
+    last_beat: Option<SendHeartbeat>,
     /// Whether it was told that the peer does not understand this replica.
     is_foreign: bool,
     /// Whether the peer answered when `View` was last told.
@@ -87,9 +91,9 @@ pub struct PeerLink {
 impl PeerLink {
     /// A link to `peer` that has not answered yet.
     pub fn new(peer: Address, parts: PeerLinkParts) -> Self {
-        let rules = &parts.rules;
+        let rules = &parts.config;
         Self {
-            peer: Peer::new(peer, rules.link, rules.outbox),
+            peer: PeerChannel::new(peer, rules.link, rules.outbox),
             label: peer.to_string(),
             heartbeats: 0,
             last_beat: None,
@@ -114,8 +118,8 @@ impl PeerLink {
         T: FnOnce(&mut Self, Result<A, String>, &mut Context<Self>) + 'static,
     {
         let timeout = match call {
-            Call::Heartbeat => Duration::from_millis(self.parts.rules.link.break_ms),
-            Call::Push | Call::Join | Call::Forward => self.parts.rules.call_timeout,
+            Call::Heartbeat => Duration::from_millis(self.parts.config.link.break_ms),
+            Call::Push | Call::Join | Call::Forward => self.parts.config.call_timeout,
         };
         let transport = &self.parts.transport;
         let answer = transport.call(self.address(), call, body, timeout);
@@ -169,21 +173,24 @@ impl PeerLink {
 
     fn heartbeat_ended(
         &mut self,
-        answer: Result<HeartbeatAnswer, String>,
+        answer: Result<HeartbeatResponse, String>,
         ctx: &mut Context<Self>,
     ) {
         self.heartbeats -= 1;
         match answer {
-            Ok(HeartbeatAnswer { from, cluster }) => {
-                if let Some(change) = self.peer.answered(from.generation, self.now()) {
+            Ok(HeartbeatResponse { from, cluster }) => {
+                if let Some(change) = self
+                    .peer
+                    .record_heartbeat_response(from.generation, self.now())
+                {
                     self.note_change(change);
                     self.push_next(ctx);
                 }
                 if let Some(cluster) = cluster {
                     self.parts
                         .edges
-                        .cluster
-                        .tell(ClusterHeard { from, cluster });
+                        .cluster_reported
+                        .tell(ClusterReported { from, cluster });
                 }
             }
             Err(error) => log::debug!("heartbeat to {}: {error}", self.address()),
@@ -191,11 +198,11 @@ impl PeerLink {
         self.note_standing();
     }
 
-    fn note_change(&self, change: Change) {
+    fn note_change(&self, change: LinkChange) {
         match change {
-            Change::None => {}
-            Change::Fresh => log::info!("link to {} is up", self.address()),
-            Change::Answering(outage) => {
+            LinkChange::None => {}
+            LinkChange::Fresh => log::info!("link to {} is up", self.address()),
+            LinkChange::Recovered(outage) => {
                 let peer = self.address();
                 log::info!("link to {peer} answers again after {outage} ms");
             }
@@ -204,24 +211,24 @@ impl PeerLink {
 
     fn note_standing(&mut self) {
         let (peer, now) = (self.address(), self.now());
-        let turn = self.peer.look(now);
-        let standing = self.peer.standing(now);
-        self.tell_whether_it_answers(self.peer.answers(now));
+        let turn = self.peer.poll_transition(now);
+        let standing = self.peer.link_state(now);
+        self.tell_whether_it_answers(self.peer.is_reachable(now));
         let state = match standing {
-            Standing::Broken => 0,
-            Standing::Settling => 1,
-            Standing::Steady => 2,
+            LinkState::Broken => 0,
+            LinkState::Settling => 1,
+            LinkState::Steady => 2,
         };
         let gauge = &self.parts.metrics.link_state;
         gauge.with_label_values(&[&self.label]).set(state);
         match turn {
-            Turn::None => {}
-            Turn::Broke => {
+            LinkTransition::None => {}
+            LinkTransition::Broke => {
                 log::info!("link to {peer} is broken");
                 self.parts.transport.disconnect(peer);
                 self.note_outbox();
             }
-            Turn::Steadied => log::info!("link to {peer} is steady"),
+            LinkTransition::Settled => log::info!("link to {peer} is steady"),
         }
     }
 
@@ -229,7 +236,13 @@ impl PeerLink {
     fn tell_whether_it_answers(&mut self, answers: bool) {
         if self.told_answers.replace(answers) != Some(answers) {
             let peer = self.address();
-            self.parts.edges.turned.tell(LinkTurned { peer, answers });
+            self.parts
+                .edges
+                .reachability_changed
+                .tell(ReachabilityChanged {
+                    peer,
+                    reachable: answers,
+                });
         }
     }
 
@@ -237,12 +250,16 @@ impl PeerLink {
 
     fn push_next(&mut self, ctx: &mut Context<Self>) {
         if let Some((flight, batch)) = self.peer.next_push(self.now()) {
-            let (body, stream) = (wire::encode(&batch).into(), batch.stream);
+            let (body, stream) = (wire::encode(&batch).into(), batch.writer);
             self.call(Call::Push, body, ctx, move |link, answer, ctx| {
-                if let Ok(PushAnswer::Admitted(upto)) = answer {
+                if let Ok(PushResponse::Admitted(upto)) = answer {
                     let by = link.address();
-                    let copied = Copied { by, stream, upto };
-                    link.parts.edges.copied.tell(copied);
+                    let copied = PushAcknowledged {
+                        peer: by,
+                        writer: stream,
+                        upto,
+                    };
+                    link.parts.edges.push_acknowledged.tell(copied);
                 }
                 link.push_ended(flight, &answer, ctx);
             });
@@ -252,27 +269,27 @@ impl PeerLink {
 
     fn push_ended(
         &mut self,
-        flight: Flight,
-        answer: &Result<PushAnswer, String>,
+        flight: PushEpoch,
+        answer: &Result<PushResponse, String>,
         ctx: &mut Context<Self>,
     ) {
         self.count_push(answer);
         let answered = answer.as_ref().ok().copied();
-        match self.peer.push_answered(flight, answered, self.now()) {
-            Ended::Late => return,
-            Ended::Admitted(change) => {
+        match self.peer.finish_push(flight, answered, self.now()) {
+            PushOutcome::Stale => return,
+            PushOutcome::Admitted(change) => {
                 self.note_change(change);
                 self.note_standing();
             }
-            Ended::GivenUp => log::debug!("push to {}: {answer:?}", self.address()),
+            PushOutcome::Failed => log::debug!("push to {}: {answer:?}", self.address()),
         }
         self.push_next(ctx);
     }
 
-    fn count_push(&self, answer: &Result<PushAnswer, String>) {
+    fn count_push(&self, answer: &Result<PushResponse, String>) {
         let result = match answer {
-            Ok(PushAnswer::Admitted(_)) => "admitted",
-            Ok(PushAnswer::Refused(refusal)) => refusal.name(),
+            Ok(PushResponse::Admitted(_)) => "admitted",
+            Ok(PushResponse::Refused(refusal)) => refusal.label(),
             Err(_) => "failed",
         };
         let pushes = &self.parts.metrics.pushes;
@@ -281,37 +298,37 @@ impl PeerLink {
 
     fn note_outbox(&self) {
         let gauge = &self.parts.metrics.outbox_writes;
-        let waiting = as_gauge(self.peer.waiting());
+        let waiting = as_gauge(self.peer.backlog());
         gauge.with_label_values(&[&self.label]).set(waiting);
     }
 
     // --- joins ---
 
-    fn fetch(&self, fetch: &FetchJoin, ctx: &mut Context<Self>) {
-        let (from, asked) = (fetch.from, self.now());
+    fn fetch(&self, fetch: &FetchRepair, ctx: &mut Context<Self>) {
+        let (from, asked) = (fetch.peer, self.now());
         let number = (fetch.request.from.generation, fetch.request.number);
-        let joined = &self.parts.edges.joined;
-        if !self.peer.may_join(asked) {
+        let joined = &self.parts.edges.repair_ended;
+        if !self.peer.may_repair(asked) {
             let result = Ok(None);
-            return joined.tell(JoinEnded {
+            return joined.tell(RepairFetched {
                 from,
-                number,
+                request_id: number,
                 result,
             });
         }
         let body = wire::encode(&fetch.request).into();
         self.call(Call::Join, body, ctx, move |link, answer, _| {
             let result = match answer {
-                _ if !link.peer.may_use(asked, link.now()) => {
+                _ if !link.peer.may_use_response(asked, link.now()) => {
                     Err("the link was out for too long meanwhile".to_owned())
                 }
-                Ok(JoinAnswer::Refused(refusal)) => Err(format!("{refusal:?}")),
+                Ok(RepairResponse::Refused(refusal)) => Err(format!("{refusal:?}")),
                 Ok(response) => Ok(Some(response)),
                 Err(error) => Err(error),
             };
-            link.parts.edges.joined.tell(JoinEnded {
+            link.parts.edges.repair_ended.tell(RepairFetched {
                 from,
-                number,
+                request_id: number,
                 result,
             });
         });
@@ -331,34 +348,34 @@ impl Actor for PeerLink {
     }
 }
 
-impl Handler<Mail<Beat>> for PeerLink {
+impl Handler<Mail<SendHeartbeat>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Beat>, ctx: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<SendHeartbeat>, ctx: &mut Context<Self>) {
         self.last_beat = Some(mail.open());
         self.send_heartbeat(ctx);
     }
 }
 
-impl Handler<Mail<PeerCalled>> for PeerLink {
+impl Handler<Mail<HeartbeatReceived>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<PeerCalled>, ctx: &mut Context<Self>) {
-        if self.peer.called(mail.open().generation) {
+    fn handle(&mut self, mail: Mail<HeartbeatReceived>, ctx: &mut Context<Self>) {
+        if self.peer.record_inbound_heartbeat(mail.open().generation) {
             log::info!("{} announced itself", self.address());
             self.send_heartbeat(ctx);
         }
     }
 }
 
-impl Handler<Mail<Publish>> for PeerLink {
+impl Handler<Mail<PushWrite>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Publish>, ctx: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<PushWrite>, ctx: &mut Context<Self>) {
         match self.peer.publish(mail.open().pushed, self.now()) {
-            Published::Skipped => return,
-            Published::Waiting => {}
-            Published::Overflow => {
+            PublishOutcome::Skipped => return,
+            PublishOutcome::Queued => {}
+            PublishOutcome::Overflow => {
                 let peer = &self.label;
                 log::info!("outbox for {peer} is full; it will be repaired by a join");
                 let overflows = &self.parts.metrics.outbox_overflows;
@@ -369,30 +386,30 @@ impl Handler<Mail<Publish>> for PeerLink {
     }
 }
 
-impl Handler<Mail<TakeBatch>> for PeerLink {
+impl Handler<Mail<ReceiveBatch>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<TakeBatch>, _: &mut Context<Self>) {
-        let TakeBatch { batch, reply } = mail.open();
-        match self.peer.refuses_batch(self.now()) {
-            None => self.parts.edges.deliver.tell(Deliver { batch, reply }),
-            Some(refusal) => drop(reply.send(PushAnswer::Refused(refusal))),
+    fn handle(&mut self, mail: Mail<ReceiveBatch>, _: &mut Context<Self>) {
+        let ReceiveBatch { batch, reply } = mail.open();
+        match self.peer.batch_refusal(self.now()) {
+            None => self.parts.edges.deliver.tell(DeliverBatch { batch, reply }),
+            Some(refusal) => drop(reply.send(PushResponse::Refused(refusal))),
         }
     }
 }
 
-impl Handler<Mail<FetchJoin>> for PeerLink {
+impl Handler<Mail<FetchRepair>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<FetchJoin>, ctx: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<FetchRepair>, ctx: &mut Context<Self>) {
         self.fetch(&mail.open(), ctx);
     }
 }
 
-impl Handler<Mail<MarkRemoved>> for PeerLink {
+impl Handler<Mail<SetRemoved>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<MarkRemoved>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<SetRemoved>, _: &mut Context<Self>) {
         self.peer.set_removed(mail.open().removed);
         self.note_outbox();
     }

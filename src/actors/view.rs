@@ -20,16 +20,19 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::membership::swim::DatagramError;
-use crate::core::membership::view::{Effect, Event, Known, Membership, SenderState};
+use crate::core::membership::view::{
+    Membership, MembershipEffect, MembershipEvent, MembershipSnapshot, SenderState,
+};
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::HeartbeatAnswer;
+use crate::core::wire::HeartbeatResponse;
 use crate::messages::causality::PeerReported;
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail, Reply};
-use crate::messages::peers::{LinksChanged, PeerCalled};
+use crate::messages::peers::{HeartbeatReceived, LinksChanged};
 use crate::messages::view::{
-    AddReplica, ChangeMap, ClusterHeard, ForgetLongestDown, Joined, Leave, LinkTurned, MapLearned,
-    MapReady, ReadView, RemoveReplica, ShownTopology, SwimDatagram, TakeHeartbeat, ViewChanged,
+    AddMember, BootstrapChanged, ChangeMap, ClusterReported, DatagramReceived, ForgetLongestDown,
+    Leave, MapLearned, MapReady, ReachabilityChanged, ReadView, ReceiveHeartbeat, RemoveMember,
+    SharedTopology, ViewChanged,
 };
 use crate::metrics::Metrics;
 use crate::time::{Uptime, WallClock};
@@ -44,7 +47,7 @@ pub struct ViewParts {
     /// The membership of a node that starts now.
     pub membership: Membership,
     /// Where it shows what requests are routed by.
-    pub topology: ShownTopology,
+    pub topology: SharedTopology,
     /// The node's monotonic time.
     pub uptime: Uptime,
     /// Times marks.
@@ -52,13 +55,13 @@ pub struct ViewParts {
     /// Sends the datagrams.
     pub transport: Rc<dyn PeerTransport>,
     /// To the broadcaster.
-    pub links: Edge<LinksChanged>,
+    pub links_changed: Edge<LinksChanged>,
     /// To the broadcaster.
-    pub called: Edge<PeerCalled>,
+    pub heartbeat_received: Edge<HeartbeatReceived>,
     /// To causality.
-    pub changed: Edge<ViewChanged>,
+    pub view_changed: Edge<ViewChanged>,
     /// To causality.
-    pub reported: Edge<PeerReported>,
+    pub peer_reported: Edge<PeerReported>,
     /// Where it counts.
     pub metrics: Metrics,
 }
@@ -99,23 +102,23 @@ impl View {
         let (now, wall) = self.times();
         let mut effects = self.parts.membership.tick(now);
         effects.extend(self.parts.membership.forget_overdue(now, wall));
-        effects.extend(self.parts.membership.mind_move(now, wall));
+        effects.extend(self.parts.membership.check_address_change(now, wall));
         self.perform(effects, ctx);
     }
 
-    fn perform(&mut self, effects: Vec<Effect>, ctx: &mut Context<Self>) {
+    fn perform(&mut self, effects: Vec<MembershipEffect>, ctx: &mut Context<Self>) {
         for effect in effects {
             match effect {
-                Effect::Send { to, bytes } => self.parts.transport.datagram(to, bytes),
-                Effect::Log(event) => self.note(event),
-                Effect::Changed(known) => self.tell(known),
+                MembershipEffect::Send { to, bytes } => self.parts.transport.datagram(to, bytes),
+                MembershipEffect::Log(event) => self.note(event),
+                MembershipEffect::Changed(known) => self.tell(known),
             }
         }
         self.show_topology();
         self.set_alarm(ctx);
     }
 
-    fn tell(&mut self, known: Known) {
+    fn tell(&mut self, known: MembershipSnapshot) {
         let links = LinksChanged {
             links: known.links.clone(),
         };
@@ -123,9 +126,11 @@ impl View {
             .retain(|peer| links.links.iter().any(|(link, _)| link == peer));
         if self.told_links.as_ref() != Some(&links) {
             self.told_links = Some(links.clone());
-            self.parts.links.tell(links);
+            self.parts.links_changed.tell(links);
         }
-        self.parts.changed.tell(ViewChanged { known });
+        self.parts
+            .view_changed
+            .tell(ViewChanged { membership: known });
     }
 
     /// Shows what has changed of the ways that requests take.
@@ -134,13 +139,13 @@ impl View {
         let silent = view.iter().filter(|peer| self.silent.contains(peer));
         let shown = self.parts.topology.get();
         let now = Topology {
-            own: shown.own,
-            map: self.parts.membership.cluster().map().clone(),
-            silent: silent.copied().collect(),
+            own_address: shown.own_address,
+            map: self.parts.membership.cluster().active_map().clone(),
+            unreachable: silent.copied().collect(),
             view,
         };
         if *shown != now {
-            self.parts.topology.show(now);
+            self.parts.topology.set(now);
         }
     }
 
@@ -155,15 +160,15 @@ impl View {
         }
     }
 
-    fn note(&mut self, event: Event) {
+    fn note(&mut self, event: MembershipEvent) {
         let now = self.parts.uptime.now();
         match event {
-            Event::Forgets(_, reason) => {
+            MembershipEvent::ForgottenLocally(_, reason) => {
                 let forgotten = &self.parts.metrics.members_forgotten;
-                forgotten.with_label_values(&[reason.name()]).inc();
+                forgotten.with_label_values(&[reason.label()]).inc();
             }
-            Event::NoRoom(_) if now < self.no_room_from => return,
-            Event::NoRoom(_) => self.no_room_from = now + COMPLAIN_EVERY_MS,
+            MembershipEvent::ForgetBlocked(_) if now < self.no_room_from => return,
+            MembershipEvent::ForgetBlocked(_) => self.no_room_from = now + COMPLAIN_EVERY_MS,
             _ => {}
         }
         news::log(event);
@@ -201,11 +206,11 @@ impl Handler<Mail<ReadView>> for View {
     }
 }
 
-impl Handler<Mail<AddReplica>> for View {
+impl Handler<Mail<AddMember>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<AddReplica>, ctx: &mut Context<Self>) {
-        let AddReplica { address, reply } = mail.open();
+    fn handle(&mut self, mail: Mail<AddMember>, ctx: &mut Context<Self>) {
+        let AddMember { address, reply } = mail.open();
         let (now, wall) = self.times();
         let (outcome, effects) = self.parts.membership.add(address, now, wall);
         self.perform(effects, ctx);
@@ -213,11 +218,11 @@ impl Handler<Mail<AddReplica>> for View {
     }
 }
 
-impl Handler<Mail<RemoveReplica>> for View {
+impl Handler<Mail<RemoveMember>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<RemoveReplica>, ctx: &mut Context<Self>) {
-        let RemoveReplica {
+    fn handle(&mut self, mail: Mail<RemoveMember>, ctx: &mut Context<Self>) {
+        let RemoveMember {
             address,
             forget,
             reply,
@@ -233,10 +238,10 @@ impl Handler<Mail<RemoveReplica>> for View {
     }
 }
 
-impl Handler<Mail<SwimDatagram>> for View {
+impl Handler<Mail<DatagramReceived>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<SwimDatagram>, ctx: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<DatagramReceived>, ctx: &mut Context<Self>) {
         let now = self.parts.uptime.now();
         match self.parts.membership.receive(&mail.open().bytes, now) {
             Ok(effects) => self.perform(effects, ctx),
@@ -245,30 +250,30 @@ impl Handler<Mail<SwimDatagram>> for View {
     }
 }
 
-impl Handler<Mail<TakeHeartbeat>> for View {
+impl Handler<Mail<ReceiveHeartbeat>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<TakeHeartbeat>, ctx: &mut Context<Self>) {
-        let TakeHeartbeat { heartbeat, reply } = mail.open();
+    fn handle(&mut self, mail: Mail<ReceiveHeartbeat>, ctx: &mut Context<Self>) {
+        let ReceiveHeartbeat { heartbeat, reply } = mail.open();
         let (now, wall) = self.times();
         let from = heartbeat.from;
         let heard = self
             .parts
             .membership
-            .hear(from, &heartbeat.cluster, now, wall);
+            .merge_peer_state(from, &heartbeat.cluster, now, wall);
         let (sender, effects) = heard;
         self.perform(effects, ctx);
-        self.parts.called.tell(PeerCalled {
+        self.parts.heartbeat_received.tell(HeartbeatReceived {
             from: from.member.address(),
             generation: from.generation,
         });
         let differs = *self.parts.membership.cluster() != *heartbeat.cluster;
-        let answer = HeartbeatAnswer {
-            from: self.parts.membership.stranger(),
+        let answer = HeartbeatResponse {
+            from: self.parts.membership.identity(),
             cluster: differs.then(|| Arc::new(self.parts.membership.cluster().clone())),
         };
         if sender == SenderState::Current {
-            self.parts.reported.tell(PeerReported {
+            self.parts.peer_reported.tell(PeerReported {
                 heartbeat: Arc::new(heartbeat),
             });
         }
@@ -276,13 +281,16 @@ impl Handler<Mail<TakeHeartbeat>> for View {
     }
 }
 
-impl Handler<Mail<ClusterHeard>> for View {
+impl Handler<Mail<ClusterReported>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ClusterHeard>, ctx: &mut Context<Self>) {
-        let ClusterHeard { from, cluster } = mail.open();
+    fn handle(&mut self, mail: Mail<ClusterReported>, ctx: &mut Context<Self>) {
+        let ClusterReported { from, cluster } = mail.open();
         let (now, wall) = self.times();
-        let (_, effects) = self.parts.membership.hear(from, &cluster, now, wall);
+        let (_, effects) = self
+            .parts
+            .membership
+            .merge_peer_state(from, &cluster, now, wall);
         self.perform(effects, ctx);
     }
 }
@@ -291,18 +299,23 @@ impl Handler<Mail<ForgetLongestDown>> for View {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ForgetLongestDown>, ctx: &mut Context<Self>) {
-        let crowded_ms = mail.open().crowded_ms;
+        let crowded_ms = mail.open().over_limit_ms;
         let (now, wall) = self.times();
-        let effects = self.parts.membership.make_room(crowded_ms, now, wall);
+        let effects = self
+            .parts
+            .membership
+            .forget_longest_down(crowded_ms, now, wall);
         self.perform(effects, ctx);
     }
 }
 
-impl Handler<Mail<Joined>> for View {
+impl Handler<Mail<BootstrapChanged>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Joined>, _: &mut Context<Self>) {
-        self.parts.membership.set_joined(mail.open().joined);
+    fn handle(&mut self, mail: Mail<BootstrapChanged>, _: &mut Context<Self>) {
+        self.parts
+            .membership
+            .set_bootstrapped(mail.open().bootstrapped);
     }
 }
 
@@ -311,7 +324,7 @@ impl Handler<Mail<MapReady>> for View {
 
     fn handle(&mut self, mail: Mail<MapReady>, ctx: &mut Context<Self>) {
         let now = self.parts.uptime.now();
-        let effects = self.parts.membership.put_in_force(mail.open().id, now);
+        let effects = self.parts.membership.activate_map(mail.open().id, now);
         self.perform(effects, ctx);
     }
 }
@@ -328,11 +341,14 @@ impl Handler<Mail<ChangeMap>> for View {
     }
 }
 
-impl Handler<Mail<LinkTurned>> for View {
+impl Handler<Mail<ReachabilityChanged>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<LinkTurned>, _: &mut Context<Self>) {
-        let LinkTurned { peer, answers } = mail.open();
+    fn handle(&mut self, mail: Mail<ReachabilityChanged>, _: &mut Context<Self>) {
+        let ReachabilityChanged {
+            peer,
+            reachable: answers,
+        } = mail.open();
         if answers {
             self.silent.remove(&peer);
         } else {
@@ -347,7 +363,7 @@ impl Handler<Mail<MapLearned>> for View {
 
     fn handle(&mut self, mail: Mail<MapLearned>, ctx: &mut Context<Self>) {
         let now = self.parts.uptime.now();
-        let effects = self.parts.membership.learn_map(&mail.open().map, now);
+        let effects = self.parts.membership.merge_map(&mail.open().map, now);
         self.perform(effects, ctx);
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::HashSet;
 
 use super::bits::Bits;
-use super::facts::Facts;
+use super::facts::TracedHistory;
 use super::graph::{self, Graph};
 use super::order::CausalOrder;
 use super::reads::without_forgiven;
@@ -15,7 +15,7 @@ use super::report::{Guarantee, Kind, Violation};
 use super::story;
 
 /// Causality and the conflict order together, in ranks.
-pub(super) struct Conflicts {
+pub(super) struct ConflictOrder {
     /// By rank: what immediately precedes it.
     before: Graph,
     /// By rank of a write: its readers, without those that were found stale.
@@ -24,9 +24,13 @@ pub(super) struct Conflicts {
     pub(super) steps: u64,
 }
 
-impl Conflicts {
+impl ConflictOrder {
     /// The conflict order; `stale` reads (nodes) have been reported and imply nothing.
-    pub(super) fn of(facts: &Facts<'_>, order: &CausalOrder, stale: &HashSet<usize>) -> Self {
+    pub(super) fn new(
+        facts: &TracedHistory<'_>,
+        order: &CausalOrder,
+        stale: &HashSet<usize>,
+    ) -> Self {
         let count = order.node.len();
         let mut readers = vec![Vec::new(); count];
         for (rank, node) in order.node.iter().enumerate() {
@@ -56,14 +60,14 @@ impl Conflicts {
     }
 
     /// One violation for each of the (disjoint, shortest) cycles.
-    pub(super) fn cycles(&self, facts: &Facts<'_>, order: &CausalOrder) -> Vec<Violation> {
+    pub(super) fn cycles(&self, facts: &TracedHistory<'_>, order: &CausalOrder) -> Vec<Violation> {
         if self.steps == 0 || graph::topological(&self.before).is_some() {
             return Vec::new();
         }
         let cycles = graph::cycles(&self.before);
         cycles
             .iter()
-            .map(|cycle| self.tell(facts, order, cycle))
+            .map(|cycle| self.cycle_violation(facts, order, cycle))
             .collect()
     }
 
@@ -95,24 +99,32 @@ impl Conflicts {
         self.readers[later].iter().copied().find(seen)
     }
 
-    fn tell(&self, facts: &Facts<'_>, order: &CausalOrder, cycle: &[usize]) -> Violation {
+    fn cycle_violation(
+        &self,
+        facts: &TracedHistory<'_>,
+        order: &CausalOrder,
+        cycle: &[usize],
+    ) -> Violation {
         let mut ranks = Vec::new();
         let mut lines = Vec::new();
         let mut link = "";
         let next = cycle.iter().cycle().skip(1);
         for (rank, next) in cycle.iter().zip(next) {
             ranks.push(*rank);
-            lines.push((link, facts.line(order.node[*rank])));
+            lines.push((link, facts.describe(order.node[*rank])));
             link = match self.witness(order, *rank, *next) {
                 None => story::link(order, *rank, *next),
                 Some(read) => {
                     ranks.push(read);
-                    lines.push(("was in the causal past of", facts.line(order.node[read])));
+                    lines.push((
+                        "was in the causal past of",
+                        facts.describe(order.node[read]),
+                    ));
                     "which saw this win over it:"
                 }
             };
         }
-        lines.push((link, facts.line(order.node[cycle[0]])));
+        lines.push((link, facts.describe(order.node[cycle[0]])));
         Violation {
             kind: Kind::CyclicCf,
             guarantee: self.guarantee(order, cycle),
@@ -139,7 +151,12 @@ impl Conflicts {
 
 /// The writes that readers of `write` had in their past when they saw it, those alone that causality does not
 /// order already.
-fn losers(facts: &Facts<'_>, order: &CausalOrder, write: usize, reads: &[usize]) -> Vec<usize> {
+fn losers(
+    facts: &TracedHistory<'_>,
+    order: &CausalOrder,
+    write: usize,
+    reads: &[usize],
+) -> Vec<usize> {
     let mut seen = Bits::new(order.node.len());
     for read in reads {
         seen.add_all(&order.past[*read]);

@@ -8,15 +8,15 @@ use super::report::{Kind, Violation};
 
 /// Where a read got its answer from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ReadSource {
     /// The state before every write.
     Initial,
     /// The write that is this node.
     Write(usize),
     /// Absent, and the answer does not say why.
-    Unnamed,
+    Unspecified,
     /// Nowhere: reported already, and nothing more follows from it.
-    Unsound,
+    Invalid,
 }
 
 /// What a node does to its key.
@@ -27,7 +27,7 @@ pub(super) enum Role {
     /// Removes it.
     Delete,
     /// Reads it.
-    Read(Source),
+    Read(ReadSource),
 }
 
 /// An operation that is part of the causal order: a read that was answered, or a write that was not refused.
@@ -47,14 +47,14 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn writes(&self) -> bool {
+    pub(super) fn is_write(&self) -> bool {
         !matches!(self.role, Role::Read(_))
     }
 }
 
 /// A history, its reads traced.
 #[derive(Debug)]
-pub(super) struct Facts<'h> {
+pub(super) struct TracedHistory<'h> {
     pub(super) history: &'h History,
     pub(super) nodes: Vec<Node>,
     /// Names of the keys by number.
@@ -63,19 +63,19 @@ pub(super) struct Facts<'h> {
     /// The PUTs by value, refused ones only where there is no other.
     values: HashMap<&'h str, usize>,
     /// Places in the history by id.
-    places: HashMap<OperationId, usize>,
+    positions: HashMap<OperationId, usize>,
     /// Nodes by place in the history.
     node_at: Vec<Option<usize>>,
     /// Acknowledged writes (nodes) by identity, and nodes of deletes that only reads name.
     identities: HashMap<&'h str, usize>,
 }
 
-impl<'h> Facts<'h> {
+impl<'h> TracedHistory<'h> {
     /// Traces the reads; what is wrong with them is added to `violations`.
     ///
     /// # Errors
     /// The history cannot be: nothing can be concluded from it but this.
-    pub(super) fn gather(
+    pub(super) fn new(
         history: &'h History,
         violations: &mut Vec<Violation>,
     ) -> Result<Self, Vec<Violation>> {
@@ -85,19 +85,19 @@ impl<'h> Facts<'h> {
             keys: Vec::new(),
             key_numbers: HashMap::new(),
             values: HashMap::new(),
-            places: HashMap::new(),
+            positions: HashMap::new(),
             node_at: Vec::with_capacity(history.operations.len()),
             identities: HashMap::new(),
         };
         let mut malformed = Vec::new();
         for (place, operation) in history.operations.iter().enumerate() {
-            facts.take(place, operation, &mut malformed);
+            facts.add_operation(place, operation, &mut malformed);
         }
         if !malformed.is_empty() {
             return Err(malformed);
         }
-        facts.name_writes(violations);
-        facts.adopt_anonymous_deletes();
+        facts.index_identities(violations);
+        facts.match_anonymous_deletes();
         for node in 0..facts.nodes.len() {
             if let Some(violation) = facts.trace(node) {
                 violations.push(violation);
@@ -113,12 +113,12 @@ impl<'h> Facts<'h> {
     }
 
     /// The node of the PUT that wrote `value`, with its key; `None` if nobody did, or if all who tried were refused.
-    pub(super) fn writer(&self, value: &str) -> Option<usize> {
+    pub(super) fn put_of_value(&self, value: &str) -> Option<usize> {
         self.node_at[*self.values.get(value)?]
     }
 
     /// The node of the write with this identity.
-    pub(super) fn identified(&self, identity: &str) -> Option<usize> {
+    pub(super) fn write_with_identity(&self, identity: &str) -> Option<usize> {
         self.identities.get(identity).copied()
     }
 
@@ -131,7 +131,7 @@ impl<'h> Facts<'h> {
     /// value, and before its write was applied, another DELETE was. Nothing but such another one, which it neither
     /// knew nor can have been known to, makes it write; its answer's metadata then names its own write, not the other.
     pub(super) fn may_have_deleted(&self, node: usize) -> bool {
-        self.nodes[node].role == Role::Read(Source::Unnamed)
+        self.nodes[node].role == Role::Read(ReadSource::Unspecified)
             && self.operation(node).is_some_and(|o| {
                 o.action == Action::Delete && o.outcome == Outcome::Absent(Absence::Unnamed)
             })
@@ -151,12 +151,12 @@ impl<'h> Facts<'h> {
     }
 
     /// Takes the node for the write that it was found to be.
-    pub(super) fn has_deleted(&mut self, node: usize) {
+    pub(super) fn mark_as_delete(&mut self, node: usize) {
         self.nodes[node].role = Role::Delete;
     }
 
     /// Whether the node is a write that the caller gave up for lost.
-    pub(super) fn forgiven(&self, node: usize) -> bool {
+    pub(super) fn is_excused(&self, node: usize) -> bool {
         let forgiven = &self.history.forgiven;
         !forgiven.is_empty()
             && self
@@ -171,7 +171,7 @@ impl<'h> Facts<'h> {
     }
 
     /// One line about a node.
-    pub(super) fn line(&self, node: usize) -> String {
+    pub(super) fn describe(&self, node: usize) -> String {
         match self.operation(node) {
             Some(operation) => operation.to_string(),
             None => format!(
@@ -181,12 +181,17 @@ impl<'h> Facts<'h> {
         }
     }
 
-    fn take(&mut self, place: usize, operation: &'h Operation, malformed: &mut Vec<Violation>) {
+    fn add_operation(
+        &mut self,
+        place: usize,
+        operation: &'h Operation,
+        malformed: &mut Vec<Violation>,
+    ) {
         let mut wrong = |what: String| malformed.push(report(Kind::Malformed, &[operation], &what));
-        if !fits(&operation.action, &operation.outcome) {
+        if !outcome_fits(&operation.action, &operation.outcome) {
             wrong("this answer does not fit the request".to_owned());
         }
-        if self.places.insert(operation.id, place).is_some() {
+        if self.positions.insert(operation.id, place).is_some() {
             wrong("an operation before it has the same number".to_owned());
         }
         if let Action::Put { value } = &operation.action {
@@ -200,7 +205,7 @@ impl<'h> Facts<'h> {
         }
         let mut parents = Vec::with_capacity(operation.parents.len());
         for parent in &operation.parents {
-            match self.places.get(parent).filter(|parent| **parent < place) {
+            match self.positions.get(parent).filter(|parent| **parent < place) {
                 None => wrong(format!("its parent {parent} does not stand before it")),
                 Some(found) if !self.history.operations[*found].outcome.gives_metadata() => {
                     wrong(format!("its parent {parent} gave no metadata"));
@@ -208,11 +213,11 @@ impl<'h> Facts<'h> {
                 Some(found) => parents.extend(self.node_at[*found]),
             }
         }
-        let node = self.node(place, operation, parents);
+        let node = self.add_node(place, operation, parents);
         self.node_at.push(node);
     }
 
-    fn node(
+    fn add_node(
         &mut self,
         place: usize,
         operation: &'h Operation,
@@ -226,7 +231,7 @@ impl<'h> Facts<'h> {
         let role = match (&operation.action, operation.may_write()) {
             (Action::Put { .. }, true) => Role::Put,
             (_, true) => Role::Delete,
-            (_, false) if operation.outcome.gives_metadata() => Role::Read(Source::Unnamed),
+            (_, false) if operation.outcome.gives_metadata() => Role::Read(ReadSource::Unspecified),
             (_, false) => return None,
         };
         self.nodes.push(Node {
@@ -238,7 +243,7 @@ impl<'h> Facts<'h> {
         Some(self.nodes.len() - 1)
     }
 
-    fn name_writes(&mut self, violations: &mut Vec<Violation>) {
+    fn index_identities(&mut self, violations: &mut Vec<Violation>) {
         for node in 0..self.nodes.len() {
             let Some(operation) = self.operation(node) else {
                 continue;
@@ -263,7 +268,7 @@ impl<'h> Facts<'h> {
 
     /// Reads may name deletes whose answer was lost, or did not tell its identity. Each such DELETE made one write at
     /// most, so as many names as there are such DELETEs of that key can be right.
-    fn adopt_anonymous_deletes(&mut self) {
+    fn match_anonymous_deletes(&mut self) {
         let mut anonymous: Vec<Vec<usize>> = vec![Vec::new(); self.keys.len()];
         let mut unclaimed: Vec<Vec<&'h str>> = vec![Vec::new(); self.keys.len()];
         let mut seen = HashSet::new();
@@ -283,18 +288,18 @@ impl<'h> Facts<'h> {
             match (names.as_slice(), anonymous[key].as_slice()) {
                 ([name], [only]) => {
                     self.identities.insert(name, *only);
-                    self.has_deleted(*only);
+                    self.mark_as_delete(*only);
                 }
                 (names, candidates) => {
                     for name in names.iter().take(candidates.len()) {
-                        self.adopt(key, name);
+                        self.add_inferred_delete(key, name);
                     }
                 }
             }
         }
     }
 
-    fn adopt(&mut self, key: usize, name: &'h str) {
+    fn add_inferred_delete(&mut self, key: usize, name: &'h str) {
         self.identities.insert(name, self.nodes.len());
         self.nodes.push(Node {
             operation: None,
@@ -311,10 +316,10 @@ impl<'h> Facts<'h> {
         };
         let operation = self.operation(node)?;
         let (source, violation) = match &operation.outcome {
-            Outcome::Absent(Absence::Initial) => (Source::Initial, None),
+            Outcome::Absent(Absence::Initial) => (ReadSource::Initial, None),
             Outcome::Found { value } => self.trace_value(node, operation, value),
             Outcome::Absent(Absence::By(name)) => self.trace_delete(node, operation, name),
-            _ => (Source::Unnamed, None),
+            _ => (ReadSource::Unspecified, None),
         };
         self.nodes[node].role = Role::Read(source);
         violation
@@ -325,9 +330,9 @@ impl<'h> Facts<'h> {
         node: usize,
         read: &Operation,
         value: &str,
-    ) -> (Source, Option<Violation>) {
+    ) -> (ReadSource, Option<Violation>) {
         let wrong = |kind, operations: &[&Operation], what: &str| {
-            (Source::Unsound, Some(report(kind, operations, what)))
+            (ReadSource::Invalid, Some(report(kind, operations, what)))
         };
         let Some(place) = self.values.get(value) else {
             return wrong(Kind::ThinAirRead, &[read], &format!("nobody wrote {value}"));
@@ -346,7 +351,7 @@ impl<'h> Facts<'h> {
                 );
                 wrong(Kind::ForeignRead, &[put, read], &what)
             }
-            Some(writer) => (Source::Write(writer), None),
+            Some(writer) => (ReadSource::Write(writer), None),
         }
     }
 
@@ -355,11 +360,11 @@ impl<'h> Facts<'h> {
         node: usize,
         read: &Operation,
         name: &str,
-    ) -> (Source, Option<Violation>) {
+    ) -> (ReadSource, Option<Violation>) {
         let wrong = |kind, operations: &[&Operation], what: &str| {
-            (Source::Unsound, Some(report(kind, operations, what)))
+            (ReadSource::Invalid, Some(report(kind, operations, what)))
         };
-        let Some(writer) = self.identified(name) else {
+        let Some(writer) = self.write_with_identity(name) else {
             let what = format!("no DELETE of {} is, or can be, {name}", read.key);
             return wrong(Kind::ThinAirRead, &[read], &what);
         };
@@ -372,11 +377,11 @@ impl<'h> Facts<'h> {
             let what = format!("{name} deleted another key than {}", read.key);
             return wrong(Kind::ForeignRead, &involved, &what);
         }
-        (Source::Write(writer), None)
+        (ReadSource::Write(writer), None)
     }
 }
 
-fn fits(action: &Action, outcome: &Outcome) -> bool {
+fn outcome_fits(action: &Action, outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Refused | Outcome::Unknown => true,
         Outcome::Acknowledged { .. } => *action != Action::Get,

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashSet};
 
 use super::bits::Bits;
-use super::conflicts::Conflicts;
-use super::facts::{Facts, Role, Source};
+use super::conflicts::ConflictOrder;
+use super::facts::{ReadSource, Role, TracedHistory};
 use super::history::{Absence, Held, Outcome};
 use super::order::CausalOrder;
 use super::reads::without_forgiven;
@@ -14,7 +14,7 @@ use super::story;
 const ABSENT: Held = Held::Absent(Absence::Unnamed);
 
 /// Reports where two replicas differ, key by key; counts the cells compared.
-pub(super) fn divergence(facts: &Facts<'_>, counts: &mut Counts) -> Vec<Violation> {
+pub(super) fn divergence(facts: &TracedHistory<'_>, counts: &mut Counts) -> Vec<Violation> {
     let states = &facts.history.final_states;
     let mut keys: Vec<&str> = states
         .iter()
@@ -55,15 +55,15 @@ fn agree(a: &Held, b: &Held) -> bool {
 }
 
 /// Checks every different thing that some replica held for a key against the writes of that key.
-pub(super) fn finals(
-    facts: &Facts<'_>,
+pub(super) fn check_final_values(
+    facts: &TracedHistory<'_>,
     order: &CausalOrder,
-    conflicts: &Conflicts,
+    conflicts: &ConflictOrder,
 ) -> Vec<Violation> {
     if facts.history.final_states.is_empty() {
         return Vec::new();
     }
-    let shown = shown(facts);
+    let shown = confirmed_writes(facts);
     let mut violations = Vec::new();
     let mut held_by_key: BTreeMap<&str, Vec<(&str, &Held)>> = BTreeMap::new();
     for state in &facts.history.final_states {
@@ -82,14 +82,14 @@ pub(super) fn finals(
     }
     for (key, cells) in held_by_key {
         for (replica, held) in cells {
-            let cell = Cell {
+            let cell = FinalCell {
                 facts,
                 order,
                 conflicts,
-                shown: &shown,
+                confirmed: &shown,
                 key,
                 replica,
-                held,
+                value: held,
             };
             violations.extend(cell.check());
         }
@@ -98,11 +98,11 @@ pub(super) fn finals(
 }
 
 /// Writes (nodes) that are known to have happened: acknowledged, or read.
-fn shown(facts: &Facts<'_>) -> HashSet<usize> {
+fn confirmed_writes(facts: &TracedHistory<'_>) -> HashSet<usize> {
     let mut shown = HashSet::new();
     for (index, node) in facts.nodes.iter().enumerate() {
         match node.role {
-            Role::Read(Source::Write(writer)) => {
+            Role::Read(ReadSource::Write(writer)) => {
                 shown.insert(writer);
             }
             Role::Put | Role::Delete => {
@@ -120,31 +120,34 @@ fn shown(facts: &Facts<'_>) -> HashSet<usize> {
 }
 
 /// What one replica held for one key.
-struct Cell<'a, 'h> {
-    facts: &'a Facts<'h>,
+struct FinalCell<'a, 'h> {
+    facts: &'a TracedHistory<'h>,
     order: &'a CausalOrder,
-    conflicts: &'a Conflicts,
-    shown: &'a HashSet<usize>,
+    conflicts: &'a ConflictOrder,
+    confirmed: &'a HashSet<usize>,
     key: &'a str,
     replica: &'a str,
-    held: &'a Held,
+    value: &'a Held,
 }
 
-impl Cell<'_, '_> {
+impl FinalCell<'_, '_> {
     fn check(&self) -> Option<Violation> {
         let Some(key) = self.facts.key(self.key) else {
-            let nothing = matches!(self.held, Held::Absent(Absence::Initial | Absence::Unnamed));
+            let nothing = matches!(
+                self.value,
+                Held::Absent(Absence::Initial | Absence::Unnamed)
+            );
             return (!nothing).then(|| self.thin_air("nobody wrote to that key"));
         };
-        let writer = match self.held {
-            Held::Value(value) => self.facts.writer(value),
-            Held::Absent(Absence::By(name)) => self.facts.identified(name),
+        let writer = match self.value {
+            Held::Value(value) => self.facts.put_of_value(value),
+            Held::Absent(Absence::By(name)) => self.facts.write_with_identity(name),
             Held::Absent(Absence::Initial) => return self.lost_all(key),
             Held::Absent(Absence::Unnamed) => return self.lost_unless_deleted(key),
         };
-        let is_value = matches!(self.held, Held::Value(_));
+        let is_value = matches!(self.value, Held::Value(_));
         match writer {
-            None if !is_value && self.anonymous_delete(key) => None,
+            None if !is_value && self.has_anonymous_delete(key) => None,
             None => Some(self.thin_air("nobody wrote that")),
             Some(w) if self.facts.nodes[w].key != key => {
                 Some(self.thin_air("that was written to another key"))
@@ -157,31 +160,31 @@ impl Cell<'_, '_> {
     }
 
     /// Whether some DELETE of the key never told its identity, so that the one held may be it.
-    fn anonymous_delete(&self, key: usize) -> bool {
+    fn has_anonymous_delete(&self, key: usize) -> bool {
         let mut nodes = self.facts.nodes.iter().enumerate();
         nodes.any(|(index, node)| node.key == key && self.facts.is_anonymous_delete(index))
     }
 
     /// The writes of the key that happened and are not forgiven, in ranks.
-    fn standing(&self, key: usize) -> Bits {
+    fn required_writes(&self, key: usize) -> Bits {
         let mut writes = self.order.writes[key].clone();
-        writes.retain(|w| self.shown.contains(&self.order.node[w]));
+        writes.retain(|w| self.confirmed.contains(&self.order.node[w]));
         without_forgiven(self.facts, self.order, &mut writes);
         writes
     }
 
     fn overwritten(&self, key: usize, held: usize) -> Option<Violation> {
-        let mut causally = self.standing(key);
+        let mut causally = self.required_writes(key);
         causally.keep_all(&self.order.future[held]);
         if let Some(by) = causally.highest() {
             let path = self.order.path(held, by, false);
             let told = story::chain(self.facts, self.order, &path);
             return Some(self.lost(by, &path, "which comes after it", &told));
         }
-        let mut seen_to_win = self.standing(key);
+        let mut seen_to_win = self.required_writes(key);
         seen_to_win.keep_all(&self.conflicts.later_writes(self.order, held, key));
         let by = seen_to_win.highest()?;
-        let lines = [held, by].map(|rank| ("", self.facts.line(self.order.node[rank])));
+        let lines = [held, by].map(|rank| ("", self.facts.describe(self.order.node[rank])));
         Some(self.lost(
             by,
             &[held, by],
@@ -191,7 +194,7 @@ impl Cell<'_, '_> {
     }
 
     fn lost_all(&self, key: usize) -> Option<Violation> {
-        let by = self.standing(key).highest()?;
+        let by = self.required_writes(key).highest()?;
         let told = story::chain(self.facts, self.order, &[by]);
         Some(self.lost(by, &[by], "which was acknowledged or read", &told))
     }
@@ -199,7 +202,7 @@ impl Cell<'_, '_> {
     /// Absence will do if nothing stands, or if some delete (whether known to have happened or not) is not
     /// overwritten.
     fn lost_unless_deleted(&self, key: usize) -> Option<Violation> {
-        let standing = self.standing(key);
+        let standing = self.required_writes(key);
         let mut deletes = self.order.deletes[key].iter();
         if deletes.any(|rank| !self.order.future[rank].meets(&standing)) {
             return None;
@@ -211,7 +214,7 @@ impl Cell<'_, '_> {
         let lost = story::version(self.facts, self.order.node[by]);
         let what = format!(
             "at quiet, {} held {} for {}, not {lost}, {how}{told}",
-            self.replica, self.held, self.key
+            self.replica, self.value, self.key
         );
         violation(
             Kind::LostWrite,
@@ -223,7 +226,7 @@ impl Cell<'_, '_> {
     fn thin_air(&self, why: &str) -> Violation {
         let what = format!(
             "at quiet, {} held {} for {}: {why}",
-            self.replica, self.held, self.key
+            self.replica, self.value, self.key
         );
         violation(Kind::ThinAirFinal, Vec::new(), what)
     }

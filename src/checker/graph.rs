@@ -37,7 +37,7 @@ pub(super) fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
     let mut graph = graph.clone();
     let mut found = Vec::new();
     while found.len() < CYCLES_MAX {
-        strip(&mut graph);
+        remove_sources(&mut graph);
         let shortest = (0..graph.len())
             .filter_map(|n| cycle_through(&graph, n))
             .min_by_key(Vec::len);
@@ -51,7 +51,7 @@ pub(super) fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
 }
 
 /// Takes away, as often as that is possible, what has nothing before it.
-fn strip(graph: &mut Graph) {
+fn remove_sources(graph: &mut Graph) {
     loop {
         let gone: Vec<bool> = graph.iter().map(Vec::is_empty).collect();
         let mut changed = false;

@@ -29,7 +29,7 @@ pub mod text;
 
 use std::collections::HashSet;
 
-use facts::{Facts, Role, Source};
+use facts::{ReadSource, Role, TracedHistory};
 use order::CausalOrder;
 
 pub use history::{Absence, Action, FinalState, Held, History, Operation, OperationId, Outcome};
@@ -51,7 +51,7 @@ const ABSENCE_ROUNDS: usize = 4;
 pub fn check(history: &History) -> Report {
     let mut report = Report::default();
     count_operations(history, &mut report.counts);
-    let mut facts = match Facts::gather(history, &mut report.violations) {
+    let mut facts = match TracedHistory::new(history, &mut report.violations) {
         Ok(facts) => facts,
         Err(malformed) => {
             report.violations = malformed;
@@ -74,22 +74,22 @@ pub fn check(history: &History) -> Report {
 }
 
 /// The causal order, with all absent reads settled that can be.
-fn causal_order(facts: &mut Facts<'_>) -> Result<CausalOrder, Vec<Vec<usize>>> {
-    let mut order = CausalOrder::of(facts)?;
+fn causal_order(facts: &mut TracedHistory<'_>) -> Result<CausalOrder, Vec<Vec<usize>>> {
+    let mut order = CausalOrder::new(facts)?;
     for _ in 0..ABSENCE_ROUNDS {
-        if !reads::settle_absences(facts, &order) {
+        if !reads::resolve_absences(facts, &order) {
             break;
         }
-        order = CausalOrder::of(facts)?;
+        order = CausalOrder::new(facts)?;
     }
     Ok(order)
 }
 
-fn check_order(facts: &Facts<'_>, order: &CausalOrder, report: &mut Report) {
+fn check_order(facts: &TracedHistory<'_>, order: &CausalOrder, report: &mut Report) {
     report.counts.causal_pairs = order.past.iter().map(|past| past.len() as u64).sum();
-    let stale = reads::stale(facts, order, &mut report.counts);
+    let stale = reads::stale_reads(facts, order, &mut report.counts);
     let stale_nodes: HashSet<usize> = stale.iter().map(|(node, _)| *node).collect();
-    let conflicts = conflicts::Conflicts::of(facts, order, &stale_nodes);
+    let conflicts = conflicts::ConflictOrder::new(facts, order, &stale_nodes);
     report.counts.conflict_steps = conflicts.steps;
     report
         .violations
@@ -97,10 +97,10 @@ fn check_order(facts: &Facts<'_>, order: &CausalOrder, report: &mut Report) {
     report.violations.extend(conflicts.cycles(facts, order));
     report
         .violations
-        .extend(finals::finals(facts, order, &conflicts));
+        .extend(finals::check_final_values(facts, order, &conflicts));
 }
 
-fn causal_cycle(facts: &Facts<'_>, cycle: &[usize]) -> Violation {
+fn causal_cycle(facts: &TracedHistory<'_>, cycle: &[usize]) -> Violation {
     let around = cycle.iter().chain(cycle.first());
     let links: Vec<_> = around
         .scan(None, |earlier: &mut Option<usize>, node| {
@@ -110,7 +110,7 @@ fn causal_cycle(facts: &Facts<'_>, cycle: &[usize]) -> Violation {
                 Some(_) if by_metadata => "its metadata was used by",
                 Some(_) => "was read by",
             };
-            Some((link, facts.line(*node)))
+            Some((link, facts.describe(*node)))
         })
         .collect();
     Violation {
@@ -136,12 +136,12 @@ fn count_operations(history: &History, counts: &mut Counts) {
     }
 }
 
-fn count_steps(facts: &Facts<'_>, counts: &mut Counts) {
+fn count_steps(facts: &TracedHistory<'_>, counts: &mut Counts) {
     counts.keys = facts.keys.len() as u64;
     let mut read_unknown = HashSet::new();
     for node in &facts.nodes {
         counts.metadata_steps += node.parents.len() as u64;
-        if let Role::Read(Source::Write(writer)) = node.role {
+        if let Role::Read(ReadSource::Write(writer)) = node.role {
             counts.reads_from += 1;
             let unknown = |o: &Operation| o.outcome == Outcome::Unknown;
             if facts.operation(writer).is_none_or(unknown) {

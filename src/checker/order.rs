@@ -4,7 +4,7 @@
 //! causal past of a node lies below it, and the highest rank of any set is one of its maximal members.
 
 use super::bits::Bits;
-use super::facts::{Facts, Role, Source};
+use super::facts::{ReadSource, Role, TracedHistory};
 use super::graph::{self, Graph};
 
 /// Why one node precedes another.
@@ -40,7 +40,7 @@ impl CausalOrder {
     ///
     /// # Errors
     /// The causal cycles, each as nodes of which every one precedes the next, and the last the first.
-    pub(super) fn of(facts: &Facts<'_>) -> Result<Self, Vec<Vec<usize>>> {
+    pub(super) fn new(facts: &TracedHistory<'_>) -> Result<Self, Vec<Vec<usize>>> {
         let steps: Vec<Vec<(usize, Step)>> =
             (0..facts.nodes.len()).map(|n| steps(facts, n)).collect();
         let graph: Graph = steps
@@ -61,10 +61,10 @@ impl CausalOrder {
                 .collect()
         };
         let before: Vec<Vec<(usize, Step)>> = node.iter().map(ranked).collect();
-        let (past, future) = close(&before);
+        let (past, future) = transitive_closure(&before);
         let mut writes = vec![Bits::new(node.len()); facts.keys.len()];
         for (position, n) in node.iter().enumerate() {
-            if facts.nodes[*n].writes() {
+            if facts.nodes[*n].is_write() {
                 writes[facts.nodes[*n].key].insert(position);
             }
         }
@@ -83,7 +83,7 @@ impl CausalOrder {
 
     /// A DELETE that was answered with "absent" has written only if there is another one of that key which neither
     /// precedes it nor follows it.
-    fn possible_deletes(&self, facts: &Facts<'_>) -> Vec<Bits> {
+    fn possible_deletes(&self, facts: &TracedHistory<'_>) -> Vec<Bits> {
         let mut deletes = vec![Bits::new(self.node.len()); facts.keys.len()];
         for (rank, n) in self.node.iter().enumerate() {
             if facts.nodes[*n].role == Role::Delete || facts.may_have_deleted(*n) {
@@ -150,24 +150,24 @@ impl CausalOrder {
     }
 
     /// The rank that the read at `rank` reads from; `None` for a write, and for reads from no write.
-    pub(super) fn source(&self, facts: &Facts<'_>, rank: usize) -> Option<usize> {
+    pub(super) fn source(&self, facts: &TracedHistory<'_>, rank: usize) -> Option<usize> {
         match facts.nodes[self.node[rank]].role {
-            Role::Read(Source::Write(writer)) => Some(self.rank[writer]),
+            Role::Read(ReadSource::Write(writer)) => Some(self.rank[writer]),
             _ => None,
         }
     }
 }
 
-fn steps(facts: &Facts<'_>, node: usize) -> Vec<(usize, Step)> {
+fn steps(facts: &TracedHistory<'_>, node: usize) -> Vec<(usize, Step)> {
     let node = &facts.nodes[node];
     let mut steps: Vec<_> = node.parents.iter().map(|p| (*p, Step::Metadata)).collect();
-    if let Role::Read(Source::Write(writer)) = node.role {
+    if let Role::Read(ReadSource::Write(writer)) = node.role {
         steps.push((writer, Step::ReadsFrom));
     }
     steps
 }
 
-fn close(before: &[Vec<(usize, Step)>]) -> (Vec<Bits>, Vec<Bits>) {
+fn transitive_closure(before: &[Vec<(usize, Step)>]) -> (Vec<Bits>, Vec<Bits>) {
     let count = before.len();
     let mut past: Vec<Bits> = Vec::with_capacity(count);
     for steps in before {

@@ -2,7 +2,7 @@
 //! reads are explained whose answer does not name a delete.
 
 use super::bits::Bits;
-use super::facts::{Facts, Role, Source};
+use super::facts::{ReadSource, Role, TracedHistory};
 use super::order::CausalOrder;
 use super::report::{Counts, Guarantee, Kind, Violation};
 use super::{sessions, story};
@@ -20,10 +20,10 @@ enum Explanation {
 /// What is ruled out stays so however much is added to the causal order; so a choice that is forced stays forced.
 /// A DELETE that was answered with "absent" has written if it is all that explains a read. It is itself a read for
 /// sure only if it has seen the one delete that explains it: had it written, it would not have read from another.
-pub(super) fn settle_absences(facts: &mut Facts<'_>, order: &CausalOrder) -> bool {
+pub(super) fn resolve_absences(facts: &mut TracedHistory<'_>, order: &CausalOrder) -> bool {
     let mut settled = Vec::new();
     for (rank, node) in order.node.iter().enumerate() {
-        if facts.nodes[*node].role == Role::Read(Source::Unnamed)
+        if facts.nodes[*node].role == Role::Read(ReadSource::Unspecified)
             && let Explanation::Deletes(deletes) = explain(facts, order, rank)
             && let [only] = deletes.as_slice()
             && (!facts.may_have_deleted(*node) || order.precedes(*only, rank))
@@ -32,15 +32,15 @@ pub(super) fn settle_absences(facts: &mut Facts<'_>, order: &CausalOrder) -> boo
         }
     }
     for (read, delete) in &settled {
-        facts.nodes[*read].role = Role::Read(Source::Write(*delete));
-        facts.has_deleted(*delete);
+        facts.nodes[*read].role = Role::Read(ReadSource::Write(*delete));
+        facts.mark_as_delete(*delete);
     }
     !settled.is_empty()
 }
 
 /// All reads that missed a write of their causal past, one violation each, with the node of the read.
-pub(super) fn stale(
-    facts: &Facts<'_>,
+pub(super) fn stale_reads(
+    facts: &TracedHistory<'_>,
     order: &CausalOrder,
     counts: &mut Counts,
 ) -> Vec<(usize, Violation)> {
@@ -50,16 +50,16 @@ pub(super) fn stale(
             continue;
         };
         let violation = match source {
-            Source::Initial => {
+            ReadSource::Initial => {
                 counts.absent_initial += 1;
                 missed_all(facts, order, rank)
             }
-            Source::Unnamed => unnamed(facts, order, rank, counts),
-            Source::Write(writer) => {
+            ReadSource::Unspecified => check_unspecified_absence(facts, order, rank, counts),
+            ReadSource::Write(writer) => {
                 counts.absent_deleted += u64::from(facts.nodes[writer].role == Role::Delete);
                 overwritten(facts, order, rank, order.rank[writer])
             }
-            Source::Unsound => None,
+            ReadSource::Invalid => None,
         };
         violations.extend(violation.map(|v| (*node, v)));
     }
@@ -67,7 +67,7 @@ pub(super) fn stale(
 }
 
 /// The writes of the read's key in its causal past, without the forgiven.
-fn past_writes(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> Bits {
+fn past_writes(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Bits {
     let mut writes = order.writes[facts.nodes[order.node[read]].key].clone();
     writes.keep_all(&order.past[read]);
     without_forgiven(facts, order, &mut writes);
@@ -75,13 +75,13 @@ fn past_writes(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> Bits {
 }
 
 /// Takes the forgiven writes out of a set of ranks.
-pub(super) fn without_forgiven(facts: &Facts<'_>, order: &CausalOrder, writes: &mut Bits) {
+pub(super) fn without_forgiven(facts: &TracedHistory<'_>, order: &CausalOrder, writes: &mut Bits) {
     if !facts.history.forgiven.is_empty() {
-        writes.retain(|w| !facts.forgiven(order.node[w]));
+        writes.retain(|w| !facts.is_excused(order.node[w]));
     }
 }
 
-fn explain(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> Explanation {
+fn explain(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Explanation {
     let past = past_writes(facts, order, read);
     if past.highest().is_none() {
         return Explanation::Initial;
@@ -94,13 +94,13 @@ fn explain(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> Explanation {
 }
 
 /// Whether this is an absent read that names no delete, and that a delete explains, but none for sure.
-pub(super) fn is_ambiguous(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> bool {
-    let unnamed = facts.nodes[order.node[read]].role == Role::Read(Source::Unnamed);
+pub(super) fn is_ambiguous(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> bool {
+    let unnamed = facts.nodes[order.node[read]].role == Role::Read(ReadSource::Unspecified);
     unnamed && matches!(explain(facts, order, read), Explanation::Deletes(d) if !d.is_empty())
 }
 
-fn unnamed(
-    facts: &Facts<'_>,
+fn check_unspecified_absence(
+    facts: &TracedHistory<'_>,
     order: &CausalOrder,
     read: usize,
     counts: &mut Counts,
@@ -115,7 +115,7 @@ fn unnamed(
     None
 }
 
-fn missed_all(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> Option<Violation> {
+fn missed_all(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Option<Violation> {
     let missed = order.maximal(past_writes(facts, order, read));
     let (guarantee, path) = nearest(facts, order, &missed, read)?;
     let what = format!(
@@ -123,7 +123,7 @@ fn missed_all(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> Option<Vio
         key_name(facts, order, read),
         story::version(facts, order.node[path[0]]),
     );
-    Some(told(
+    Some(violation(
         facts,
         order,
         (Kind::WriteCoInitRead, guarantee),
@@ -133,7 +133,7 @@ fn missed_all(facts: &Facts<'_>, order: &CausalOrder, read: usize) -> Option<Vio
 }
 
 fn overwritten(
-    facts: &Facts<'_>,
+    facts: &TracedHistory<'_>,
     order: &CausalOrder,
     read: usize,
     source: usize,
@@ -161,12 +161,12 @@ fn overwritten(
     let mut path = order.path(source, way[0], false);
     path.pop();
     path.extend(way);
-    Some(told(facts, order, (kind, guarantee), &path, &what))
+    Some(violation(facts, order, (kind, guarantee), &path, &what))
 }
 
 /// Of several missed writes the one that breaks the simplest guarantee, with the way from it to the read.
 fn nearest(
-    facts: &Facts<'_>,
+    facts: &TracedHistory<'_>,
     order: &CausalOrder,
     missed: &[usize],
     read: usize,
@@ -177,12 +177,12 @@ fn nearest(
     ways.min_by_key(|(guarantee, way)| (*guarantee, way.len()))
 }
 
-fn key_name<'h>(facts: &Facts<'h>, order: &CausalOrder, rank: usize) -> &'h str {
+fn key_name<'h>(facts: &TracedHistory<'h>, order: &CausalOrder, rank: usize) -> &'h str {
     facts.keys[facts.nodes[order.node[rank]].key]
 }
 
-fn told(
-    facts: &Facts<'_>,
+fn violation(
+    facts: &TracedHistory<'_>,
     order: &CausalOrder,
     (kind, guarantee): (Kind, Guarantee),
     path: &[usize],

@@ -15,18 +15,18 @@
 //! on, else writes follow reads.
 
 use super::bits::Bits;
-use super::facts::Facts;
+use super::facts::TracedHistory;
 use super::order::CausalOrder;
 use super::report::Guarantee;
 
 /// The guarantee that broke, and the way from the missed write to the read, in ranks, both included.
 pub(super) fn classify(
-    facts: &Facts<'_>,
+    facts: &TracedHistory<'_>,
     order: &CausalOrder,
     missed: usize,
     read: usize,
 ) -> (Guarantee, Vec<usize>) {
-    let way = Way {
+    let way = MissedWrite {
         facts,
         order,
         missed,
@@ -41,14 +41,14 @@ pub(super) fn classify(
 
 type Found = Option<(Guarantee, Vec<usize>)>;
 
-struct Way<'a, 'h> {
-    facts: &'a Facts<'h>,
+struct MissedWrite<'a, 'h> {
+    facts: &'a TracedHistory<'h>,
     order: &'a CausalOrder,
     missed: usize,
     read: usize,
 }
 
-impl Way<'_, '_> {
+impl MissedWrite<'_, '_> {
     fn read_your_writes(&self) -> Found {
         let path = self.order.path(self.missed, self.read, true);
         (!path.is_empty()).then_some((Guarantee::ReadYourWrites, path))

@@ -2,18 +2,18 @@
 
 use std::fmt::Write as _;
 
-use super::facts::{Facts, Role};
+use super::facts::{Role, TracedHistory};
 use super::order::{CausalOrder, Step};
 
 /// Longer chains are told by their first and last lines.
 const LINES_MAX: usize = 12;
 
 /// Tells a chain of ranks, causes first.
-pub(super) fn chain(facts: &Facts<'_>, order: &CausalOrder, path: &[usize]) -> String {
+pub(super) fn chain(facts: &TracedHistory<'_>, order: &CausalOrder, path: &[usize]) -> String {
     let mut links = Vec::with_capacity(path.len());
     for (position, rank) in path.iter().enumerate() {
         let link = position.checked_sub(1).map(|p| link(order, path[p], *rank));
-        links.push((link.unwrap_or_default(), facts.line(order.node[*rank])));
+        links.push((link.unwrap_or_default(), facts.describe(order.node[*rank])));
     }
     lines(&links)
 }
@@ -50,7 +50,7 @@ pub(super) fn link(order: &CausalOrder, earlier: usize, later: usize) -> &'stati
 }
 
 /// A version in a few words: its value, or that it is a delete, and the number of its operation.
-pub(super) fn version(facts: &Facts<'_>, node: usize) -> String {
+pub(super) fn version(facts: &TracedHistory<'_>, node: usize) -> String {
     use super::history::Action;
     let is_delete = facts.nodes[node].role == Role::Delete;
     match facts.operation(node) {

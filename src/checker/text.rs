@@ -33,7 +33,7 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
-use super::facts::{Facts, Role, Source};
+use super::facts::{ReadSource, Role, TracedHistory};
 use super::history::{Absence, Action, History, Operation, OperationId, Outcome};
 use super::reads;
 
@@ -52,51 +52,51 @@ pub struct TextError {
 /// # Errors
 /// What is wrong with a history that cannot be ([`Kind::Malformed`](super::Kind::Malformed)).
 pub fn write(history: &History) -> Result<String, Vec<super::Violation>> {
-    let mut facts = Facts::gather(history, &mut Vec::new())?;
+    let mut facts = TracedHistory::new(history, &mut Vec::new())?;
     // A causal cycle is written as it is: the checkers find it as well.
     let order = super::causal_order(&mut facts);
     let open = |node: usize| match &order {
         Ok(order) => reads::is_ambiguous(&facts, order, order.rank[node]),
         Err(_) => true,
     };
-    let mut writer = Writer::new(&facts);
-    writer.genesis();
+    let mut writer = TextWriter::new(&facts);
+    writer.write_initial_state();
     for node in 0..facts.nodes.len() {
         writer.transaction(node, open(node));
     }
-    writer.aborted();
+    writer.write_aborted();
     Ok(writer.text)
 }
 
-struct Writer<'a, 'h> {
-    facts: &'a Facts<'h>,
+struct TextWriter<'a, 'h> {
+    facts: &'a TracedHistory<'h>,
     text: String,
     sessions: Sessions,
     /// Values that nobody wrote, and those of refused PUTs.
-    strays: HashMap<&'h str, usize>,
+    unwritten_values: HashMap<&'h str, usize>,
     /// The next transaction.
     transaction: usize,
 }
 
-impl<'a, 'h> Writer<'a, 'h> {
-    fn new(facts: &'a Facts<'h>) -> Self {
+impl<'a, 'h> TextWriter<'a, 'h> {
+    fn new(facts: &'a TracedHistory<'h>) -> Self {
         Self {
             facts,
             text: String::new(),
-            sessions: Sessions::cut(facts),
-            strays: HashMap::new(),
+            sessions: Sessions::new(facts),
+            unwritten_values: HashMap::new(),
             transaction: 1,
         }
     }
 
     /// The key that everybody reads first. Keys of the history are below it, keys of metadata steps above.
-    fn genesis_key(&self) -> usize {
+    fn marker_key(&self) -> usize {
         self.facts.keys.len()
     }
 
     /// The value that a write node writes: above all initial values, which are numbered by key from 1.
     fn value(&self, node: usize) -> usize {
-        self.genesis_key() + 2 + node
+        self.marker_key() + 2 + node
     }
 
     fn event(&mut self, letter: char, key: usize, value: usize, session: usize) {
@@ -104,9 +104,9 @@ impl<'a, 'h> Writer<'a, 'h> {
         let _ = writeln!(self.text, "{letter}({key},{value},{session},{transaction})");
     }
 
-    fn genesis(&mut self) {
+    fn write_initial_state(&mut self) {
         self.transaction = 0;
-        for key in 0..=self.genesis_key() {
+        for key in 0..=self.marker_key() {
             self.event('w', key, key + 1, 0);
         }
         self.transaction = 1;
@@ -114,67 +114,69 @@ impl<'a, 'h> Writer<'a, 'h> {
 
     fn transaction(&mut self, node: usize, open: bool) {
         let facts = self.facts;
-        let (session, continued) = self.sessions.of[node];
+        let (session, continued) = self.sessions.by_node[node];
         if continued.is_none() {
-            self.event('r', self.genesis_key(), self.genesis_key() + 1, session);
+            self.event('r', self.marker_key(), self.marker_key() + 1, session);
         }
         for parent in facts.nodes[node]
             .parents
             .iter()
             .filter(|p| Some(**p) != continued)
         {
-            if let Some(key) = self.sessions.handed.get(parent).copied() {
+            if let Some(key) = self.sessions.link_keys.get(parent).copied() {
                 self.event('r', key, self.value(*parent), session);
             }
         }
         let key = facts.nodes[node].key;
         match facts.nodes[node].role {
             Role::Put | Role::Delete => self.event('w', key, self.value(node), session),
-            Role::Read(Source::Write(writer)) => self.event('r', key, self.value(writer), session),
-            Role::Read(Source::Unnamed) if open => {}
+            Role::Read(ReadSource::Write(writer)) => {
+                self.event('r', key, self.value(writer), session);
+            }
+            Role::Read(ReadSource::Unspecified) if open => {}
             // An absence that nothing explains is told as one that only the initial state might.
-            Role::Read(Source::Initial | Source::Unnamed) => {
+            Role::Read(ReadSource::Initial | ReadSource::Unspecified) => {
                 self.event('r', key, key + 1, session);
             }
-            Role::Read(Source::Unsound) => {
-                let value = self.stray(node);
+            Role::Read(ReadSource::Invalid) => {
+                let value = self.invalid_read_value(node);
                 self.event('r', key, value, session);
             }
         }
-        if let Some(key) = self.sessions.handed.get(&node).copied() {
+        if let Some(key) = self.sessions.link_keys.get(&node).copied() {
             self.event('w', key, self.value(node), session);
         }
         self.transaction += 1;
     }
 
     /// The number of what an unsound read reported: that of its true write, if there is one under another key.
-    fn stray(&mut self, node: usize) -> usize {
+    fn invalid_read_value(&mut self, node: usize) -> usize {
         let name = match self.facts.operation(node).map(|o| &o.outcome) {
-            Some(Outcome::Found { value }) => match self.facts.writer(value) {
+            Some(Outcome::Found { value }) => match self.facts.put_of_value(value) {
                 Some(writer) => return self.value(writer),
                 None => value,
             },
             Some(Outcome::Absent(Absence::By(name))) => name,
             _ => "",
         };
-        self.stray_named(name)
+        self.unwritten_value(name)
     }
 
-    fn stray_named(&mut self, name: &'h str) -> usize {
-        let fresh = self.value(self.facts.nodes.len() + self.strays.len());
-        *self.strays.entry(name).or_insert(fresh)
+    fn unwritten_value(&mut self, name: &'h str) -> usize {
+        let fresh = self.value(self.facts.nodes.len() + self.unwritten_values.len());
+        *self.unwritten_values.entry(name).or_insert(fresh)
     }
 
-    fn aborted(&mut self) {
+    fn write_aborted(&mut self) {
         for operation in &self.facts.history.operations {
             let Action::Put { value } = &operation.action else {
                 continue;
             };
             if operation.outcome == Outcome::Refused
-                && self.facts.writer(value).is_none()
+                && self.facts.put_of_value(value).is_none()
                 && let Some(key) = self.facts.key(&operation.key)
             {
-                let number = self.stray_named(value);
+                let number = self.unwritten_value(value);
                 let _ = writeln!(self.text, "w({key},{number},0,-1)");
             }
         }
@@ -184,13 +186,13 @@ impl<'a, 'h> Writer<'a, 'h> {
 /// The graph of metadata steps cut into lines; session 0 is the initial state's.
 struct Sessions {
     /// By node: its session and the node that it continues, if any.
-    of: Vec<(usize, Option<usize>)>,
+    by_node: Vec<(usize, Option<usize>)>,
     /// By node: the key by which it hands its metadata on, if it does so outside of its session.
-    handed: HashMap<usize, usize>,
+    link_keys: HashMap<usize, usize>,
 }
 
 impl Sessions {
-    fn cut(facts: &Facts<'_>) -> Self {
+    fn new(facts: &TracedHistory<'_>) -> Self {
         let mut of: Vec<(usize, Option<usize>)> = Vec::with_capacity(facts.nodes.len());
         let mut continued = vec![false; facts.nodes.len()];
         let mut handed = HashMap::new();
@@ -208,7 +210,10 @@ impl Sessions {
                 handed.entry(*parent).or_insert(key);
             }
         }
-        Self { of, handed }
+        Self {
+            by_node: of,
+            link_keys: handed,
+        }
     }
 }
 
@@ -247,7 +252,7 @@ pub fn read(text: &str) -> Result<History, TextError> {
 }
 
 struct Event {
-    writes: bool,
+    is_write: bool,
     key: u64,
     value: u64,
     session: u64,
@@ -281,7 +286,7 @@ impl Event {
             number(transaction)?;
         }
         Ok(Self {
-            writes,
+            is_write: writes,
             key: number(key)?,
             value: number(value)?,
             session: number(session)?,
@@ -292,7 +297,7 @@ impl Event {
     /// `None` for aborted reads, which say nothing, and for writes of the initial value.
     fn operation(&self, id: u64) -> Option<Operation> {
         let value = format!("{}={}", self.key, self.value);
-        let (action, outcome) = match (self.writes, self.aborted) {
+        let (action, outcome) = match (self.is_write, self.aborted) {
             (false, true) => return None,
             (true, _) if self.value == 0 => return None,
             (true, true) => (Action::Put { value }, Outcome::Refused),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::settings::Text;
 use super::variables::Variables;
 use super::{FAILED, fail, probe, running, wait_for};
-use crate::config::{Given, SettingsError};
+use crate::config::{RawSetting, SettingsError};
 
 /// The port inside a container.
 const DEFAULT_PORT: u16 = 8090;
@@ -19,11 +19,11 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug, clap::Args)]
 pub(super) struct HealthArgs {
     #[arg(long, value_parser = Text("port"), help = "Port to ask at 127.0.0.1 [env: CAUSET_HEALTH_PORT] [default: that of the replica that runs here, else of the address, else 8090]")]
-    port: Option<Given>,
+    port: Option<RawSetting>,
     #[arg(long, value_name = "IP:PORT", value_parser = Text("socket-address"), help = "Address of the replica, of which the port is used [env: SOCKET_ADDRESS]")]
-    socket_address: Option<Given>,
+    socket_address: Option<RawSetting>,
     #[arg(long, value_name = "IP", value_parser = Text("listen"), help = "IP address it listens on, asked instead of 127.0.0.1 unless it stands for all interfaces [env: CAUSET_LISTEN]")]
-    listen: Option<Given>,
+    listen: Option<RawSetting>,
 }
 
 impl HealthArgs {

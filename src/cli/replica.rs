@@ -14,7 +14,7 @@ use super::settings::SettingsArgs;
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, MISUSED, fail, memory, wait_for};
-use crate::config::{Given, Settings, SettingsError, Source};
+use crate::config::{RawSetting, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::node::{self, ServeError};
 
@@ -38,17 +38,21 @@ pub(super) struct ReplicaArgs {
 }
 
 /// Where an address comes from that nobody gave.
-const ALONE: Source = Source::Flag("alone-at");
+const ALONE: SettingSource = SettingSource::Flag("alone-at");
 
 impl ReplicaArgs {
     /// What flags say, else variables; else, where these name neither this replica nor others, that it is alone.
-    fn given(&self, variables: &Variables) -> Vec<Given> {
+    fn given(&self, variables: &Variables) -> Vec<RawSetting> {
         let mut given = self.settings.or(variables);
-        let named = |given: &Given| matches!(given.flag, "socket-address" | "view");
+        let named = |given: &RawSetting| matches!(given.flag, "socket-address" | "view");
         if let Some(address) = self.alone_at
             && !given.iter().any(named)
         {
-            given.push(Given::new("socket-address", ALONE, &address.to_string()));
+            given.push(RawSetting::new(
+                "socket-address",
+                ALONE,
+                &address.to_string(),
+            ));
         }
         given
     }
@@ -86,12 +90,12 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
         info!("alone: for a cluster, set SOCKET_ADDRESS and VIEW at each replica");
     }
     for given in given.iter().filter(|given| IDLE.contains(&given.flag)) {
-        warn!("{} has no effect any more", given.from);
+        warn!("{} has no effect any more", given.source);
     }
     if settings.storage.data_dir.is_none() {
         info!("without --data-dir all is in memory, and goes with this process");
         for given in given.iter().filter(|given| OF_DISKS.contains(&given.flag)) {
-            warn!("{} has no effect without --data-dir", given.from);
+            warn!("{} has no effect without --data-dir", given.source);
         }
     }
     if let Some(memory) = memory::usable() {
@@ -202,8 +206,8 @@ fn watch_stdin() -> Result<oneshot::Receiver<()>, RunError> {
 }
 
 /// Has the limits that nobody gave fit into `memory`, and says what is other than usual.
-fn fit_into(settings: &mut Settings, memory: u64, given: &[Given]) {
-    let lowered = settings.fit_into(memory, given);
+fn fit_into(settings: &mut Settings, memory: u64, given: &[RawSetting]) {
+    let lowered = settings.fit_to_memory(memory, given);
     if !lowered.is_empty() {
         let lowered = lowered
             .iter()
@@ -211,7 +215,7 @@ fn fit_into(settings: &mut Settings, memory: u64, given: &[Given]) {
         let lowered = lowered.collect::<Vec<_>>().join(", ");
         info!("{} MiB of memory, hence {lowered}", memory >> 20);
     }
-    if let Some(reason) = settings.too_large_for(memory, given) {
+    if let Some(reason) = settings.memory_warning(memory, given) {
         warn!("{reason}");
     }
 }

@@ -9,29 +9,34 @@ use clap::builder::TypedValueParser;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use super::variables::Variables;
-use crate::config::{Given, Kind, SETTINGS, Setting, Source};
+use crate::config::{RawSetting, SETTINGS, Setting, SettingKind, SettingSource};
 
 /// Takes any text for the flag of this name.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Text(pub(crate) &'static str);
 
 impl TypedValueParser for Text {
-    type Value = Given;
+    type Value = RawSetting;
 
-    fn parse_ref(&self, _: &Command, _: Option<&Arg>, text: &OsStr) -> Result<Given, clap::Error> {
-        let from = Source::Flag(self.0);
-        Ok(Given::new(self.0, from, &text.to_string_lossy()))
+    fn parse_ref(
+        &self,
+        _: &Command,
+        _: Option<&Arg>,
+        text: &OsStr,
+    ) -> Result<RawSetting, clap::Error> {
+        let from = SettingSource::Flag(self.0);
+        Ok(RawSetting::new(self.0, from, &text.to_string_lossy()))
     }
 }
 
 /// The flags that were given for the settings of a replica.
 #[derive(Debug)]
-pub(crate) struct SettingsArgs(Vec<Given>);
+pub(crate) struct SettingsArgs(Vec<RawSetting>);
 
 impl SettingsArgs {
     /// These flags, and the variables of those that were not given.
-    pub(crate) fn or(&self, variables: &Variables) -> Vec<Given> {
-        let is_new = |text: &Given| self.0.iter().all(|flag| flag.flag != text.flag);
+    pub(crate) fn or(&self, variables: &Variables) -> Vec<RawSetting> {
+        let is_new = |text: &RawSetting| self.0.iter().all(|flag| flag.flag != text.flag);
         let mut given = self.0.clone();
         given.extend(variables.settings().filter(is_new));
         given
@@ -74,28 +79,28 @@ fn argument(setting: &'static Setting) -> Arg {
 
 fn help(setting: &Setting) -> String {
     let unit = match &setting.kind {
-        Kind::Number(number) => format!(" {}", number.unit.name()),
+        SettingKind::Number(number) => format!(" {}", number.unit.name()),
         _ => String::new(),
     };
     let share = setting
         .share_of_memory()
         .map(|share| format!("\n[default {share}]"));
     let share = share.unwrap_or_default();
-    let (about, variable, default) = (setting.about, setting.variable, setting.default_text());
+    let (about, variable, default) = (setting.help, setting.variable, setting.default_text());
     format!("{about}\n[env: {variable}] [default: {default}{unit}]{share}")
 }
 
-fn value_name(kind: &Kind) -> &'static str {
+fn value_name(kind: &SettingKind) -> &'static str {
     match kind {
-        Kind::Address => "HOST:PORT",
-        Kind::View => "HOST:PORT,…",
-        Kind::Listen => "IP",
-        Kind::Origins => "ORIGIN,…",
-        Kind::Log => "FILTER",
-        Kind::Directory => "DIR",
-        Kind::ClusterName => "NAME",
-        Kind::Sync => "always|interval|never",
-        Kind::ShardCount => "SHARDS",
-        Kind::Number(_) => "NUMBER",
+        SettingKind::Address => "HOST:PORT",
+        SettingKind::View => "HOST:PORT,…",
+        SettingKind::Listen => "IP",
+        SettingKind::Origins => "ORIGIN,…",
+        SettingKind::Log => "FILTER",
+        SettingKind::Directory => "DIR",
+        SettingKind::ClusterName => "NAME",
+        SettingKind::Sync => "always|interval|never",
+        SettingKind::ShardCount => "SHARDS",
+        SettingKind::Number(_) => "NUMBER",
     }
 }

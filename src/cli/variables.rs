@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::config::{Given, SETTINGS, Source, as_meant};
+use crate::config::{RawSetting, SETTINGS, SettingSource, trim_value};
 
 /// By name.
 #[derive(Debug)]
@@ -33,28 +33,28 @@ impl Variables {
 
     /// What `name` says. An empty variable counts as not set: Compose passes those so that are not.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        let text = as_meant(self.0.get(name)?);
+        let text = trim_value(self.0.get(name)?);
         (!text.is_empty()).then_some(text)
     }
 
     /// What `name` says for the flag that means the same.
-    fn given(&self, flag: &'static str, name: &'static str) -> Option<Given> {
+    fn given(&self, flag: &'static str, name: &'static str) -> Option<RawSetting> {
         let text = self.text(name)?;
-        Some(Given::new(flag, Source::Variable(name), text))
+        Some(RawSetting::new(flag, SettingSource::Variable(name), text))
     }
 
     /// What a flag gave, else what `name` says for it.
     pub(super) fn flag_or(
         &self,
-        given: Option<&Given>,
+        given: Option<&RawSetting>,
         flag: &'static str,
         name: &'static str,
-    ) -> Option<Given> {
+    ) -> Option<RawSetting> {
         given.cloned().or_else(|| self.given(flag, name))
     }
 
     /// All that they say of a replica's settings.
-    pub(super) fn settings(&self) -> impl Iterator<Item = Given> {
+    pub(super) fn settings(&self) -> impl Iterator<Item = RawSetting> {
         let settings = SETTINGS.iter();
         settings.filter_map(|setting| self.given(setting.flag, setting.variable))
     }

@@ -4,14 +4,14 @@ use std::fmt;
 
 /// Where a value came from, as the operator would look for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+pub enum SettingSource {
     /// A flag, with its dashes.
     Flag(&'static str),
     /// An environment variable.
     Variable(&'static str),
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Flag(name) => write!(f, "--{name}"),
@@ -27,7 +27,7 @@ pub enum SettingsError {
     #[error("{from}: {value} {problem}; expected {expected}")]
     BadValue {
         /// The flag or variable.
-        from: Source,
+        from: SettingSource,
         /// The value or the wrong part of it, quoted and shortened.
         value: String,
         /// What is wrong with it.
@@ -39,11 +39,11 @@ pub enum SettingsError {
     #[error("{from}: {value} does not fit {other} = {other_value}; expected {expected}")]
     Conflict {
         /// The flag or variable given (of two given, the first in the order of the help).
-        from: Source,
+        from: SettingSource,
         /// Its value, quoted.
         value: String,
         /// The other setting: its flag or variable as given, its flag where it has its default.
-        other: Source,
+        other: SettingSource,
         /// The value of that.
         other_value: String,
         /// The rule between the two.

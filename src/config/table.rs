@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::Settings;
-use super::memory::share;
+use super::memory::memory_share;
 
 /// One setting. Its flag is the name with dashes, its variable the name in capitals after `CAUSET_`;
 /// the three that the contract names have no prefix.
@@ -14,14 +14,14 @@ pub struct Setting {
     /// The environment variable.
     pub variable: &'static str,
     /// One sentence for the help, without unit and default.
-    pub about: &'static str,
+    pub help: &'static str,
     /// What its text means.
-    pub kind: Kind,
+    pub kind: SettingKind,
 }
 
 /// What the text of a setting means, and where the value goes.
 #[derive(Debug)]
-pub enum Kind {
+pub enum SettingKind {
     /// This replica's address.
     Address,
     /// Addresses, comma-separated.
@@ -41,18 +41,18 @@ pub enum Kind {
     /// When to sync.
     Sync,
     /// A whole number.
-    Number(Number),
+    Number(NumberSetting),
 }
 
 /// A whole number within bounds.
 #[derive(Debug)]
-pub struct Number {
+pub struct NumberSetting {
     /// What is counted.
     pub unit: Unit,
     /// Smallest and largest value allowed.
     pub range: RangeInclusive<u64>,
     /// The field of [`Settings`] it goes to.
-    pub(super) field: Field,
+    pub(super) field: FieldAccessor,
 }
 
 /// What a number counts.
@@ -79,19 +79,19 @@ impl Unit {
 
 /// A number's place in [`Settings`].
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Field {
+pub(super) enum FieldAccessor {
     Wide(fn(&mut Settings) -> &mut u64),
     Size(fn(&mut Settings) -> &mut usize),
 }
 
-impl Number {
+impl NumberSetting {
     /// The value in `settings`.
     pub fn get(&self, settings: &Settings) -> u64 {
         // The accessors lend mutably only; a copy is cheap beside writing each of them twice.
         let settings = &mut settings.clone();
         match self.field {
-            Field::Wide(field) => *field(settings),
-            Field::Size(field) => u64::try_from(*field(settings)).unwrap_or(u64::MAX),
+            FieldAccessor::Wide(field) => *field(settings),
+            FieldAccessor::Size(field) => u64::try_from(*field(settings)).unwrap_or(u64::MAX),
         }
     }
 
@@ -99,9 +99,11 @@ impl Number {
     pub(super) fn set(&self, settings: &mut Settings, value: u64) {
         debug_assert!(self.range.contains(&value), "{value} is out of range");
         match self.field {
-            Field::Wide(field) => *field(settings) = value,
+            FieldAccessor::Wide(field) => *field(settings) = value,
             // Ranges end below 2^40: this saturates on 32-bit machines alone.
-            Field::Size(field) => *field(settings) = usize::try_from(value).unwrap_or(usize::MAX),
+            FieldAccessor::Size(field) => {
+                *field(settings) = usize::try_from(value).unwrap_or(usize::MAX);
+            }
         }
     }
 }
@@ -110,21 +112,21 @@ impl Setting {
     /// The default as its help shows it.
     pub fn default_text(&self) -> String {
         match &self.kind {
-            Kind::Address => "none, required".to_owned(),
-            Kind::View => "this replica alone".to_owned(),
-            Kind::ShardCount => "not sharded".to_owned(),
-            Kind::Listen => "0.0.0.0, or :: if any address is IPv6".to_owned(),
-            Kind::Origins | Kind::ClusterName => "none".to_owned(),
-            Kind::Directory => "none, all is in memory".to_owned(),
-            Kind::Sync => "interval".to_owned(),
-            Kind::Log => format!("RUST_LOG if set, else {}", defaults().log),
-            Kind::Number(number) => number.get(&defaults()).to_string(),
+            SettingKind::Address => "none, required".to_owned(),
+            SettingKind::View => "this replica alone".to_owned(),
+            SettingKind::ShardCount => "not sharded".to_owned(),
+            SettingKind::Listen => "0.0.0.0, or :: if any address is IPv6".to_owned(),
+            SettingKind::Origins | SettingKind::ClusterName => "none".to_owned(),
+            SettingKind::Directory => "none, all is in memory".to_owned(),
+            SettingKind::Sync => "interval".to_owned(),
+            SettingKind::Log => format!("RUST_LOG if set, else {}", defaults().log),
+            SettingKind::Number(number) => number.get(&defaults()).to_string(),
         }
     }
 
     /// The share of the memory that the default has at most, if it depends on that.
     pub fn share_of_memory(&self) -> Option<&'static str> {
-        share(self.flag)
+        memory_share(self.flag)
     }
 }
 
@@ -146,8 +148,8 @@ macro_rules! text {
         Setting {
             flag: $flag,
             variable: $variable,
-            about: $about,
-            kind: Kind::$kind,
+            help: $about,
+            kind: SettingKind::$kind,
         }
     };
 }
@@ -157,11 +159,11 @@ macro_rules! number {
         Setting {
             flag: $flag,
             variable: concat!("CAUSET_", $variable),
-            about: $about,
-            kind: Kind::Number(Number {
+            help: $about,
+            kind: SettingKind::Number(NumberSetting {
                 unit: $unit,
                 range: $range,
-                field: Field::$width(|settings| &mut settings.$group.$field),
+                field: FieldAccessor::$width(|settings| &mut settings.$group.$field),
             }),
         }
     };

@@ -9,18 +9,18 @@ mod limits;
 const ADDRESS: (&str, &str) = ("SOCKET_ADDRESS", "10.10.0.2:8090");
 
 /// Texts by the name of their flag (with dashes) or variable.
-fn given(texts: &[(&str, &str)]) -> Vec<Given> {
+fn given(texts: &[(&str, &str)]) -> Vec<RawSetting> {
     let given = texts.iter().map(|(name, text)| {
         let by_flag = |setting: &&Setting| name.strip_prefix("--") == Some(setting.flag);
         let named = |setting: &&Setting| by_flag(setting) || setting.variable == *name;
         let setting = SETTINGS.iter().find(named).expect("a name in the table");
         let is_flag = by_flag(&setting);
         let from = if is_flag {
-            Source::Flag(setting.flag)
+            SettingSource::Flag(setting.flag)
         } else {
-            Source::Variable(setting.variable)
+            SettingSource::Variable(setting.variable)
         };
-        Given::new(setting.flag, from, text)
+        RawSetting::new(setting.flag, from, text)
     });
     given.collect()
 }
@@ -100,7 +100,7 @@ fn shards_are_dealt_to_the_nodes_of_the_view_if_there_are_enough() {
     );
     let settings = validated(&[ADDRESS, view, ("SHARD_COUNT", "2")]).unwrap();
     assert_eq!(settings.shard_count, Some(2));
-    assert_eq!(settings.shard_map().unwrap().count(), 2);
+    assert_eq!(settings.shard_map().unwrap().shard_count(), 2);
     let one = validated(&[ADDRESS, view, ("SHARD_COUNT", "1")]).unwrap();
     assert!(one.shard_map().unwrap().is_sharded());
     let none = validated(&[ADDRESS, view]).unwrap();
@@ -365,14 +365,14 @@ fn whatever_is_in_a_value_it_is_told_in_one_short_line() {
     let nasty = format!("a\u{7}b\u{1b}[31m{}", "x".repeat(100_000));
     for setting in SETTINGS {
         let error = Settings::validated(&[
-            Given {
+            RawSetting {
                 flag: "socket-address",
-                from: Source::Flag("socket-address"),
+                source: SettingSource::Flag("socket-address"),
                 text: ADDRESS.1.to_owned(),
             },
-            Given {
+            RawSetting {
                 flag: setting.flag,
-                from: Source::Variable(setting.variable),
+                source: SettingSource::Variable(setting.variable),
                 text: nasty.clone(),
             },
         ]);
@@ -420,7 +420,7 @@ fn every_field_of_the_settings_is_in_the_table_and_goes_to_its_own_place() {
     assert_eq!(fields, flags);
 
     for setting in SETTINGS {
-        let Kind::Number(number) = &setting.kind else {
+        let SettingKind::Number(number) = &setting.kind else {
             continue;
         };
         let mut settings = defaults.clone();
@@ -444,7 +444,7 @@ fn names_follow_one_rule_and_defaults_are_within_bounds() {
         let of_the_contract = ["socket-address", "view", "shard-count"].contains(&setting.flag);
         let prefix = if of_the_contract { "" } else { "CAUSET_" };
         assert_eq!(setting.variable, format!("{prefix}{capitals}"));
-        if let Kind::Number(number) = &setting.kind {
+        if let SettingKind::Number(number) = &setting.kind {
             assert!(
                 number.range.contains(&number.get(&defaults)),
                 "--{}",

@@ -6,35 +6,39 @@ use std::path::PathBuf;
 
 use super::error::quoted;
 use super::{
-    ANY_ORIGIN, Kind, Number, SETTINGS, Setting, Settings, SettingsError, Source, SyncMode, Unit,
-    is_ipv6,
+    ANY_ORIGIN, NumberSetting, SETTINGS, Setting, SettingKind, SettingSource, Settings,
+    SettingsError, SyncMode, Unit, is_ipv6,
 };
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
-use crate::core::sharding::map::{NODES_MIN, ShardMap};
+use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
 /// A text that an operator gave for a setting. A setting not given has its default.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Given {
+pub struct RawSetting {
     /// The flag of the setting, without its dashes, whatever way it was given.
     pub flag: &'static str,
     /// The flag or the variable.
-    pub from: Source,
+    pub source: SettingSource,
     /// As it was meant.
     pub text: String,
 }
 
 /// `text` without what comes along where people copy, quote or save what they mean: blanks, line ends, quotes and
 /// byte order marks around it. `docker run --env-file` hands over all of these.
-pub fn as_meant(text: &str) -> &str {
+pub fn trim_value(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}'))
 }
 
-impl Given {
+impl RawSetting {
     /// What `text`, as it was written, gives for the setting with this flag.
-    pub fn new(flag: &'static str, from: Source, text: &str) -> Self {
-        let text = as_meant(text).to_owned();
-        Self { flag, from, text }
+    pub fn new(flag: &'static str, from: SettingSource, text: &str) -> Self {
+        let text = trim_value(text).to_owned();
+        Self {
+            flag,
+            source: from,
+            text,
+        }
     }
 
     /// The whole number that it is.
@@ -43,7 +47,7 @@ impl Given {
     /// Other texts, and numbers out of `range`.
     pub fn number(&self, unit: Unit, range: &RangeInclusive<u64>) -> Result<u64, SettingsError> {
         let expected = || format!("{} from {} to {}", unit.name(), range.start(), range.end());
-        let bad = |problem: &str| self.bad(&self.text, problem, expected());
+        let bad = |problem: &str| self.invalid(&self.text, problem, expected());
         let value = whole_number(&self.text).ok_or_else(|| bad("is not a whole number"))?;
         if range.contains(&value) {
             Ok(value)
@@ -69,7 +73,7 @@ impl Given {
         const EXPECTED: &str =
             "an IP address of this machine, such as 127.0.0.1, or 0.0.0.0 for all";
         let parsed = self.text.parse();
-        parsed.map_err(|_| self.bad(&self.text, "is not an IP address", EXPECTED))
+        parsed.map_err(|_| self.invalid(&self.text, "is not an IP address", EXPECTED))
     }
 
     /// The address that `part` of it is, also as the beginning of a URL.
@@ -78,20 +82,20 @@ impl Given {
     /// Other texts.
     pub fn address(&self, part: &str) -> Result<Address, SettingsError> {
         const EXPECTED: &str = "IP:PORT or HOST:PORT as peers reach it, such as 10.10.0.2:8090";
-        let address = as_meant(part).trim_start_matches("http://");
+        let address = trim_value(part).trim_start_matches("http://");
         let parsed = address.trim_end_matches('/').parse();
-        parsed.map_err(|_| self.bad(part, "is not an address", EXPECTED))
+        parsed.map_err(|_| self.invalid(part, "is not an address", EXPECTED))
     }
 
     /// What is wrong with `part` of it, and what is expected instead.
-    pub fn bad(
+    pub fn invalid(
         &self,
         part: &str,
         problem: impl Into<String>,
         expected: impl Into<String>,
     ) -> SettingsError {
         SettingsError::BadValue {
-            from: self.from,
+            from: self.source,
             value: quoted(part),
             problem: problem.into(),
             expected: expected.into(),
@@ -104,7 +108,7 @@ impl Settings {
     ///
     /// # Errors
     /// The first thing wrong, in the order of [`SETTINGS`]; then what does not fit together.
-    pub fn validated(given: &[Given]) -> Result<Self, SettingsError> {
+    pub fn validated(given: &[RawSetting]) -> Result<Self, SettingsError> {
         let address = match find(given, "socket-address") {
             Some(text) => text.address(&text.text)?,
             None => return Err(no_address(given)),
@@ -121,35 +125,41 @@ impl Settings {
     }
 }
 
-pub(super) fn find<'a>(given: &'a [Given], flag: &str) -> Option<&'a Given> {
+pub(super) fn find<'a>(given: &'a [RawSetting], flag: &str) -> Option<&'a RawSetting> {
     given.iter().find(|text| text.flag == flag)
 }
 
-fn no_address(given: &[Given]) -> SettingsError {
-    let because = find(given, "view").map(|view| format!(", but {} is", view.from));
+fn no_address(given: &[RawSetting]) -> SettingsError {
+    let because = find(given, "view").map(|view| format!(", but {} is", view.source));
     SettingsError::NoAddress {
         because: because.unwrap_or_default(),
     }
 }
 
 /// Address and view, already in the settings, are passed over.
-fn apply(settings: &mut Settings, setting: &Setting, given: &Given) -> Result<(), SettingsError> {
+fn apply(
+    settings: &mut Settings,
+    setting: &Setting,
+    given: &RawSetting,
+) -> Result<(), SettingsError> {
     match &setting.kind {
-        Kind::Address | Kind::View => {}
-        Kind::ShardCount => settings.shard_count = Some(shard_count(given, settings)?),
-        Kind::Listen => settings.listen = listen(given, settings)?,
-        Kind::Origins => settings.allowed_origins = parse_origins(given)?,
-        Kind::Log => settings.log = parse_log(given)?,
-        Kind::Directory => settings.storage.data_dir = Some(directory(given)?),
-        Kind::ClusterName => settings.storage.cluster_name = Some(cluster_name(given)?),
-        Kind::Sync => settings.storage.sync = sync_mode(given)?,
-        Kind::Number(number) => number.set(settings, given.number(number.unit, &number.range)?),
+        SettingKind::Address | SettingKind::View => {}
+        SettingKind::ShardCount => settings.shard_count = Some(shard_count(given, settings)?),
+        SettingKind::Listen => settings.listen = listen(given, settings)?,
+        SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
+        SettingKind::Log => settings.log = parse_log(given)?,
+        SettingKind::Directory => settings.storage.data_dir = Some(directory(given)?),
+        SettingKind::ClusterName => settings.storage.cluster_name = Some(cluster_name(given)?),
+        SettingKind::Sync => settings.storage.sync = sync_mode(given)?,
+        SettingKind::Number(number) => {
+            number.set(settings, given.number(number.unit, &number.range)?);
+        }
     }
     Ok(())
 }
 
 /// Commas, blanks and line ends divide alike. One comma too many is a slip; nothing but commas says that all names are missing.
-fn parse_view(given: &Given) -> Result<Vec<Address>, SettingsError> {
+fn parse_view(given: &RawSetting) -> Result<Vec<Address>, SettingsError> {
     let parts = given.text.split(|c: char| c == ',' || c.is_whitespace());
     let mut entries = parts.filter(|part| !part.is_empty()).peekable();
     if entries.peek().is_none() {
@@ -159,7 +169,7 @@ fn parse_view(given: &Given) -> Result<Vec<Address>, SettingsError> {
 }
 
 /// In the spelling of browsers, which is what they are compared with.
-fn parse_origins(given: &Given) -> Result<Vec<String>, SettingsError> {
+fn parse_origins(given: &RawSetting) -> Result<Vec<String>, SettingsError> {
     const EXPECTED: &str =
         "SCHEME://HOST or SCHEME://HOST:PORT of a web page, such as https://example.org, or *";
     let parts = given.text.split([',', ' ']).map(str::trim);
@@ -176,45 +186,45 @@ fn parse_origins(given: &Given) -> Result<Vec<String>, SettingsError> {
         let is_origin = !host.is_empty() && !host.contains(['/', '*', '?', '#', '@', ' ']);
         (is_origin || origin == ANY_ORIGIN)
             .then_some(origin)
-            .ok_or_else(|| given.bad(part, "is not an origin", EXPECTED))
+            .ok_or_else(|| given.invalid(part, "is not an origin", EXPECTED))
     };
     parts.filter(|part| !part.is_empty()).map(origin).collect()
 }
 
 /// Peers and clients come by the address's own protocol; IPv6 sockets take both.
-fn listen(given: &Given, settings: &Settings) -> Result<IpAddr, SettingsError> {
+fn listen(given: &RawSetting, settings: &Settings) -> Result<IpAddr, SettingsError> {
     let listen = given.ip()?;
     let mut addresses = settings.view.iter();
     if listen.is_ipv4() && addresses.any(|address| is_ipv6(*address)) {
         let expected = "an IPv6 address, such as :: for all, since SOCKET_ADDRESS or VIEW has one";
-        return Err(given.bad(&given.text, "is an IPv4 address", expected));
+        return Err(given.invalid(&given.text, "is an IPv4 address", expected));
     }
     Ok(listen)
 }
 
 /// An empty one would have a replica lose what its operator wants to be kept: a shell variable that is not set.
-fn directory(given: &Given) -> Result<PathBuf, SettingsError> {
+fn directory(given: &RawSetting) -> Result<PathBuf, SettingsError> {
     let text = &given.text;
     if text.is_empty() || text.chars().any(char::is_control) {
-        return Err(given.bad(text, "is no path", "that of a directory"));
+        return Err(given.invalid(text, "is no path", "that of a directory"));
     }
     Ok(PathBuf::from(text))
 }
 
-fn cluster_name(given: &Given) -> Result<String, SettingsError> {
+fn cluster_name(given: &RawSetting) -> Result<String, SettingsError> {
     let text = &given.text;
     if text.is_empty() || text.chars().any(char::is_control) {
-        return Err(given.bad(text, "is no name", "one line of text, such as staging"));
+        return Err(given.invalid(text, "is no name", "one line of text, such as staging"));
     }
     Ok(text.to_lowercase())
 }
 
-fn sync_mode(given: &Given) -> Result<SyncMode, SettingsError> {
+fn sync_mode(given: &RawSetting) -> Result<SyncMode, SettingsError> {
     let mut named = SyncMode::NAMED.into_iter();
     let named = named.find(|(name, _)| given.text.eq_ignore_ascii_case(name));
     let mode = named.map(|(_, mode)| mode);
     mode.ok_or_else(|| {
-        given.bad(
+        given.invalid(
             &given.text,
             "says nothing about syncing",
             "always, interval or never",
@@ -223,17 +233,17 @@ fn sync_mode(given: &Given) -> Result<SyncMode, SettingsError> {
 }
 
 /// Every shard needs its nodes, and those of VIEW are all that there are.
-fn shard_count(given: &Given, settings: &Settings) -> Result<usize, SettingsError> {
+fn shard_count(given: &RawSetting, settings: &Settings) -> Result<usize, SettingsError> {
     const EXPECTED: &str = "a whole number of at least 1";
     let text = &given.text;
     let count = whole_number(text).filter(|count| *count >= 1);
-    let count = count.ok_or_else(|| given.bad(text, "is not a number of shards", EXPECTED))?;
+    let count = count.ok_or_else(|| given.invalid(text, "is not a number of shards", EXPECTED))?;
     let count = usize::try_from(count).unwrap_or(usize::MAX);
-    let nodes = settings.view.iter().copied().map(Member::at);
-    match ShardMap::first(nodes, count) {
+    let nodes = settings.view.iter().copied().map(Member::new);
+    match ShardMap::initial(nodes, count) {
         Ok(_) => Ok(count),
         Err(error) => {
-            let most = error.nodes / NODES_MIN;
+            let most = error.nodes / REPLICAS_MIN;
             let expected = if most == 0 {
                 "no SHARD_COUNT, or a longer VIEW".to_owned()
             } else {
@@ -241,14 +251,14 @@ fn shard_count(given: &Given, settings: &Settings) -> Result<usize, SettingsErro
             };
             let nodes = error.nodes;
             let problem = format!("shards need two nodes each, and VIEW has {nodes} nodes");
-            Err(given.bad(text, problem, expected))
+            Err(given.invalid(text, problem, expected))
         }
     }
 }
 
 /// Stricter than `env_logger`, which takes a misspelt level for the name of a module, passes over a directive with
 /// two `=`, and takes what follows a `/` for a pattern: all of these log nothing.
-fn parse_log(given: &Given) -> Result<String, SettingsError> {
+fn parse_log(given: &RawSetting) -> Result<String, SettingsError> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     const EXPECTED: &str = "LEVEL or MODULE=LEVEL, comma-separated, with a level of off, error, warn, info, debug, trace";
     let directives = given.text.split(',').map(str::trim);
@@ -256,7 +266,7 @@ fn parse_log(given: &Given) -> Result<String, SettingsError> {
         .filter(|directive| !directive.is_empty())
         .collect();
     if directives.is_empty() {
-        return Err(given.bad(&given.text, "is not a log filter", EXPECTED));
+        return Err(given.invalid(&given.text, "is not a log filter", EXPECTED));
     }
     for directive in &directives {
         let (module, level) = directive.rsplit_once('=').unwrap_or(("causet", directive));
@@ -265,7 +275,7 @@ fn parse_log(given: &Given) -> Result<String, SettingsError> {
             .any(|known| level.trim().eq_ignore_ascii_case(known));
         let is_module = !module.is_empty() && !module.contains(['=', '/', ' ', '\t']);
         if !known || !is_module {
-            return Err(given.bad(directive, "is not a log filter", EXPECTED));
+            return Err(given.invalid(directive, "is not a log filter", EXPECTED));
         }
     }
     Ok(directives.join(","))
@@ -320,11 +330,11 @@ static RULES: &[Rule] = &[
     rule("wait-max-ms", "wait-default-ms", |most, default| default <= most, "--wait-default-ms of at most --wait-max-ms"),
 ];
 
-fn check_rules(settings: &Settings, given: &[Given]) -> Result<(), SettingsError> {
+fn check_rules(settings: &Settings, given: &[RawSetting]) -> Result<(), SettingsError> {
     for rule in RULES {
         let (left, right) = (
-            number(rule.left).get(settings),
-            number(rule.right).get(settings),
+            number_setting(rule.left).get(settings),
+            number_setting(rule.right).get(settings),
         );
         if !(rule.holds)(left, right) {
             return Err(conflict(
@@ -341,7 +351,7 @@ fn check_rules(settings: &Settings, given: &[Given]) -> Result<(), SettingsError
             format!("names {members} replicas with this one, more than --members-max = {most}");
         let text = find(given, "view").or_else(|| find(given, "members-max"));
         let text = text.expect("a view above the limit was given, or the limit was");
-        return Err(text.bad(
+        return Err(text.invalid(
             &text.text,
             problem,
             "a larger --members-max or a shorter VIEW",
@@ -351,10 +361,10 @@ fn check_rules(settings: &Settings, given: &[Given]) -> Result<(), SettingsError
 }
 
 /// The setting with this flag, which is a number.
-pub(super) fn number(flag: &str) -> &'static Number {
+pub(super) fn number_setting(flag: &str) -> &'static NumberSetting {
     let kind = SETTINGS.iter().find(|s| s.flag == flag).map(|s| &s.kind);
     match kind {
-        Some(Kind::Number(number)) => number,
+        Some(SettingKind::Number(number)) => number,
         _ => unreachable!("--{flag} is no number"),
     }
 }
@@ -364,14 +374,14 @@ fn conflict(
     left: (&'static str, u64),
     right: (&'static str, u64),
     expected: &'static str,
-    given: &[Given],
+    given: &[RawSetting],
 ) -> SettingsError {
     let (blamed, other) = if find(given, left.0).is_some() {
         (left, right)
     } else {
         (right, left)
     };
-    let source = |flag| find(given, flag).map_or(Source::Flag(flag), |text| text.from);
+    let source = |flag| find(given, flag).map_or(SettingSource::Flag(flag), |text| text.source);
     SettingsError::Conflict {
         from: source(blamed.0),
         value: quoted(&blamed.1.to_string()),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::core::id::host::Host;
+use crate::core::id::host::HostId;
 
 /// A name that could not be parsed; nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -67,12 +67,12 @@ impl Address {
     }
 
     /// The numbers that stand for it.
-    pub(super) fn numbers(self) -> (u64, u64, u32, u16) {
+    pub(super) fn to_parts(self) -> (u64, u64, u32, u16) {
         (self.high.0, self.high.1, self.low, self.port())
     }
 
     /// What these numbers stand for.
-    pub(super) fn of_numbers(numbers: (u64, u64, u32, u16)) -> Option<Self> {
+    pub(super) fn from_parts(numbers: (u64, u64, u32, u16)) -> Option<Self> {
         let (high, low) = ((numbers.0, numbers.1), numbers.2);
         let port = NonZeroU16::new(numbers.3)?;
         let address = Self { high, low, port };
@@ -83,26 +83,26 @@ impl Address {
     }
 
     /// The address that a replica has written so. Does not remember a host name: anybody may send it.
-    pub(super) fn written(text: &str) -> Result<Self, ParseIdError> {
+    pub(super) fn parse_canonical(text: &str) -> Result<Self, ParseIdError> {
         let error = || ParseIdError::new(text, ADDRESS);
         let parsed = match text.strip_prefix(UNKNOWN) {
-            Some(numbers) => Self::of_unknown(numbers).ok_or_else(error)?,
-            None => Self::parse(text, Host::of)?,
+            Some(numbers) => Self::parse_numeric_host(numbers).ok_or_else(error)?,
+            None => Self::parse(text, HostId::from_name)?,
         };
         let is_known = parsed.host().is_some_and(|host| host.name().is_some());
         let is_canonical = parsed.to_string() == text || parsed.socket().is_none() && !is_known;
         is_canonical.then_some(parsed).ok_or_else(error)
     }
 
-    fn of_unknown(text: &str) -> Option<Self> {
+    fn parse_numeric_host(text: &str) -> Option<Self> {
         let (host, port) = text.split_once(':')?;
         let digits = |from, to| u64::from_str_radix(host.get(from..to)?, 16).ok();
         let low = u32::try_from(digits(32, 40)?).ok()?;
         let numbers = (digits(0, 16)?, digits(16, 32)?, low, port.parse().ok()?);
-        Self::of_numbers(numbers).filter(|it| host.len() == 40 && it.socket().is_none())
+        Self::from_parts(numbers).filter(|it| host.len() == 40 && it.socket().is_none())
     }
 
-    fn parse(text: &str, host_of: fn(&str) -> Option<Host>) -> Result<Self, ParseIdError> {
+    fn parse(text: &str, host_of: fn(&str) -> Option<HostId>) -> Result<Self, ParseIdError> {
         if let Ok(socket) = text.parse::<SocketAddr>() {
             return Self::try_from(socket);
         }
@@ -110,15 +110,15 @@ impl Address {
             let (name, port) = text.rsplit_once(':')?;
             let port = port.bytes().all(|c| c.is_ascii_digit()).then_some(port)?;
             let port = port.parse().ok()?;
-            let Host(first, second, low) = host_of(name)?;
+            let HostId(first, second, low) = host_of(name)?;
             let high = (first, second);
             Some(Self { high, low, port })
         };
         named().ok_or_else(|| ParseIdError::new(text, ADDRESS))
     }
 
-    fn host(self) -> Option<Host> {
-        let host = Host(self.high.0, self.high.1, self.low);
+    fn host(self) -> Option<HostId> {
+        let host = HostId(self.high.0, self.high.1, self.low);
         self.socket().is_none().then_some(host)
     }
 }
@@ -157,7 +157,7 @@ impl FromStr for Address {
     type Err = ParseIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        Self::parse(text, Host::remember)
+        Self::parse(text, HostId::intern)
     }
 }
 
@@ -168,7 +168,7 @@ impl fmt::Display for Address {
             if let Some(name) = host.name() {
                 return f.pad(&format!("{name}:{port}"));
             }
-            let Host(first, second, low) = host;
+            let HostId(first, second, low) = host;
             return write!(f, "{UNKNOWN}{first:016x}{second:016x}{low:08x}:{port}");
         }
         if self.high != (0, 0) {
@@ -202,7 +202,7 @@ impl Serialize for Address {
 impl<'de> Deserialize<'de> for Address {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = <&str>::deserialize(deserializer)?;
-        let parsed = text.parse().or_else(|_| Self::written(text));
+        let parsed = text.parse().or_else(|_| Self::parse_canonical(text));
         parsed.map_err(serde::de::Error::custom)
     }
 }

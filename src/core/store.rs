@@ -16,26 +16,26 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use self::changes::Unsaved;
-pub use self::changes::{Changes, Unreadable};
-use self::list::Index;
-pub use self::list::{Listed, Wanted};
-pub use self::page::{Asked, PageLimits};
-pub use self::snapshot::Snapshot;
+use self::changes::ChangeLog;
+pub use self::changes::{MalformedChanges, StoreChanges};
+use self::list::KeyIndex;
+pub use self::list::{ListQuery, ListResult};
+pub use self::page::{PageLimits, PageQuery};
+pub use self::snapshot::StoreSnapshot;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{Content, Version, Write, fingerprint};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Name, Stream};
+use crate::core::id::writer::{WriteId, Writer};
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
-use crate::core::sharding::slots::Slots;
+use crate::core::sharding::slots::SlotSet;
 use crate::core::store::interning::Interner;
 
 /// What applying a write has done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Applied {
+pub enum ApplyOutcome {
     /// It is the key's winner now.
-    Won {
+    Stored {
         /// The time from which the previous value was absent: zero if there was none, and
         /// [`Timestamp::MAX`] if it had no deadline.
         previous_until: Timestamp,
@@ -46,7 +46,7 @@ pub enum Applied {
 
 /// Sizes, and a fingerprint of the contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Summary {
+pub struct StoreSummary {
     /// Keys that have a value, including expired values that are not removed yet.
     pub keys: u64,
     /// Keys whose winner is a tombstone.
@@ -60,10 +60,10 @@ pub struct Summary {
     pub expiring_hash: u64,
 }
 
-impl Summary {
+impl StoreSummary {
     fn of(write: &Write) -> Self {
         let is_live = write.version.content.value().is_some();
-        let hash = || fingerprint(&write.key, Some(write.name()));
+        let hash = || fingerprint(&write.key, Some(write.id()));
         let (hash, expiring_hash) = match write.version.content {
             Content::Value(_) => (hash(), 0),
             Content::Expiring(..) => (0, hash()),
@@ -98,20 +98,20 @@ impl Summary {
 
 /// The winners of one slot.
 #[derive(Debug, Clone, Default)]
-struct Shelf {
-    winners: BTreeMap<Key, Arc<Version>>,
+struct SlotData {
+    versions: BTreeMap<Key, Arc<Version>>,
     /// No winner is stamped later.
     newest: Timestamp,
     /// How many of them are tombstones, or will be.
-    fading: usize,
-    summary: Summary,
+    transient: usize,
+    summary: StoreSummary,
 }
 
 /// Winners that are kept no longer. To drop many of them takes long; it may be done elsewhere.
 #[derive(Debug)]
-pub struct Released(Vec<Arc<Shelf>>);
+pub struct ReleasedSlots(Vec<Arc<SlotData>>);
 
-impl Released {
+impl ReleasedSlots {
     /// How many keys existed.
     pub fn keys(&self) -> u64 {
         self.0.iter().map(|kept| kept.summary.keys).sum()
@@ -121,46 +121,46 @@ impl Released {
 /// All winners.
 #[derive(Debug)]
 pub struct Store {
-    shelves: Vec<Arc<Shelf>>,
+    slots: Vec<Arc<SlotData>>,
     /// Keys whose winner is a tombstone, by when they were gone.
-    tombstones: BTreeMap<(Timestamp, Name), Key>,
+    tombstones: BTreeMap<(Timestamp, WriteId), Key>,
     /// Keys that will expire; and some that others keep by now.
     expiring: BTreeSet<(Timestamp, Key)>,
     /// Each writer's latest collected tombstone, here or at a peer that this store was repaired
     /// from. A replica whose clock does not cover these needs a full repair.
     collected: Clock,
     /// For lists; none until it is begun.
-    index: Option<Index>,
+    index: Option<KeyIndex>,
     interner: Interner,
-    summary: Summary,
+    summary: StoreSummary,
     /// What is still to be saved, if anything is.
-    unsaved: Option<Unsaved>,
+    change_log: Option<ChangeLog>,
 }
 
 impl Default for Store {
     fn default() -> Self {
         Self {
-            shelves: std::iter::repeat_n(Arc::default(), SLOTS.into()).collect(),
+            slots: std::iter::repeat_n(Arc::default(), SLOTS.into()).collect(),
             tombstones: BTreeMap::new(),
             expiring: BTreeSet::new(),
             collected: Clock::default(),
             index: None,
             interner: Interner::new(),
-            summary: Summary::default(),
-            unsaved: None,
+            summary: StoreSummary::default(),
+            change_log: None,
         }
     }
 }
 
 impl Store {
     /// Makes `write` its key's winner, unless the present one has a larger name.
-    pub fn apply(&mut self, mut write: Write) -> Applied {
-        self.interner.intern_past(&mut write.version);
+    pub fn apply(&mut self, mut write: Write) -> ApplyOutcome {
+        self.interner.intern_deps(&mut write.version);
         let slot = slot_of(&write.key);
-        let kept = Arc::make_mut(&mut self.shelves[usize::from(slot)]);
-        let old = match kept.winners.entry(write.key.clone()) {
-            Entry::Occupied(old) if old.get().name >= write.version.name => {
-                return Applied::Superseded;
+        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+        let old = match kept.versions.entry(write.key.clone()) {
+            Entry::Occupied(old) if old.get().id >= write.version.id => {
+                return ApplyOutcome::Superseded;
             }
             Entry::Occupied(mut old) => Some(old.insert(write.version.clone())),
             Entry::Vacant(place) => {
@@ -171,34 +171,35 @@ impl Store {
                 None
             }
         };
-        kept.newest = kept.newest.max(write.name().timestamp);
-        self.count(slot, &write);
-        if let Some(unsaved) = &mut self.unsaved {
-            unsaved.won(&write);
+        kept.newest = kept.newest.max(write.id().timestamp);
+        self.track(slot, &write);
+        if let Some(unsaved) = &mut self.change_log {
+            unsaved.record_put(&write);
         }
         let previous = old.as_ref().filter(|old| old.content.value().is_some());
-        let previous_until =
-            previous.map_or(Timestamp::ZERO, |it| it.gone().unwrap_or(Timestamp::MAX));
+        let previous_until = previous.map_or(Timestamp::ZERO, |it| {
+            it.absent_from().unwrap_or(Timestamp::MAX)
+        });
         if let Some(version) = old {
             let key = write.key;
-            self.discount(slot, &Write { key, version });
+            self.untrack(slot, &Write { key, version });
         }
-        Applied::Won { previous_until }
+        ApplyOutcome::Stored { previous_until }
     }
 
     /// The key's winner; a tombstone too.
     pub fn get(&self, key: &Key) -> Option<&Arc<Version>> {
-        self.shelves[usize::from(slot_of(key))].winners.get(key)
+        self.slots[usize::from(slot_of(key))].versions.get(key)
     }
 
     /// Removes the tombstones of keys that were gone by `upto`. Returns how many those were.
-    pub fn collect(&mut self, upto: Timestamp) -> usize {
+    pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
         let mut collected = 0;
         while let Some(((gone, id), key)) = self.tombstones.first_key_value() {
             if *gone > upto {
                 break;
             }
-            self.collected.raise(id.stream, id.timestamp);
+            self.collected.raise(id.writer, id.timestamp);
             let key = key.clone();
             self.remove(&key);
             collected += 1;
@@ -207,113 +208,116 @@ impl Store {
     }
 
     /// Records that tombstones up to these write IDs were collected before a restart.
-    pub fn note_collected(&mut self, collected: &Clock) {
+    pub fn record_collected(&mut self, collected: &Clock) {
         self.collected.merge(collected);
     }
 
     /// Forgets the collected tombstones of all but these writers. The stable part of the clock
     /// stands in for the others.
-    pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Stream>) {
+    pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
         self.collected
             .retain(|writer, _| recent_writers.contains(writer));
     }
 
     /// Removes all keys of these slots, and returns them.
-    pub fn release(&mut self, slots: &Slots) -> Released {
-        if let Some(unsaved) = &mut self.unsaved {
-            unsaved.emptied(slots);
+    pub fn release(&mut self, slots: &SlotSet) -> ReleasedSlots {
+        if let Some(unsaved) = &mut self.change_log {
+            unsaved.record_clear(slots);
         }
         let mut released = Vec::new();
         for slot in slots.iter() {
-            let kept = std::mem::take(&mut self.shelves[usize::from(slot)]);
+            let kept = std::mem::take(&mut self.slots[usize::from(slot)]);
             self.summary.subtract(kept.summary);
             if kept.summary.tombstones > 0 {
-                let tombstones = kept.winners.values();
+                let tombstones = kept.versions.values();
                 for version in tombstones.filter(|it| it.content.value().is_none()) {
-                    self.tombstones.remove(&version.tombstone());
+                    self.tombstones.remove(&version.gc_order());
                 }
             }
             released.push(kept);
         }
-        Released(released)
+        ReleasedSlots(released)
     }
 
     /// Sizes and fingerprint of all.
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> StoreSummary {
         self.summary
     }
 
     /// The same of these slots.
-    pub fn summary_of(&self, slots: &Slots) -> Summary {
+    pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
         let mut summary = self.summary;
         // There are fewer others, if any.
-        for slot in Slots::all().without(slots).iter() {
-            summary.subtract(self.shelves[usize::from(slot)].summary);
+        for slot in SlotSet::all().difference(slots).iter() {
+            summary.subtract(self.slots[usize::from(slot)].summary);
         }
         summary
     }
 
     /// All winners, in the order of their slots.
     pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
-        (0..SLOTS).flat_map(|slot| self.shelf(slot))
+        (0..SLOTS).flat_map(|slot| self.slot_writes(slot))
     }
 
     fn remove(&mut self, key: &Key) {
-        if let Some(unsaved) = &mut self.unsaved {
-            unsaved.gone(key);
+        if let Some(unsaved) = &mut self.change_log {
+            unsaved.record_remove(key);
         }
         let slot = slot_of(key);
-        let kept = Arc::make_mut(&mut self.shelves[usize::from(slot)]);
-        if let Some((key, version)) = kept.winners.remove_entry(key) {
+        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+        if let Some((key, version)) = kept.versions.remove_entry(key) {
             if let Some(index) = &mut self.index {
                 index.remove(&key);
             }
-            self.discount(slot, &Write { key, version });
+            self.untrack(slot, &Write { key, version });
         }
     }
 
     /// This is a winner from now on.
-    fn count(&mut self, slot: Slot, write: &Write) {
-        let sizes = Summary::of(write);
+    fn track(&mut self, slot: Slot, write: &Write) {
+        let sizes = StoreSummary::of(write);
         self.summary.add(sizes);
-        let kept = Arc::make_mut(&mut self.shelves[usize::from(slot)]);
+        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
         kept.summary.add(sizes);
-        kept.fading += usize::from(write.version.gone().is_some());
+        kept.transient += usize::from(write.version.absent_from().is_some());
         let (key, version) = (&write.key, &write.version);
-        if let Some(end) = version.expires() {
+        if let Some(end) = version.pending_deadline() {
             self.expiring.insert((end, key.clone()));
         } else if version.content.value().is_none() {
-            self.tombstones.insert(version.tombstone(), key.clone());
+            self.tombstones.insert(version.gc_order(), key.clone());
         }
     }
 
     /// This is a winner no longer.
-    fn discount(&mut self, slot: Slot, write: &Write) {
-        let sizes = Summary::of(write);
+    fn untrack(&mut self, slot: Slot, write: &Write) {
+        let sizes = StoreSummary::of(write);
         self.summary.subtract(sizes);
-        let kept = Arc::make_mut(&mut self.shelves[usize::from(slot)]);
+        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
         kept.summary.subtract(sizes);
-        kept.fading -= usize::from(write.version.gone().is_some());
+        kept.transient -= usize::from(write.version.absent_from().is_some());
         let version = &write.version;
-        if let Some(end) = version.expires() {
+        if let Some(end) = version.pending_deadline() {
             self.expiring.remove(&(end, write.key.clone()));
         } else if version.content.value().is_none() {
-            self.tombstones.remove(&version.tombstone());
+            self.tombstones.remove(&version.gc_order());
         }
     }
 }
 
 impl Version {
     /// When it will have expired, if it has not yet.
-    fn expires(&self) -> Option<Timestamp> {
-        self.gone().filter(|_| self.content.value().is_some())
+    fn pending_deadline(&self) -> Option<Timestamp> {
+        self.absent_from()
+            .filter(|_| self.content.value().is_some())
     }
 
     /// Its place among tombstones. The GC horizon has to pass both its deadline and its write ID.
-    fn tombstone(&self) -> (Timestamp, Name) {
+    fn gc_order(&self) -> (Timestamp, WriteId) {
         (
-            self.gone().unwrap_or_default().max(self.name.timestamp),
-            self.name,
+            self.absent_from()
+                .unwrap_or_default()
+                .max(self.id.timestamp),
+            self.id,
         )
     }
 }

@@ -16,12 +16,13 @@ use crate::core::causality::vector_clock::{StableId, VectorClock};
 use crate::core::causality::write::Write;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Name, Stream};
-use crate::core::membership::cluster::{Cluster, Stranger};
-use crate::core::sharding::slots::Slots;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::membership::cluster::{ClusterState, NodeIdentity};
+use crate::core::sharding::slots::SlotSet;
 
 pub use forward::{
-    Asked, Forward, ForwardAnswer, KvsAnswer, KvsMethod, KvsRequest, ListPage, ListRequest,
+    ForwardRequest, ForwardResponse, ForwardedOperation, KvsAnswer, KvsMethod, KvsRequest,
+    ListPage, ListRequest,
 };
 
 mod forward;
@@ -77,7 +78,7 @@ pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
 
 /// What a replica does for clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Status {
+pub enum ServingStatus {
     /// Not yet caught up: answers no client, takes no pushes, is no source of joins.
     Starting,
     /// Answers.
@@ -92,11 +93,11 @@ pub enum Status {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// Who speaks.
-    pub from: Stranger,
+    pub from: NodeIdentity,
     /// The cluster as it knows it.
-    pub cluster: Arc<Cluster>,
+    pub cluster: Arc<ClusterState>,
     /// What it has.
-    pub report: Arc<Report>,
+    pub report: Arc<ProgressReport>,
     /// The sender's own wall clock, even while a majority overrules it.
     pub raw_wall_ms: u64,
     /// The sender's latest digest, if it has one.
@@ -123,13 +124,13 @@ pub struct Digest {
 
 /// What a node has, and what it promises.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct ProgressReport {
     /// What it does for clients.
-    pub status: Status,
+    pub status: ServingStatus,
     /// The wall time that it goes by.
     pub wall_ms: u64,
     /// "I shall neither write nor take by a push anything stamped up to there."
-    pub promise: Timestamp,
+    pub closed_timestamp: Timestamp,
     /// It has everything up to there, of all slots that it keeps.
     pub watermark: Watermark,
     /// What it has of each slot that it holds.
@@ -140,32 +141,32 @@ pub struct Report {
 
 /// Answer to a [`Heartbeat`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeartbeatAnswer {
+pub struct HeartbeatResponse {
     /// The life that answers.
-    pub from: Stranger,
+    pub from: NodeIdentity,
     /// The cluster as it knows it, if that is not what the sender knows.
-    pub cluster: Option<Arc<Cluster>>,
+    pub cluster: Option<Arc<ClusterState>>,
 }
 
 /// Writes of one stream, one after the other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Batch {
+pub struct WriteBatch {
     /// Whose.
-    pub stream: Stream,
+    pub writer: Writer,
     /// The stamp of the stream's write before the first one; zero if there is none.
     pub after: Timestamp,
     /// At least one.
     pub writes: Vec<Write>,
 }
 
-impl Batch {
+impl WriteBatch {
     /// Checks that the writes are of that stream, in ascending order.
     ///
     /// # Errors
     /// [`WireError::Inconsistent`]; nothing of the batch is to be used.
-    pub fn check(self) -> Result<Self, WireError> {
-        let own = self.writes.iter().all(|w| w.name().stream == self.stream);
-        let timestamps = self.writes.iter().map(|w| w.name().timestamp);
+    pub fn validate(self) -> Result<Self, WireError> {
+        let own = self.writes.iter().all(|w| w.id().writer == self.writer);
+        let timestamps = self.writes.iter().map(|w| w.id().timestamp);
         let ascending = [self.after]
             .into_iter()
             .chain(timestamps)
@@ -182,7 +183,7 @@ impl Batch {
 
 /// What became of a [`Batch`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum PushAnswer {
+pub enum PushResponse {
     /// Every write was applied, parked until what comes before it arrives, known before, or dropped: then the receiver asks for a join by itself.
     /// It has all of the stream up to there, and has saved that if it saves.
     Admitted(Timestamp),
@@ -198,18 +199,18 @@ pub enum PushRefusal {
     /// The receiver is stopping or removed.
     NotServing,
     /// The sender is no member that the receiver knows.
-    Unknown,
+    UnknownSender,
     /// Too much waits there.
     Overloaded,
 }
 
 impl PushRefusal {
     /// Its name in the metrics.
-    pub fn name(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Unsteady => "unsteady",
             Self::NotServing => "not_serving",
-            Self::Unknown => "unknown",
+            Self::UnknownSender => "unknown",
             Self::Overloaded => "overloaded",
         }
     }
@@ -217,9 +218,9 @@ impl PushRefusal {
 
 /// Asks for what the asker lacks of some slots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JoinRequest {
+pub struct RepairRequest {
     /// Who asks.
-    pub from: Stranger,
+    pub from: NodeIdentity,
     /// Numbers the asker's requests: the answer to an earlier one is not used.
     pub number: u64,
     /// What it asks for.
@@ -232,7 +233,7 @@ pub enum RepairQuery {
     /// The writes that the asker's clocks do not cover.
     Writes {
         /// The slots, with the asker's clock for each.
-        wants: Vec<Want>,
+        ranges: Vec<RequestedRange>,
         /// True for a full repair, even if the asker has missed no tombstone.
         full: bool,
     },
@@ -247,27 +248,27 @@ pub enum RepairQuery {
 
 /// Slots for which an asker has one vector clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Want {
+pub struct RequestedRange {
     /// The slots.
-    pub slots: Slots,
+    pub slots: SlotSet,
     /// A lower bound of that clock, with a stable part that the peer knows.
     pub clock: VectorClock,
 }
 
 /// The response to a [`JoinRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum JoinAnswer {
+pub enum RepairResponse {
     /// The first slots of those that were asked for.
-    Page(Page),
+    Page(RepairPage),
     /// The next entries of a stable clock part.
     Clock(Clock),
     /// The asker has to try again later.
-    Refused(JoinRefusal),
+    Refused(RepairRefusal),
 }
 
 /// Why a repair request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum JoinRefusal {
+pub enum RepairRefusal {
     /// The request names a stable clock part that the peer does not have any more.
     UnknownClock,
     /// The peer's mailbox is full.
@@ -276,34 +277,34 @@ pub enum JoinRefusal {
 
 /// What an asker lacks of some slots, read in one step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Page {
+pub struct RepairPage {
     /// The peer's range states for these slots.
-    pub parts: Vec<Part>,
+    pub parts: Vec<RepairPart>,
     /// The current versions that the asker's clock does not cover, tombstones included.
     pub writes: Vec<Write>,
     /// The write IDs of all other current versions in the parts that are whole.
-    pub retained: Vec<Name>,
+    pub retained: Vec<WriteId>,
     /// The peer's merge mark, or zero if it has none pending.
     pub merge_mark: Timestamp,
 }
 
 /// Some slots of a [`Page`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
+pub struct RepairPart {
     /// The peer's range state.
     pub range_state: RangeState,
     /// The latest collected tombstone of each writer in the recent part of its clock.
     pub collected: Clock,
     /// True for a full repair: the page has or names every current version in these slots.
-    pub whole: bool,
+    pub full: bool,
 }
 
-impl Part {
+impl RepairPart {
     /// True if the peer may have collected a tombstone in `slots` that `clock` does not cover. Any
     /// write in the stable part of the peer's clock may have been one.
-    pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &Slots) -> bool {
+    pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &SlotSet) -> bool {
         !clock.covers_entries(&self.collected, slots)
-            || !clock.covers_stable(self.range_state.covered.clock.stable(), slots)
+            || !clock.covers_stable(self.range_state.coverage.clock.stable(), slots)
     }
 }
 
@@ -312,13 +313,14 @@ mod tests {
     use super::*;
     use crate::core::replication::replica::Replica;
     use crate::core::sharding::map::ShardMap;
-    use crate::core::testing::{RULES, member, stream, wall, write_after};
+    use crate::core::testing::{CONFIG, member, wall, write_after, writer};
 
     fn heartbeat() -> Heartbeat {
-        let generation = stream(1).since;
-        let map = ShardMap::first((1..=4).map(member), 2).unwrap();
-        let cluster = Arc::new(Cluster::new(member(1), generation, &[member(2)], map));
-        Replica::new(member(1), generation, cluster, RULES, 0).heartbeat(Status::Serving, wall(7))
+        let generation = writer(1).generation;
+        let map = ShardMap::initial((1..=4).map(member), 2).unwrap();
+        let cluster = Arc::new(ClusterState::new(member(1), generation, &[member(2)], map));
+        Replica::new(member(1), generation, cluster, CONFIG, 0)
+            .heartbeat(ServingStatus::Serving, wall(7))
     }
 
     #[test]
@@ -340,18 +342,18 @@ mod tests {
 
     #[test]
     fn a_batch_has_writes_of_one_stream_in_order() {
-        let batch = |after: u64, writes: &[(u16, u64)]| Batch {
-            stream: stream(1),
-            after: Timestamp::at(after),
+        let batch = |after: u64, writes: &[(u16, u64)]| WriteBatch {
+            writer: writer(1),
+            after: Timestamp::from_ms(after),
             writes: writes
                 .iter()
                 .map(|(n, ms)| write_after(*n, *ms, &[]))
                 .collect(),
         };
-        assert!(batch(1, &[(1, 2), (1, 3)]).check().is_ok());
+        assert!(batch(1, &[(1, 2), (1, 3)]).validate().is_ok());
         for wrong in [batch(2, &[(1, 2)]), batch(1, &[(1, 3), (1, 2)])] {
-            assert!(wrong.check().is_err());
+            assert!(wrong.validate().is_err());
         }
-        assert!(batch(1, &[(2, 2)]).check().is_err() && batch(1, &[]).check().is_err());
+        assert!(batch(1, &[(2, 2)]).validate().is_err() && batch(1, &[]).validate().is_err());
     }
 }

@@ -14,7 +14,7 @@ use super::error::system;
 use super::label::Label;
 use super::log::{Log, LogError};
 use super::record::{Known, Record, Told};
-use super::{Disk, DiskError, Kept, Outcome, Save};
+use super::{Disk, DiskError, PersistBatch, PersistOutcome, RecoveredState};
 use crate::core::id::writer::Generation;
 
 /// So much is left free, for deletes and for what is written again.
@@ -26,17 +26,17 @@ const LOCK: &str = "lock";
 /// What the thread does, in the order in which it is asked.
 #[derive(Debug)]
 enum Order {
-    Save(Save),
+    Save(PersistBatch),
     Finish,
 }
 
 /// Saves in a thread of its own.
 #[derive(Debug)]
-pub struct Directory {
-    orders: mpsc::Sender<(Order, oneshot::Sender<Outcome>)>,
+pub struct DataDirectory {
+    orders: mpsc::Sender<(Order, oneshot::Sender<PersistOutcome>)>,
 }
 
-impl Directory {
+impl DataDirectory {
     /// Starts the thread, which holds `lock` for as long as it runs.
     pub(super) fn start(
         mut log: Log,
@@ -49,21 +49,21 @@ impl Directory {
         thread.spawn(move || {
             let _lock = lock;
             if let Err(error) = work(&mut log, (&path, generation), &received) {
-                let _ = failed.send(DiskError::Save { path, error });
+                let _ = failed.send(DiskError::WriteFailed { path, error });
             }
         })?;
         Ok(Self { orders })
     }
 
-    fn order(&self, order: Order) -> impl Future<Output = Outcome> + 'static {
+    fn order(&self, order: Order) -> impl Future<Output = PersistOutcome> + 'static {
         let (reply, answer) = oneshot::channel();
         let _ = self.orders.send((order, reply));
-        async move { answer.await.unwrap_or(Outcome::Failed) }
+        async move { answer.await.unwrap_or(PersistOutcome::Failed) }
     }
 }
 
-impl Disk for Directory {
-    fn save(&self, save: Save) -> LocalBoxFuture<'static, Outcome> {
+impl Disk for DataDirectory {
+    fn save(&self, save: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
         Box::pin(self.order(Order::Save(save)))
     }
 
@@ -86,11 +86,11 @@ pub fn open(
     wall_ms: u64,
     random: u64,
     failed: oneshot::Sender<DiskError>,
-) -> Result<Kept, DiskError> {
+) -> Result<RecoveredState, DiskError> {
     let label = Label::claim(path, cluster, random)?;
     let lock = lock(path)?;
     let mut told = Told::nothing();
-    let damaged = |problem| DiskError::Damaged {
+    let damaged = |problem| DiskError::Corrupt {
         path: path.to_owned(),
         problem,
     };
@@ -103,18 +103,18 @@ pub fn open(
     let told = told.finish();
     let (last, memory, mut winners) = told.map_err(|error| damaged(error.to_string()))?;
     let id = label.update(path, cluster)?.id;
-    let generation = last.succeeding(wall_ms, random);
+    let generation = last.successor(wall_ms, random);
     log.write(&Record::Generation(generation), true)
         .map_err(|error| system(path, "write into", error))?;
-    winners.note_changes(log.oldest());
-    let started = Directory::start(log, (path.to_owned(), generation), lock, failed);
+    winners.start_change_log(log.oldest());
+    let started = DataDirectory::start(log, (path.to_owned(), generation), lock, failed);
     let directory = started.map_err(|error| system(path, "start a thread for", error))?;
-    Ok(Kept {
+    Ok(RecoveredState {
         disk: Rc::new(directory),
-        id,
+        directory_id: id,
         generation,
-        memory,
-        winners,
+        checkpoint: memory,
+        versions: winners,
     })
 }
 
@@ -122,7 +122,7 @@ pub fn open(
 fn work(
     log: &mut Log,
     (path, generation): (&Path, Generation),
-    orders: &mpsc::Receiver<(Order, oneshot::Sender<Outcome>)>,
+    orders: &mpsc::Receiver<(Order, oneshot::Sender<PersistOutcome>)>,
 ) -> io::Result<()> {
     let (mut known, mut segment) = (Known::default(), log.segment());
     let (mut written, mut full) = (0, is_full(path));
@@ -151,7 +151,7 @@ fn work(
                 );
             }
         }
-        let _ = reply.send(Outcome::Saved { full });
+        let _ = reply.send(PersistOutcome::Persisted { disk_full: full });
     }
     Ok(())
 }

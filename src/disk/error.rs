@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
     /// The system refuses something.
-    #[error("cannot {what} {}: {error}; it has to be on a disk with room, where this user may read and write", path.display())]
-    System {
+    #[error("cannot {action} {}: {error}; it has to be on a disk with room, where this user may read and write", path.display())]
+    Io {
         /// Which.
         path: PathBuf,
         /// What was to be done, such as "read".
-        what: &'static str,
+        action: &'static str,
         /// Why not.
         error: std::io::Error,
     },
@@ -19,7 +19,7 @@ pub enum DiskError {
     #[error(
         "{} is no data directory of causet, since it has {found:?} in it; give an empty one, or one that does not exist", path.display()
     )]
-    Foreign {
+    NotDataDirectory {
         /// Which.
         path: PathBuf,
         /// The first thing found.
@@ -27,28 +27,28 @@ pub enum DiskError {
     },
     /// A later version has written it.
     #[error(
-        "{} was written by a later version (format {found}, and this one reads {known}); run that version, or empty the directory while another replica of the shard is up", path.display()
+        "{} was written by a later version (format {found}, and this one reads {supported}); run that version, or empty the directory while another replica of the shard is up", path.display()
     )]
-    Newer {
+    NewerFormat {
         /// Which.
         path: PathBuf,
         /// Its format.
         found: String,
         /// The latest format that is understood here.
-        known: u32,
+        supported: u32,
     },
     /// It has the name of another cluster than this replica's.
     #[error(
         "{} belongs to the cluster {found:?}, and this replica to {}; give it its own directory or an empty one, or set CAUSET_CLUSTER_NAME to that name", path.display(),
-        given.as_ref().map_or_else(|| "one without a name".to_owned(), |name| format!("{name:?}"))
+        configured.as_ref().map_or_else(|| "one without a name".to_owned(), |name| format!("{name:?}"))
     )]
-    OtherCluster {
+    WrongCluster {
         /// Which.
         path: PathBuf,
         /// The name in it.
         found: String,
         /// The name in the settings.
-        given: Option<String>,
+        configured: Option<String>,
     },
     /// Another process works with it.
     #[error("{} is in use by another process; give each replica a directory of its own", path.display())]
@@ -60,7 +60,7 @@ pub enum DiskError {
     #[error(
         "{} is damaged: {problem}. If other replicas of the shard are whole, move this directory aside and start again: this one then fetches everything from them", path.display()
     )]
-    Damaged {
+    Corrupt {
         /// Which.
         path: PathBuf,
         /// What.
@@ -70,7 +70,7 @@ pub enum DiskError {
     #[error(
         "cannot save in {}: {error}. All that was acknowledged before is there; mend that and start again", path.display()
     )]
-    Save {
+    WriteFailed {
         /// Which.
         path: PathBuf,
         /// Why.
@@ -79,9 +79,9 @@ pub enum DiskError {
 }
 
 pub(super) fn system(path: &Path, what: &'static str, error: std::io::Error) -> DiskError {
-    DiskError::System {
+    DiskError::Io {
         path: path.to_owned(),
-        what,
+        action: what,
         error,
     }
 }

@@ -12,21 +12,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::causality::clock::{Clock, Watermark};
 use crate::core::causality::losses::HistoryBounds;
-use crate::core::causality::range_state::{Covered, RangeState};
+use crate::core::causality::range_state::{Coverage, RangeState};
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
-use crate::core::membership::cluster::{Cluster, Decision, Removal};
-use crate::core::replication::replica::{Memory, MergeMarks};
+use crate::core::membership::cluster::{ClusterState, ForgetDecision, RemovalMark};
+use crate::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::placement::slot_of;
-use crate::core::sharding::slots::Slots;
+use crate::core::sharding::slots::SlotSet;
 use crate::core::store::Store;
-use crate::core::wire::{Report, Status};
+use crate::core::wire::{ProgressReport, ServingStatus};
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Checkpoint {
-    pub(super) whole: Slots,
+pub(super) struct CheckpointV1 {
+    pub(super) whole: SlotSet,
     pub(super) changes: Bytes,
     member: Member,
     pub(super) generation: Generation,
@@ -41,7 +41,7 @@ pub(super) struct Checkpoint {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredReport {
-    status: Status,
+    status: ServingStatus,
     wall_ms: u64,
     closed: Timestamp,
     watermark: Watermark,
@@ -51,7 +51,7 @@ struct StoredReport {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredRange {
-    slots: Slots,
+    slots: SlotSet,
     watermark: Watermark,
     clock: Clock,
     horizon: Watermark,
@@ -64,7 +64,7 @@ struct StoredCluster {
     generations: BTreeMap<Address, (Generation, bool)>,
     /// Time, decider and weight of each decision to forget.
     decisions: BTreeMap<Member, (Timestamp, Member, u16)>,
-    removals: BTreeMap<Member, Removal>,
+    removals: BTreeMap<Member, RemovalMark>,
     maps: (ShardMap, ShardMap),
 }
 
@@ -77,7 +77,7 @@ struct StoredLosses {
     origin: Timestamp,
 }
 
-impl Checkpoint {
+impl CheckpointV1 {
     /// Fills in the parts that are unchanged since the previous checkpoint.
     pub(super) fn after(mut self, previous: Option<Self>) -> Self {
         if let Some(previous) = previous {
@@ -88,28 +88,28 @@ impl Checkpoint {
     }
 
     /// Converts the last checkpoint of a directory, given the keys that the directory holds.
-    pub(super) fn migrate(self, store: &mut Store) -> Option<Memory> {
+    pub(super) fn migrate(self, store: &mut Store) -> Option<ReplicaCheckpoint> {
         let (cluster, losses) = self.cluster.zip(self.losses)?;
         let ranges = self.report.ranges.into_iter();
         let range_states: Vec<RangeState> = ranges.map(|it| it.migrate(&losses, store)).collect();
         // Which tombstones were collected is unknown: any write up to the GC horizon may be one.
         for range_state in &range_states {
-            let entries = range_state.covered.clock.recent().iter();
-            let horizon = range_state.cut.highest();
-            store.note_collected(&entries.map(|(it, to)| (it, to.min(horizon))).collect());
+            let entries = range_state.coverage.clock.recent().iter();
+            let horizon = range_state.gc_horizon.highest();
+            store.record_collected(&entries.map(|(it, to)| (it, to.min(horizon))).collect());
         }
-        let report = Report {
+        let report = ProgressReport {
             status: self.report.status,
             wall_ms: self.report.wall_ms,
-            promise: self.report.closed,
+            closed_timestamp: self.report.closed,
             watermark: self.report.watermark,
             range_states,
             ready: self.report.ready,
         };
-        Some(Memory {
+        Some(ReplicaCheckpoint {
             member: self.member,
             generation: self.generation,
-            time: self.time,
+            hlc: self.time,
             report: Arc::new(report),
             stable: Arc::new(self.stable),
             cluster: Arc::new(cluster.migrate()),
@@ -120,20 +120,22 @@ impl Checkpoint {
 
 impl StoredRange {
     fn migrate(self, losses: &StoredLosses, store: &Store) -> RangeState {
-        let keys = store.writes().filter(|it| self.slots.has(slot_of(&it.key)));
-        let keys = keys.map(|write| (write.name().stream, write.name().timestamp));
+        let keys = store
+            .writes()
+            .filter(|it| self.slots.contains(slot_of(&it.key)));
+        let keys = keys.map(|write| (write.id().writer, write.id().timestamp));
         let passed = losses.last.iter().chain(keys);
         let passed = passed.filter(|(writer, to)| *to <= self.watermark.get(&writer.member));
         let clock: Clock = passed.chain(self.clock.iter()).collect();
         let has_history = !self.watermark.is_empty();
         RangeState {
             slots: self.slots,
-            covered: Covered {
+            coverage: Coverage {
                 watermark: self.watermark,
                 clock: clock.into(),
             },
-            cut: self.horizon,
-            joined: self.joined,
+            gc_horizon: self.horizon,
+            bootstrapped: self.joined,
             history: HistoryBounds {
                 origin: Some(losses.origin)
                     .filter(|_| has_history)
@@ -145,19 +147,19 @@ impl StoredRange {
 }
 
 impl StoredCluster {
-    fn migrate(self) -> Cluster {
+    fn migrate(self) -> ClusterState {
         let generations = self.generations.into_iter();
-        let generations = generations.map(|(address, state)| (Member::at(address), state));
+        let generations = generations.map(|(address, state)| (Member::new(address), state));
         let decisions = self.decisions.into_iter().map(|(member, (at, by, _))| {
             // Only an operator's decision comes with a removal mark.
             let by_operator = self.removals.contains_key(&member);
-            let decision = Decision {
-                at,
-                by,
+            let decision = ForgetDecision {
+                decided_at: at,
+                decided_by: by,
                 by_operator,
             };
             (member, decision)
         });
-        Cluster::from_parts(generations, decisions.collect(), self.removals, self.maps)
+        ClusterState::from_parts(generations, decisions.collect(), self.removals, self.maps)
     }
 }

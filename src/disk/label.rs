@@ -53,10 +53,10 @@ impl Label {
         let id = lines.next().unwrap_or_default().to_owned();
         let found = lines.find(|line| !line.is_empty());
         match found.map(str::to_lowercase) {
-            Some(found) if cluster != Some(&found) => Err(DiskError::OtherCluster {
+            Some(found) if cluster != Some(&found) => Err(DiskError::WrongCluster {
                 path: path.to_owned(),
                 found,
-                given: cluster.map(str::to_owned),
+                configured: cluster.map(str::to_owned),
             }),
             cluster => Ok(Self {
                 id,
@@ -118,21 +118,21 @@ fn check_empty(path: &Path) -> Result<(), DiskError> {
     let path = path.to_owned();
     if log::is_there(&path).is_ok_and(|is_ours| is_ours) {
         let problem = format!("{LABEL} is missing");
-        Err(DiskError::Damaged { path, problem })
+        Err(DiskError::Corrupt { path, problem })
     } else {
-        Err(DiskError::Foreign { path, found })
+        Err(DiskError::NotDataDirectory { path, found })
     }
 }
 
 fn check_format(path: &Path, format: &str) -> Result<u32, DiskError> {
     match format.parse::<u32>() {
         Ok(found) if (1..=FORMAT).contains(&found) => Ok(found),
-        Ok(found) if found > FORMAT => Err(DiskError::Newer {
+        Ok(found) if found > FORMAT => Err(DiskError::NewerFormat {
             path: path.to_owned(),
             found: found.to_string(),
-            known: FORMAT,
+            supported: FORMAT,
         }),
-        _ => Err(DiskError::Damaged {
+        _ => Err(DiskError::Corrupt {
             path: path.to_owned(),
             problem: format!("{LABEL} does not name a format"),
         }),

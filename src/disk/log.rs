@@ -14,7 +14,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::record::Record;
 use crate::core::sharding::placement::{SLOTS, Slot};
-use crate::core::sharding::slots::Slots;
+use crate::core::sharding::slots::SlotSet;
 
 const MARK: [u8; 4] = *b"cst1";
 /// Mark, length, synced before, hash.
@@ -60,7 +60,7 @@ impl Log {
     /// With each record come the slots of which nothing in it counts, since all of them was written later.
     pub(super) fn open(
         directory: &Path,
-        mut take: impl FnMut(Record, &Arc<Slots>),
+        mut take: impl FnMut(Record, &Arc<SlotSet>),
     ) -> Result<Self, LogError> {
         let mut numbers = numbers(directory).map_err(of(directory))?;
         numbers.sort_unstable();
@@ -191,7 +191,7 @@ impl Log {
 }
 
 /// For each save, the last one first, the slots of which all was written after it.
-fn later(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<Slots>>, LogError> {
+fn later(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<SlotSet>>, LogError> {
     let mut whole = Vec::new();
     for number in numbers {
         let path = segment(directory, *number);
@@ -202,18 +202,18 @@ fn later(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<Slots>>, LogError>
             rest = &rest[length..];
         }
     }
-    let mut void = Arc::<Slots>::default();
-    let later = whole.iter().rev().map(|whole: &Slots| {
+    let mut void = Arc::<SlotSet>::default();
+    let later = whole.iter().rev().map(|whole: &SlotSet| {
         let now = void.clone();
         if !whole.is_empty() {
-            void = Arc::new(void.or(whole));
+            void = Arc::new(void.union(whole));
         }
         now
     });
     Ok(later.collect())
 }
 
-fn note(whole_since: &mut [u64], released: &Slots, number: u64) {
+fn note(whole_since: &mut [u64], released: &SlotSet, number: u64) {
     for slot in released.iter() {
         whole_since[usize::from(slot)] = number;
     }

@@ -16,30 +16,30 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 
 use crate::core::id::writer::Generation;
-use crate::core::replication::replica::Memory;
-use crate::core::store::{Changes, Store};
+use crate::core::replication::replica::ReplicaCheckpoint;
+use crate::core::store::{Store, StoreChanges};
 
-pub use self::directory::{Directory, open};
+pub use self::directory::{DataDirectory, open};
 pub use self::error::DiskError;
 
 /// What is saved at once: all of it, or nothing.
 #[derive(Debug)]
-pub struct Save {
+pub struct PersistBatch {
     /// What has become of keys since the last time.
-    pub changes: Changes,
+    pub changes: StoreChanges,
     /// What the replica knows after that.
-    pub memory: Memory,
+    pub checkpoint: ReplicaCheckpoint,
     /// Whether it is to outlive a power cut before it counts as saved.
     pub sync: bool,
 }
 
 /// What came of a save.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum PersistOutcome {
     /// The operating system has all of it.
-    Saved {
+    Persisted {
         /// Whether there is hardly room for more.
-        full: bool,
+        disk_full: bool,
     },
     /// That cannot be: the replica has to end.
     Failed,
@@ -48,7 +48,7 @@ pub enum Outcome {
 /// Saves, one after the other.
 pub trait Disk: fmt::Debug {
     /// Resolves once it is known what came of it.
-    fn save(&self, save: Save) -> LocalBoxFuture<'static, Outcome>;
+    fn save(&self, save: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome>;
 
     /// Resolves once all that was saved outlives a power cut, or cannot.
     fn finish(&self) -> LocalBoxFuture<'static, ()>;
@@ -56,15 +56,15 @@ pub trait Disk: fmt::Debug {
 
 /// What a replica that saves begins with.
 #[derive(Debug)]
-pub struct Kept {
+pub struct RecoveredState {
     /// Where it saves.
     pub disk: Rc<dyn Disk>,
     /// Tells the directory from all others but its copies.
-    pub id: String,
+    pub directory_id: String,
     /// The life that it begins: later than all before, and noted already.
     pub generation: Generation,
     /// What it knew; `None` if it is new.
-    pub memory: Option<Memory>,
+    pub checkpoint: Option<ReplicaCheckpoint>,
     /// What it had.
-    pub winners: Store,
+    pub versions: Store,
 }

@@ -7,8 +7,8 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 
 use crate::core::sharding::placement::Slot;
-use crate::core::sharding::slots::Slots;
-use crate::core::store::{Store, Unreadable};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::{MalformedChanges, Store};
 
 /// More threads would wait for what is read.
 const THREADS_MAX: usize = 4;
@@ -17,7 +17,7 @@ const HEAP_BYTES: usize = 1 << 20;
 const WAITING_MAX: usize = 4;
 
 /// Changes, and the slots of which they do not count.
-type Part = (Bytes, Arc<Slots>);
+type Part = (Bytes, Arc<SlotSet>);
 
 /// Some threads that take in the same changes.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Readers {
     bytes: usize,
 }
 
-type Reader = JoinHandle<Result<Store, Unreadable>>;
+type Reader = JoinHandle<Result<Store, MalformedChanges>>;
 
 type Heap = Arc<Vec<Part>>;
 
@@ -42,7 +42,7 @@ impl Readers {
                 let mut store = Store::default();
                 for heap in received {
                     for (changes, void) in heap.iter() {
-                        store.change(changes, |slot| keeps(slot) && !void.has(slot))?;
+                        store.replay(changes, |slot| keeps(slot) && !void.contains(slot))?;
                     }
                 }
                 Ok(store)
@@ -57,7 +57,7 @@ impl Readers {
     }
 
     /// Takes in the next ones, but for those of some slots.
-    pub(super) fn take(&mut self, changes: Bytes, void: &Arc<Slots>) {
+    pub(super) fn take(&mut self, changes: Bytes, void: &Arc<SlotSet>) {
         self.bytes += changes.len();
         self.heap.push((changes, void.clone()));
         if self.bytes >= HEAP_BYTES {
@@ -78,12 +78,12 @@ impl Readers {
     ///
     /// # Errors
     /// When some were none.
-    pub(super) fn finish(mut self) -> Result<Store, Unreadable> {
+    pub(super) fn finish(mut self) -> Result<Store, MalformedChanges> {
         self.hand_over();
         let mut all = Store::default();
         for (changes, reader) in self.threads {
             drop(changes);
-            all.absorb(reader.join().map_err(|_| Unreadable)??);
+            all.absorb(reader.join().map_err(|_| MalformedChanges)??);
         }
         Ok(all)
     }

@@ -9,16 +9,16 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::reading::Readers;
-use super::{Save, format1};
+use super::{PersistBatch, format1};
 use crate::core::causality::clock::{Clock, Watermark};
 use crate::core::causality::vector_clock::{StableClock, StableId};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
-use crate::core::membership::cluster::Cluster;
-use crate::core::replication::replica::{Memory, MergeMarks};
-use crate::core::sharding::slots::Slots;
-use crate::core::store::{Store, Unreadable};
-use crate::core::wire::Report;
+use crate::core::membership::cluster::ClusterState;
+use crate::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::{MalformedChanges, Store};
+use crate::core::wire::ProgressReport;
 
 /// One record.
 #[derive(Debug, Serialize, Deserialize)]
@@ -26,19 +26,19 @@ pub(super) enum Record {
     /// A process begins this generation.
     Generation(Generation),
     /// A checkpoint of format 1. These are only read.
-    Format1(Box<format1::Checkpoint>),
+    Format1(Box<format1::CheckpointV1>),
     /// A segment begins, which is of use together with all from the first one on.
     Begun {
         /// The number of the first segment that is needed.
         first: u64,
     },
     /// Changed keys, and the replica's state after these changes.
-    Checkpoint(Checkpoint),
+    Checkpoint(CheckpointRecord),
 }
 
 impl Record {
     /// Decodes only [`Record::whole_slots`] from the bytes of a record.
-    pub(super) fn whole(bytes: &[u8]) -> Option<Slots> {
+    pub(super) fn whole(bytes: &[u8]) -> Option<SlotSet> {
         const CHECKPOINT_KINDS: [u32; 2] = [1, 3];
         let (kind, rest) = postcard::take_from_bytes::<u32>(bytes).ok()?;
         let whole = postcard::take_from_bytes(rest).map(|(whole, _)| whole);
@@ -48,7 +48,7 @@ impl Record {
     }
 
     /// Returns the slots whose keys are all in this record, if it is a checkpoint.
-    pub(super) fn whole_slots(&self) -> Option<&Slots> {
+    pub(super) fn whole_slots(&self) -> Option<&SlotSet> {
         match self {
             Self::Checkpoint(checkpoint) => Some(&checkpoint.whole),
             Self::Format1(checkpoint) => Some(&checkpoint.whole),
@@ -67,18 +67,18 @@ impl Record {
 
 /// See [`Record::Checkpoint`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Checkpoint {
-    whole: Slots,
+pub(super) struct CheckpointRecord {
+    whole: SlotSet,
     changes: Bytes,
     collected: Clock,
     member: Member,
     generation: Generation,
     time: Timestamp,
-    report: Arc<Report>,
+    report: Arc<ProgressReport>,
     stable: Arc<Watermark>,
     merge_marks: MergeMarks,
     /// `None` if unchanged since the previous checkpoint of the segment.
-    cluster: Option<Arc<Cluster>>,
+    cluster: Option<Arc<ClusterState>>,
     /// The stable clock parts that the report names and the previous one of the segment did not.
     stable_clocks: Vec<Arc<Clock>>,
 }
@@ -86,25 +86,27 @@ pub(super) struct Checkpoint {
 /// The seldom-changing parts of the segment's previous checkpoint, which are not written again.
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    cluster: Option<Arc<Cluster>>,
+    cluster: Option<Arc<ClusterState>>,
     stable_clocks: Vec<StableId>,
 }
 
 impl Known {
     /// Builds the record of a checkpoint.
-    pub(super) fn record(&mut self, save: Save) -> Record {
-        let Save {
-            changes, memory, ..
+    pub(super) fn record(&mut self, save: PersistBatch) -> Record {
+        let PersistBatch {
+            changes,
+            checkpoint: memory,
+            ..
         } = save;
         let previous = self.cluster.replace(memory.cluster.clone());
         let is_new = previous.is_none_or(|previous| !Arc::ptr_eq(&previous, &memory.cluster));
-        Record::Checkpoint(Checkpoint {
-            whole: changes.whole,
+        Record::Checkpoint(CheckpointRecord {
+            whole: changes.complete_slots,
             changes: changes.bytes.into(),
             collected: changes.collected,
             member: memory.member,
             generation: memory.generation,
-            time: memory.time,
+            time: memory.hlc,
             stable_clocks: self.new_stable_clocks(&memory.report),
             report: memory.report,
             stable: memory.stable,
@@ -113,7 +115,7 @@ impl Known {
         })
     }
 
-    fn new_stable_clocks(&mut self, report: &Report) -> Vec<Arc<Clock>> {
+    fn new_stable_clocks(&mut self, report: &ProgressReport) -> Vec<Arc<Clock>> {
         let previous = std::mem::take(&mut self.stable_clocks);
         let mut new = Vec::new();
         for stable in stable_clocks(report) {
@@ -127,11 +129,11 @@ impl Known {
     }
 }
 
-fn stable_clocks(report: &Report) -> impl Iterator<Item = &StableClock> {
+fn stable_clocks(report: &ProgressReport) -> impl Iterator<Item = &StableClock> {
     report
         .range_states
         .iter()
-        .map(|it| it.covered.clock.stable())
+        .map(|it| it.coverage.clock.stable())
 }
 
 /// Replays the records of a log.
@@ -140,8 +142,8 @@ pub(super) struct Told {
     generation: Generation,
     readers: Readers,
     /// The last checkpoint, with its cluster filled in and its clocks resolved as far as possible.
-    last: Option<Checkpoint>,
-    last_of_format1: Option<format1::Checkpoint>,
+    last: Option<CheckpointRecord>,
+    last_of_format1: Option<format1::CheckpointV1>,
 }
 
 impl Told {
@@ -155,7 +157,7 @@ impl Told {
     }
 
     /// Replays the next record, except for its changes in the `void` slots.
-    pub(super) fn take(&mut self, record: Record, void: &Arc<Slots>) {
+    pub(super) fn take(&mut self, record: Record, void: &Arc<SlotSet>) {
         match record {
             Record::Generation(generation) => self.generation = self.generation.max(generation),
             Record::Begun { .. } => {}
@@ -176,13 +178,15 @@ impl Told {
     ///
     /// # Errors
     /// When the changes cannot be decoded, or the last checkpoint is incomplete.
-    pub(super) fn finish(self) -> Result<(Generation, Option<Memory>, Store), Unreadable> {
+    pub(super) fn finish(
+        self,
+    ) -> Result<(Generation, Option<ReplicaCheckpoint>, Store), MalformedChanges> {
         let mut store = self.readers.finish()?;
         let memory = match (self.last, self.last_of_format1) {
-            (Some(last), _) => Some(last.into_memory(&mut store).ok_or(Unreadable)?),
+            (Some(last), _) => Some(last.into_memory(&mut store).ok_or(MalformedChanges)?),
             (None, old) => old.and_then(|old| old.migrate(&mut store)),
         };
-        let memory = memory.map(|memory| Memory {
+        let memory = memory.map(|memory| ReplicaCheckpoint {
             // Peers may have heard of a generation that ended before its first checkpoint.
             generation: self.generation,
             ..memory
@@ -191,7 +195,7 @@ impl Told {
     }
 }
 
-impl Checkpoint {
+impl CheckpointRecord {
     /// Fills in the parts that are unchanged since the previous checkpoint.
     fn after(mut self, previous: Option<Self>) -> Self {
         let new = self.stable_clocks.drain(..).map(Arc::unwrap_or_clone);
@@ -202,18 +206,18 @@ impl Checkpoint {
         }
         for range_state in &mut Arc::make_mut(&mut self.report).range_states {
             let lookup = |id| known.iter().find(|stable| stable.id() == id).cloned();
-            range_state.covered.clock.resolve(lookup);
+            range_state.coverage.clock.resolve(lookup);
         }
         self
     }
 
-    fn into_memory(self, store: &mut Store) -> Option<Memory> {
+    fn into_memory(self, store: &mut Store) -> Option<ReplicaCheckpoint> {
         let is_resolved = stable_clocks(&self.report).all(StableClock::is_resolved);
-        store.note_collected(&self.collected);
-        Some(Memory {
+        store.record_collected(&self.collected);
+        Some(ReplicaCheckpoint {
             member: self.member,
             generation: self.generation,
-            time: self.time,
+            hlc: self.time,
             report: self.report,
             stable: self.stable,
             cluster: self.cluster.filter(|_| is_resolved)?,

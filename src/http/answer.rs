@@ -6,8 +6,8 @@ use actix_web::body::MessageBody;
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 
-use crate::core::causality::metadata::past_to_json;
-use crate::messages::causality::Refusal;
+use crate::core::causality::metadata::deps_to_json;
+use crate::messages::causality::ClientRefusal;
 
 /// A request that was not done. In every case nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -43,7 +43,7 @@ pub(super) enum Problem {
     #[error("Value is too large")]
     TooLarge { limit: usize },
     /// As [`Problem::OVERLOADED`], but for the body: it was not read to its end.
-    #[error("{}", refusal_text(&Refusal::Overloaded))]
+    #[error("{}", refusal_text(&ClientRefusal::Overloaded))]
     TooMuchHeld,
     /// Some clients send a body with GET and DELETE, and do not say so.
     #[error("Request body has no Content-Length")]
@@ -81,27 +81,29 @@ pub(super) enum Problem {
     #[error("Replica is stopping or has failed")]
     Gone,
     #[error("{}", refusal_text(.0))]
-    Refused(Refusal),
+    Refused(ClientRefusal),
 }
 
-fn refusal_text(refusal: &Refusal) -> &'static str {
+fn refusal_text(refusal: &ClientRefusal) -> &'static str {
     match refusal {
-        Refusal::Unmet { .. } => "Causal dependencies not satisfied; try again later",
-        Refusal::Starting => "Replica is starting",
-        Refusal::Removed => "Replica was removed from the view",
-        Refusal::Stopping => "Replica is shutting down",
-        Refusal::Paused => "Replica was paused; try again later",
-        Refusal::Moved => "Cannot forward request",
-        Refusal::ClockSkew { .. } => {
+        ClientRefusal::UnmetDependencies { .. } => {
+            "Causal dependencies not satisfied; try again later"
+        }
+        ClientRefusal::Starting => "Replica is starting",
+        ClientRefusal::Removed => "Replica was removed from the view",
+        ClientRefusal::Stopping => "Replica is shutting down",
+        ClientRefusal::Paused => "Replica was paused; try again later",
+        ClientRefusal::Moved => "Cannot forward request",
+        ClientRefusal::ClockSkew { .. } => {
             "Clock skew: the metadata's stamp is too far ahead of this replica's clock"
         }
-        Refusal::StoreFull => "Store is full",
-        Refusal::Overloaded => "Overloaded; try again later",
+        ClientRefusal::StoreFull => "Store is full",
+        ClientRefusal::Overloaded => "Overloaded; try again later",
     }
 }
 
 impl Problem {
-    pub(super) const OVERLOADED: Self = Self::Refused(Refusal::Overloaded);
+    pub(super) const OVERLOADED: Self = Self::Refused(ClientRefusal::Overloaded);
 
     fn status(&self) -> StatusCode {
         match self {
@@ -129,7 +131,7 @@ impl Problem {
             Self::Encoded { .. } => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::TooSlow => StatusCode::REQUEST_TIMEOUT,
-            Self::Refused(Refusal::StoreFull) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::Refused(ClientRefusal::StoreFull) => StatusCode::INSUFFICIENT_STORAGE,
             Self::TooMuchHeld
             | Self::ViewIsFull
             | Self::NoSay
@@ -168,10 +170,10 @@ impl Problem {
             }
             Self::Gone => r#","detail":"what was asked for may have been done""#.to_owned(),
             Self::TooLarge { limit } => format!(r#","limit-bytes":{limit}"#),
-            Self::Refused(Refusal::Unmet { missing }) => {
-                format!(r#","missing":{}"#, past_to_json(missing))
+            Self::Refused(ClientRefusal::UnmetDependencies { missing }) => {
+                format!(r#","missing":{}"#, deps_to_json(missing))
             }
-            Self::Refused(Refusal::ClockSkew { ahead_ms }) => format!(r#","ahead-ms":{ahead_ms}"#),
+            Self::Refused(ClientRefusal::ClockSkew { ahead_ms }) => format!(r#","ahead-ms":{ahead_ms}"#),
             _ => String::new(),
         }
     }

@@ -1,7 +1,7 @@
 //! Recognizes conditional writes at the node that forwards them.
 
 use super::body::ClientBody;
-use crate::core::wire::{Asked, KvsMethod, KvsRequest};
+use crate::core::wire::{ForwardedOperation, KvsMethod, KvsRequest};
 
 /// Whether this is a PUT or DELETE with `"if-unchanged"`. A malformed body is not conditional.
 pub(super) fn is_conditional(request: &KvsRequest) -> bool {
@@ -11,8 +11,8 @@ pub(super) fn is_conditional(request: &KvsRequest) -> bool {
 }
 
 /// The same for any forwarded request.
-pub(super) fn asks_conditionally(ask: &Asked) -> bool {
-    matches!(ask, Asked::Kvs(request) if is_conditional(request))
+pub(super) fn asks_conditionally(ask: &ForwardedOperation) -> bool {
+    matches!(ask, ForwardedOperation::Kvs(request) if is_conditional(request))
 }
 
 /// A substring search that saves ordinary writes from being parsed twice. It has no false

@@ -27,10 +27,11 @@ use crate::core::id::{Address, ShardId};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::{OwnerChoice, Topology};
 use crate::core::wire::{
-    self, Asked, Forward, ForwardAnswer, KvsAnswer, KvsRequest, ListRequest, Status,
+    self, ForwardRequest, ForwardResponse, ForwardedOperation, KvsAnswer, KvsRequest, ListRequest,
+    ServingStatus,
 };
-use crate::messages::causality::{DigestReport, Refusal};
-use crate::messages::mailbox::Refused;
+use crate::messages::causality::{ClientRefusal, DigestReport};
+use crate::messages::mailbox::MailboxError;
 use crate::transport::{Call, CallError, PeerTransport};
 
 /// How often the map may turn out to be another one while one request is on its way.
@@ -58,7 +59,7 @@ const CONDITIONAL_WAIT_MS: u64 = 100;
 /// What asking one node has come to.
 enum Attempt {
     /// This is the answer.
-    Answered(ForwardAnswer),
+    Answered(ForwardResponse),
     /// It was not done there; somebody else may be asked.
     NotDone,
     /// The node is too busy to take the call; nothing was applied.
@@ -106,12 +107,12 @@ impl Forwarder {
         let mut own = None;
         for _ in 0..MAPS_MAX {
             let topology = self.gateway.topology();
-            if !topology.is_own(topology.map.shard_of(&request.key)) {
+            if !topology.owns(topology.map.shard_of(&request.key)) {
                 break;
             }
             match kvs::perform(&request, None, client, &self.gateway).await {
                 // Keys are being dealt anew.
-                Err(Problem::Refused(Refusal::Moved)) => {
+                Err(Problem::Refused(ClientRefusal::Moved)) => {
                     until_map_after(&self.gateway, topology.map.id()).await;
                     request.wait_ms = Some(left_ms(until));
                 }
@@ -124,14 +125,15 @@ impl Forwarder {
             }
         }
         if self.gateway.topology().is_removed() {
-            return Err(Problem::Refused(Refusal::Removed));
+            return Err(Problem::Refused(ClientRefusal::Removed));
         }
         let answered = if is_conditional(&request) {
             let wait_ms = || left_ms(until).max(conditional_wait_ms);
-            let question = || Asked::Kvs(request.clone()).waiting(wait_ms());
+            let question = || ForwardedOperation::Kvs(request.clone()).waiting(wait_ms());
             self.ask_members(OwnerChoice::First, question).await
         } else {
-            self.ask_in_turn(&Asked::Kvs(request), until).await
+            self.ask_in_turn(&ForwardedOperation::Kvs(request), until)
+                .await
         };
         let answered = answered.and_then(relayed);
         // If nobody else can answer, that is what is to be told.
@@ -144,9 +146,9 @@ impl Forwarder {
     /// Has a client's request answered by another node, which may wait so long.
     pub(super) async fn ask_in_turn(
         &self,
-        request: &Asked,
+        request: &ForwardedOperation,
         until: Instant,
-    ) -> Result<ForwardAnswer, Problem> {
+    ) -> Result<ForwardResponse, Problem> {
         let ask = |until: Option<Instant>| {
             self.ask_members(self.next_turn(), move || {
                 request.clone().waiting(until.map_or(0, left_ms))
@@ -154,7 +156,7 @@ impl Forwarder {
         };
         // First somebody who can do it at once is looked for.
         match ask(None).await? {
-            ForwardAnswer::Kvs(refused) if is_refusal(&refused) && left_ms(until) > 0 => {
+            ForwardResponse::Kvs(refused) if is_refusal(&refused) && left_ms(until) > 0 => {
                 ask(Some(until)).await
             }
             answer => Ok(answer),
@@ -165,7 +167,7 @@ impl Forwarder {
     pub(super) async fn key_count(&self, shard: ShardId) -> Result<u64, Problem> {
         let topology = self.gateway.topology();
         // Who has just been added, or is back, does not have them all.
-        let own = topology.is_own(shard) && self.gateway.status().await? == Status::Serving;
+        let own = topology.owns(shard) && self.gateway.status().await? == ServingStatus::Serving;
         if own {
             let report = self.gateway.digest().await?;
             // Keys may have been dealt anew while it was made.
@@ -174,10 +176,10 @@ impl Forwarder {
             }
         }
         match self
-            .ask_members(self.next_turn(), || Asked::KeyCount(shard))
+            .ask_members(self.next_turn(), || ForwardedOperation::KeyCount(shard))
             .await?
         {
-            ForwardAnswer::Keys(keys) => Ok(keys),
+            ForwardResponse::Keys(keys) => Ok(keys),
             _ => Err(Problem::CannotForward { unknown: false }),
         }
     }
@@ -190,9 +192,9 @@ impl Forwarder {
     async fn ask_members(
         &self,
         choice: OwnerChoice,
-        question: impl Fn() -> Asked,
-    ) -> Result<ForwardAnswer, Problem> {
-        let stopping = Problem::Refused(Refusal::Stopping);
+        question: impl Fn() -> ForwardedOperation,
+    ) -> Result<ForwardResponse, Problem> {
+        let stopping = Problem::Refused(ClientRefusal::Stopping);
         if *self.gateway.stopping().get() {
             return Err(stopping);
         }
@@ -218,17 +220,17 @@ impl Forwarder {
     async fn ask_each_member(
         &self,
         choice: OwnerChoice,
-        question: impl Fn() -> Asked,
-    ) -> Result<ForwardAnswer, Problem> {
+        question: impl Fn() -> ForwardedOperation,
+    ) -> Result<ForwardResponse, Problem> {
         let mut tried = BTreeSet::new();
         let mut refusal = None;
         let mut other_maps = 0;
         loop {
             let (ask, topology) = (question(), self.gateway.topology());
-            if let Asked::List(list) = &ask
-                && list.of.of() != topology.map.count()
+            if let ForwardedOperation::List(list) = &ask
+                && list.of.shard_count() != topology.map.shard_count()
             {
-                return Err(Problem::Refused(Refusal::Moved));
+                return Err(Problem::Refused(ClientRefusal::Moved));
             }
             let shard = shard_of(&ask, &topology);
             let mut candidates = topology.candidates(shard, choice).into_iter();
@@ -237,13 +239,13 @@ impl Forwarder {
             };
             tried.insert(node);
             match self.attempt(node, &ask, &topology).await {
-                Attempt::Answered(ForwardAnswer::Kvs(answer)) if is_refusal(&answer) => {
-                    refusal.get_or_insert(ForwardAnswer::Kvs(answer));
+                Attempt::Answered(ForwardResponse::Kvs(answer)) if is_refusal(&answer) => {
+                    refusal.get_or_insert(ForwardResponse::Kvs(answer));
                     if wait_of(&ask) > 0 || !choice.fails_over_on_refusal() {
                         break;
                     }
                 }
-                Attempt::Answered(ForwardAnswer::OtherMap(map)) => {
+                Attempt::Answered(ForwardResponse::OtherMap(map)) => {
                     other_maps += 1;
                     if other_maps > MAPS_MAX {
                         break;
@@ -259,7 +261,7 @@ impl Forwarder {
                 Attempt::Overloaded if !choice.fails_over_on_refusal() => {
                     return Err(Problem::OVERLOADED);
                 }
-                Attempt::Answered(ForwardAnswer::NotServing | ForwardAnswer::NotKept)
+                Attempt::Answered(ForwardResponse::NotServing | ForwardResponse::NotKept)
                 | Attempt::Overloaded
                 | Attempt::NotDone => {}
                 Attempt::Answered(answer) => return Ok(answer),
@@ -271,11 +273,16 @@ impl Forwarder {
     }
 
     /// One question to one node. It ends soon after the node has fallen silent, whatever time is left.
-    async fn attempt(&self, node: Address, ask: &Asked, topology: &Topology) -> Attempt {
-        let forward = Forward {
-            from: topology.own,
+    async fn attempt(
+        &self,
+        node: Address,
+        ask: &ForwardedOperation,
+        topology: &Topology,
+    ) -> Attempt {
+        let forward = ForwardRequest {
+            from: topology.own_address,
             map: topology.map.id(),
-            ask: ask.clone(),
+            operation: ask.clone(),
         };
         let limit = self.gateway.forward_timeout_ms() + wait_of(ask) + copies_wait_of(ask);
         let limit = Duration::from_millis(limit);
@@ -287,7 +294,7 @@ impl Forwarder {
             () = self.until_silent(node, ask) => Err(CallError::TimedOut(limit)),
         };
         let (outcome, attempt) = match answer.map(|bytes| wire::decode(&bytes)) {
-            Ok(Ok(ForwardAnswer::GivenUp)) => ("unanswered", Attempt::Unknown),
+            Ok(Ok(ForwardResponse::GivenUp)) => ("unanswered", Attempt::Unknown),
             Ok(Ok(answer)) => (outcome_of(&answer), Attempt::Answered(answer)),
             Ok(Err(error)) => {
                 log::debug!("answer of {node} to a forwarded request: {error}");
@@ -311,9 +318,11 @@ impl Forwarder {
         attempt
     }
 
-    async fn until_silent(&self, node: Address, ask: &Asked) {
+    async fn until_silent(&self, node: Address, ask: &ForwardedOperation) {
         let routes = self.gateway.routes();
-        routes.wait_for(|topology| !topology.answers(node)).await;
+        routes
+            .wait_for(|topology| !topology.is_reachable(node))
+            .await;
         if !ask.is_repeatable() {
             // If it turns out that no connection was made, nothing was sent, and another node may be asked.
             let connecting = self.gateway.connect_timeout_ms();
@@ -342,36 +351,35 @@ pub(super) fn left_ms(until: Instant) -> u64 {
 
 /// Whether a keeper has refused a request since data has still to come to it, from whoever else has them.
 fn lacks_data(problem: &Problem) -> bool {
-    matches!(problem, Problem::Refused(Refusal::Starting))
+    matches!(problem, Problem::Refused(ClientRefusal::Starting))
 }
 
 /// The shard whose keys were counted.
 fn shard_counted(report: &DigestReport) -> Option<ShardId> {
-    report.stream.map(|stream| stream.group.shard())
+    report.writer.map(|stream| stream.range.shard())
 }
 
-fn shard_of(ask: &Asked, topology: &Topology) -> ShardId {
+fn shard_of(ask: &ForwardedOperation, topology: &Topology) -> ShardId {
     match ask {
-        Asked::Kvs(request) => topology.map.shard_of(&request.key),
-        Asked::KeyCount(shard) => *shard,
-        Asked::List(list) => list.of.shard(),
+        ForwardedOperation::Kvs(request) => topology.map.shard_of(&request.key),
+        ForwardedOperation::KeyCount(shard) => *shard,
+        ForwardedOperation::List(list) => list.of.shard(),
     }
 }
 
 /// How long it may be parked, in milliseconds.
-fn wait_of(ask: &Asked) -> u64 {
+fn wait_of(ask: &ForwardedOperation) -> u64 {
     match ask {
-        Asked::Kvs(KvsRequest { wait_ms, .. }) | Asked::List(ListRequest { wait_ms, .. }) => {
-            wait_ms.unwrap_or(0)
-        }
-        Asked::KeyCount(_) => 0,
+        ForwardedOperation::Kvs(KvsRequest { wait_ms, .. })
+        | ForwardedOperation::List(ListRequest { wait_ms, .. }) => wait_ms.unwrap_or(0),
+        ForwardedOperation::KeyCount(_) => 0,
     }
 }
 
 /// How long its answer may wait for other replicas to have what is written.
-fn copies_wait_of(ask: &Asked) -> u64 {
+fn copies_wait_of(ask: &ForwardedOperation) -> u64 {
     match ask {
-        Asked::Kvs(request) if request.replicas > 1 => request.replicas_wait_ms,
+        ForwardedOperation::Kvs(request) if request.replicas > 1 => request.replicas_wait_ms,
         _ => 0,
     }
 }
@@ -380,88 +388,90 @@ fn is_refusal(answer: &KvsAnswer) -> bool {
     answer.status == StatusCode::SERVICE_UNAVAILABLE.as_u16()
 }
 
-fn outcome_of(answer: &ForwardAnswer) -> &'static str {
+fn outcome_of(answer: &ForwardResponse) -> &'static str {
     match answer {
-        ForwardAnswer::Kvs(answer) if is_refusal(answer) => "refused",
-        ForwardAnswer::Kvs(_) | ForwardAnswer::Keys(_) | ForwardAnswer::Listed(_) => "answered",
-        ForwardAnswer::NotServing | ForwardAnswer::GivenUp => "not_serving",
-        ForwardAnswer::NotKept | ForwardAnswer::OtherMap(_) => "other_map",
+        ForwardResponse::Kvs(answer) if is_refusal(answer) => "refused",
+        ForwardResponse::Kvs(_) | ForwardResponse::Keys(_) | ForwardResponse::Listed(_) => {
+            "answered"
+        }
+        ForwardResponse::NotServing | ForwardResponse::GivenUp => "not_serving",
+        ForwardResponse::NotKept | ForwardResponse::OtherMap(_) => "other_map",
     }
 }
 
 /// Answers what another node has passed on.
-pub(super) async fn answer(forward: Forward, gateway: &Gateway) -> ForwardAnswer {
+pub(super) async fn answer(forward: ForwardRequest, gateway: &Gateway) -> ForwardResponse {
     // Who asks waits for no longer than its own limit, which is counted from before.
     let limit_ms = BEHIND_MS.min(gateway.forward_timeout_ms() / 2);
     until(gateway, |known| known.map.id() >= forward.map, limit_ms).await;
     // While the link to the sender is down, a write may have been on its way since before a cut: its client has been told that it failed, and may
     // have written anew. If the sender has given up, its connection is closed by the time that the link is up, and with it this request.
-    if !forward.ask.is_repeatable()
-        && !until(gateway, |known| known.answers(forward.from), limit_ms).await
+    if !forward.operation.is_repeatable()
+        && !until(gateway, |known| known.is_reachable(forward.from), limit_ms).await
     {
-        return ForwardAnswer::NotServing;
+        return ForwardResponse::NotServing;
     }
     let topology = gateway.topology();
     if forward.map != topology.map.id() {
-        return ForwardAnswer::OtherMap(topology.map.clone());
+        return ForwardResponse::OtherMap(topology.map.clone());
     }
-    if !topology.is_own(shard_of(&forward.ask, &topology)) {
-        return ForwardAnswer::NotKept;
+    if !topology.owns(shard_of(&forward.operation, &topology)) {
+        return ForwardResponse::NotKept;
     }
     match gateway.status().await {
-        Ok(Status::Serving) => {}
+        Ok(ServingStatus::Serving) => {}
         // `NotServing` would send the write to the next owner, while this one takes others.
-        Err(Refused::Full) if asks_conditionally(&forward.ask) => {
-            return ForwardAnswer::Kvs(to_answer(Problem::OVERLOADED.into_response()));
+        Err(MailboxError::Full) if asks_conditionally(&forward.operation) => {
+            return ForwardResponse::Kvs(to_answer(Problem::OVERLOADED.into_response()));
         }
-        Ok(_) | Err(_) => return ForwardAnswer::NotServing,
+        Ok(_) | Err(_) => return ForwardResponse::NotServing,
     }
-    let repeatable = forward.ask.is_repeatable();
+    let repeatable = forward.operation.is_repeatable();
     let sender = forward.from.socket().map(|socket| socket.ip());
-    match forward.ask {
-        Asked::Kvs(request) => {
+    match forward.operation {
+        ForwardedOperation::Kvs(request) => {
             let routes = gateway.routes();
             let served = tokio::select! {
                 biased;
                 served = kvs::perform(&request, None, sender, gateway) => served,
                 // As above: it may wait for long, and its client has been told by then that it failed.
-                () = routes.wait_for(|known| !known.answers(forward.from)), if !repeatable => {
-                    return ForwardAnswer::GivenUp;
+                () = routes.wait_for(|known| !known.is_reachable(forward.from)), if !repeatable => {
+                    return ForwardResponse::GivenUp;
                 }
             };
             match served {
-                Ok(response) => ForwardAnswer::Kvs(to_answer(response)),
+                Ok(response) => ForwardResponse::Kvs(to_answer(response)),
                 Err(problem) => refusal(problem, forward.map, gateway).await,
             }
         }
-        Asked::List(request) => match list::serve(&request, gateway).await {
-            Ok(page) => ForwardAnswer::Listed(page),
+        ForwardedOperation::List(request) => match list::serve(&request, gateway).await {
+            Ok(page) => ForwardResponse::Listed(page),
             Err(problem) => refusal(problem, forward.map, gateway).await,
         },
-        Asked::KeyCount(shard) => match gateway.digest().await {
+        ForwardedOperation::KeyCount(shard) => match gateway.digest().await {
             Ok(report) if shard_counted(&report) == Some(shard) => {
-                ForwardAnswer::Keys(report.summary.keys)
+                ForwardResponse::Keys(report.summary.keys)
             }
-            Ok(_) => ForwardAnswer::OtherMap(gateway.topology().map.clone()),
-            Err(_) => ForwardAnswer::NotServing,
+            Ok(_) => ForwardResponse::OtherMap(gateway.topology().map.clone()),
+            Err(_) => ForwardResponse::NotServing,
         },
     }
 }
 
 /// What is told of a request that was found by this map and not done here.
-async fn refusal(problem: Problem, map: MapId, gateway: &Gateway) -> ForwardAnswer {
+async fn refusal(problem: Problem, map: MapId, gateway: &Gateway) -> ForwardResponse {
     match problem {
-        Problem::Refused(Refusal::Moved) => {
+        Problem::Refused(ClientRefusal::Moved) => {
             until_map_after(gateway, map).await;
-            ForwardAnswer::OtherMap(gateway.topology().map.clone())
+            ForwardResponse::OtherMap(gateway.topology().map.clone())
         }
         // It was waiting here until this node stopped serving. Another member may still answer it.
-        Problem::Refused(Refusal::Stopping | Refusal::Removed | Refusal::Starting) => {
-            ForwardAnswer::NotServing
-        }
+        Problem::Refused(
+            ClientRefusal::Stopping | ClientRefusal::Removed | ClientRefusal::Starting,
+        ) => ForwardResponse::NotServing,
         // The actors ended on the way, perhaps after it was done.
-        Problem::Gone => ForwardAnswer::GivenUp,
-        problem => ForwardAnswer::Kvs(to_answer(problem.into_response())),
+        Problem::Gone => ForwardResponse::GivenUp,
+        problem => ForwardResponse::Kvs(to_answer(problem.into_response())),
     }
 }
 
@@ -479,8 +489,8 @@ fn to_answer(response: HttpResponse) -> KvsAnswer {
     }
 }
 
-pub(super) fn relayed(answer: ForwardAnswer) -> Result<HttpResponse, Problem> {
-    let ForwardAnswer::Kvs(answer) = answer else {
+pub(super) fn relayed(answer: ForwardResponse) -> Result<HttpResponse, Problem> {
+    let ForwardResponse::Kvs(answer) = answer else {
         return Err(Problem::CannotForward { unknown: false });
     };
     let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);

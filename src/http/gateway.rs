@@ -20,24 +20,27 @@ use super::internal::PeerProblem;
 use super::shard;
 use crate::config::Limits;
 use crate::core::causality::metadata::Metadata;
-use crate::core::id::writer::Name;
+use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key, ShardId};
-use crate::core::replication::replica::Standing;
+use crate::core::replication::replica::MemberProgress;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::Topology;
-use crate::core::store::Snapshot;
-use crate::core::wire::envelope::NodeIdentity;
-use crate::core::wire::{self, Batch, Forward, Heartbeat, JoinRequest, Status, WireError};
-use crate::messages::causality::{
-    Answer, Await, AwaitCopies, ClientReply, ClientRequest, DigestReport, Everywhere, Export,
-    Operation, ReadDigest, ReadJoin, ReadStanding, ReadStatus, Refusal,
+use crate::core::store::StoreSnapshot;
+use crate::core::wire::envelope::EnvelopeIdentity;
+use crate::core::wire::{
+    self, ForwardRequest, Heartbeat, RepairRequest, ServingStatus, WireError, WriteBatch,
 };
-use crate::messages::mailbox::{Edge, Refused, Reply};
-use crate::messages::peers::TakeBatch;
-use crate::messages::shown::Shown;
+use crate::messages::causality::{
+    AwaitCondition, AwaitCopies, ClientRefusal, ClientReply, ClientRequest, ClientResponse,
+    ClusterCondition, DigestReport, ExportSnapshot, Operation, ReadDigest, ReadMemberProgress,
+    ReadRepair, ReadStatus,
+};
+use crate::messages::mailbox::{Edge, MailboxError, Reply};
+use crate::messages::peers::ReceiveBatch;
+use crate::messages::shown::SharedValue;
 use crate::messages::view::{
-    AddOutcome, AddReplica, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveOutcome,
-    RemoveReplica, ShownTopology, TakeHeartbeat,
+    AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView,
+    ReceiveHeartbeat, RemoveMember, RemoveOutcome, SharedTopology,
 };
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::Uptime;
@@ -54,25 +57,25 @@ pub struct GatewayEdges {
     /// To `Causality`.
     pub digest: Edge<ReadDigest>,
     /// To `Causality`.
-    pub export: Edge<Export>,
+    pub export: Edge<ExportSnapshot>,
     /// To `Causality`.
-    pub await_nodes: Edge<Await>,
+    pub await_nodes: Edge<AwaitCondition>,
     /// To `Causality`.
-    pub standing: Edge<ReadStanding>,
+    pub standing: Edge<ReadMemberProgress>,
     /// To `Causality`.
     pub copies: Edge<AwaitCopies>,
     /// To `Causality`.
-    pub join: Edge<ReadJoin>,
+    pub join: Edge<ReadRepair>,
     /// To `View`.
-    pub heartbeat: Edge<TakeHeartbeat>,
+    pub heartbeat: Edge<ReceiveHeartbeat>,
     /// To `Broadcaster`.
-    pub batch: Edge<TakeBatch>,
+    pub batch: Edge<ReceiveBatch>,
     /// To `View`.
     pub view: Edge<ReadView>,
     /// To `View`.
-    pub add: Edge<AddReplica>,
+    pub add: Edge<AddMember>,
     /// To `View`.
-    pub remove: Edge<RemoveReplica>,
+    pub remove: Edge<RemoveMember>,
     /// To `View`.
     pub learned: Edge<MapLearned>,
     /// To `View`.
@@ -85,9 +88,9 @@ pub struct GatewayParts {
     /// Into the actor graph.
     pub edges: GatewayEdges,
     /// The cluster and address that peer messages must name.
-    pub identity: NodeIdentity,
+    pub identity: EnvelopeIdentity,
     /// What requests are routed by.
-    pub routes: ShownTopology,
+    pub routes: SharedTopology,
     /// Tells this replica's data directory from all others but its copies, if it has one.
     pub directory: Option<Arc<str>>,
     /// What clients may use up.
@@ -109,7 +112,7 @@ pub struct GatewayParts {
 pub struct Gateway {
     parts: GatewayParts,
     /// Whether this node is stopping.
-    stopping: Shown<bool>,
+    stopping: SharedValue<bool>,
     client_bodies: Budget,
     peer_bodies: Budget,
     complaints: Complaints,
@@ -121,7 +124,7 @@ impl Gateway {
     /// An entrance made of these.
     pub fn new(parts: GatewayParts) -> Self {
         Self {
-            stopping: Shown::new(false),
+            stopping: SharedValue::new(false),
             client_bodies: Budget::with_limit(parts.limits.bodies_max_bytes),
             peer_bodies: Budget::with_limit(parts.limits.bodies_max_bytes),
             complaints: Complaints::new(parts.uptime),
@@ -140,17 +143,17 @@ impl Gateway {
     }
 
     /// The same, to wait for changes with.
-    pub(super) fn routes(&self) -> &ShownTopology {
+    pub(super) fn routes(&self) -> &SharedTopology {
         &self.parts.routes
     }
 
     /// This node is stopping: no more requests are passed on to other nodes; clients whose requests wait there, or whose reshard is not over, are told.
     pub fn stop_forwarding(&self) {
-        self.stopping.show(true);
+        self.stopping.set(true);
     }
 
     /// Whether that has happened, to wait for it with.
-    pub(super) fn stopping(&self) -> &Shown<bool> {
+    pub(super) fn stopping(&self) -> &SharedValue<bool> {
         &self.stopping
     }
 
@@ -199,7 +202,7 @@ impl Gateway {
         operation: Operation,
         metadata: Metadata,
         wait_ms: Option<u64>,
-    ) -> Result<Answer, Refused> {
+    ) -> Result<ClientResponse, MailboxError> {
         let request = |reply| ClientRequest {
             operation,
             metadata,
@@ -210,20 +213,24 @@ impl Gateway {
     }
 
     /// The replicas believed up.
-    pub async fn view(&self) -> Result<Vec<Address>, Refused> {
+    pub async fn view(&self) -> Result<Vec<Address>, MailboxError> {
         let read = |reply| ReadView { reply };
         self.ask(&self.parts.edges.view, read).await
     }
 
     /// Takes a replica into the view.
-    pub async fn add(&self, address: Address) -> Result<AddOutcome, Refused> {
-        let add = |reply| AddReplica { address, reply };
+    pub async fn add(&self, address: Address) -> Result<AddOutcome, MailboxError> {
+        let add = |reply| AddMember { address, reply };
         self.ask(&self.parts.edges.add, add).await
     }
 
     /// Takes a replica out of the view, and has it forgotten where that is wanted.
-    pub async fn remove(&self, address: Address, forget: bool) -> Result<RemoveOutcome, Refused> {
-        let remove = |reply| RemoveReplica {
+    pub async fn remove(
+        &self,
+        address: Address,
+        forget: bool,
+    ) -> Result<RemoveOutcome, MailboxError> {
+        let remove = |reply| RemoveMember {
             address,
             forget,
             reply,
@@ -243,7 +250,7 @@ impl Gateway {
         shard::deal(shards, self).await.ok()
     }
 
-    pub(super) async fn change_map(&self, change: MapChange) -> Result<MapOutcome, Refused> {
+    pub(super) async fn change_map(&self, change: MapChange) -> Result<MapOutcome, MailboxError> {
         let make = |reply| ChangeMap { change, reply };
         self.ask(&self.parts.edges.change_map, make).await
     }
@@ -252,11 +259,14 @@ impl Gateway {
     ///
     /// # Errors
     /// When too many wait, or the actors have stopped.
-    pub(super) async fn until(&self, what: Everywhere) -> Result<(), Problem> {
-        let awaited = self.ask(&self.parts.edges.await_nodes, |reply| Await { what, reply });
+    pub(super) async fn until(&self, what: ClusterCondition) -> Result<(), Problem> {
+        let awaited = self.ask(&self.parts.edges.await_nodes, |reply| AwaitCondition {
+            condition: what,
+            reply,
+        });
         match awaited.await {
             // Where too many wait the reply is dropped.
-            Err(Refused::Gone) if !*self.stopping.get() => Err(Problem::OVERLOADED),
+            Err(MailboxError::Stopped) if !*self.stopping.get() => Err(Problem::OVERLOADED),
             awaited => Ok(awaited?),
         }
     }
@@ -264,14 +274,14 @@ impl Gateway {
     /// How many replicas have a write that was made here: once that are enough, or all there are, or when the time is over.
     pub(super) async fn copies(
         &self,
-        (key, name): (Key, Name),
+        (key, name): (Key, WriteId),
         wanted: usize,
         wait_ms: u64,
     ) -> usize {
         let (copies, mut known) = watch::channel(1);
         let awaited = AwaitCopies {
             key,
-            name,
+            write_id: name,
             wanted,
             copies,
         };
@@ -282,13 +292,13 @@ impl Gateway {
         *known.borrow()
     }
 
-    pub(super) async fn status(&self) -> Result<Status, Refused> {
+    pub(super) async fn status(&self) -> Result<ServingStatus, MailboxError> {
         let read = |reply| ReadStatus { reply };
         self.ask(&self.parts.edges.status, read).await
     }
 
     /// What this replica has.
-    pub async fn digest(&self) -> Result<DigestReport, Refused> {
+    pub async fn digest(&self) -> Result<DigestReport, MailboxError> {
         let read = |reply| ReadDigest { reply };
         self.ask(&self.parts.edges.digest, read).await
     }
@@ -297,19 +307,19 @@ impl Gateway {
     ///
     /// # Errors
     /// While it does not serve, or lacks something that others have.
-    pub(super) async fn export(&self) -> Result<Snapshot, Problem> {
+    pub(super) async fn export(&self) -> Result<StoreSnapshot, Problem> {
         match self
-            .ask(&self.parts.edges.export, |reply| Export { reply })
+            .ask(&self.parts.edges.export, |reply| ExportSnapshot { reply })
             .await
         {
-            Err(Refused::Gone) => Err(Problem::Refused(Refusal::Starting)),
+            Err(MailboxError::Stopped) => Err(Problem::Refused(ClientRefusal::Starting)),
             all => Ok(all?),
         }
     }
 
     /// How far the nodes of the cluster are.
-    pub async fn standing(&self) -> Result<Vec<Standing>, Refused> {
-        let read = |reply| ReadStanding { reply };
+    pub async fn standing(&self) -> Result<Vec<MemberProgress>, MailboxError> {
+        let read = |reply| ReadMemberProgress { reply };
         self.ask(&self.parts.edges.standing, read).await
     }
 
@@ -343,28 +353,30 @@ impl Gateway {
         match call {
             Call::Heartbeat => {
                 let heartbeat: Heartbeat = self.understand(call, body)?;
-                let (from, own) = (heartbeat.from.member.address(), self.topology().own);
+                let (from, own) = (heartbeat.from.member.address(), self.topology().own_address);
                 if from == own {
                     return Err(WireError::FromOwnAddress(own).into());
                 }
-                let take = |reply| TakeHeartbeat { heartbeat, reply };
+                let take = |reply| ReceiveHeartbeat { heartbeat, reply };
                 Ok(encoded(&self.ask(&self.parts.edges.heartbeat, take).await?))
             }
             Call::Push => {
-                let batch: Batch = self.understand(call, body)?;
-                let batch = batch.check().inspect_err(|_| self.count_malformed(call))?;
-                let take = |reply| TakeBatch { batch, reply };
+                let batch: WriteBatch = self.understand(call, body)?;
+                let batch = batch
+                    .validate()
+                    .inspect_err(|_| self.count_malformed(call))?;
+                let take = |reply| ReceiveBatch { batch, reply };
                 Ok(encoded(&self.ask(&self.parts.edges.batch, take).await?))
             }
             Call::Join => {
-                let request: JoinRequest = self.understand(call, body)?;
-                let read = |reply| ReadJoin { request, reply };
+                let request: RepairRequest = self.understand(call, body)?;
+                let read = |reply| ReadRepair { request, reply };
                 let answer = encoded(&self.ask(&self.parts.edges.join, read).await?);
-                self.parts.metrics.join_bytes.inc_by(answer.len() as u64);
+                self.parts.metrics.repair_bytes.inc_by(answer.len() as u64);
                 Ok(answer)
             }
             Call::Forward => {
-                let forward: Forward = self.understand(call, body)?;
+                let forward: ForwardRequest = self.understand(call, body)?;
                 Ok(encoded(&forward::answer(forward, self).await))
             }
         }
@@ -375,15 +387,15 @@ impl Gateway {
         &self,
         edge: &Edge<M>,
         message: impl FnOnce(Reply<T>) -> M,
-    ) -> Result<T, Refused> {
+    ) -> Result<T, MailboxError> {
         let (reply, answer) = oneshot::channel();
         edge.offer(message(reply)).inspect_err(|refused| {
-            if *refused == Refused::Full {
+            if *refused == MailboxError::Full {
                 let refused = &self.parts.metrics.refused;
                 refused.with_label_values(&["overloaded"]).inc();
             }
         })?;
-        answer.await.map_err(|_| Refused::Gone)
+        answer.await.map_err(|_| MailboxError::Stopped)
     }
 
     fn understand<M: DeserializeOwned>(&self, call: Call, body: &[u8]) -> Result<M, WireError> {
@@ -428,11 +440,11 @@ fn encoded(answer: &impl Serialize) -> Bytes {
     wire::encode(answer).into()
 }
 
-impl From<Refused> for Problem {
-    fn from(refused: Refused) -> Self {
+impl From<MailboxError> for Problem {
+    fn from(refused: MailboxError) -> Self {
         match refused {
-            Refused::Full => Self::OVERLOADED,
-            Refused::Gone => Self::Gone,
+            MailboxError::Full => Self::OVERLOADED,
+            MailboxError::Stopped => Self::Gone,
         }
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::internal::PeerProblem;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::{
-    Direction, NodeIdentity, Opened, RecentRejections, RejectedPeer, Rejection,
+    Direction, EnvelopeIdentity, OpenedPacket, RecentRejections, RejectedPeer, Rejection,
 };
 use crate::metrics::Metrics;
 use crate::time::Uptime;
@@ -28,7 +28,7 @@ pub(crate) enum InboundDatagram {
 /// The identity check of one node. Clones share their state.
 #[derive(Debug, Clone)]
 pub(super) struct IdentityCheck {
-    identity: NodeIdentity,
+    identity: EnvelopeIdentity,
     metrics: Metrics,
     uptime: Uptime,
     reports: Arc<Mutex<Reports>>,
@@ -42,7 +42,7 @@ struct Reports {
 }
 
 impl IdentityCheck {
-    pub(super) fn new(identity: NodeIdentity, metrics: Metrics, uptime: Uptime) -> Self {
+    pub(super) fn new(identity: EnvelopeIdentity, metrics: Metrics, uptime: Uptime) -> Self {
         Self {
             identity,
             metrics,
@@ -54,12 +54,12 @@ impl IdentityCheck {
     /// Returns the payload of a call that is meant for this node.
     pub(super) fn open_call<'a>(&self, body: &'a [u8]) -> Result<&'a [u8], PeerProblem> {
         match self.identity.open(body)? {
-            Opened::Accepted(payload) => Ok(payload),
-            Opened::Rejected(rejection) => {
+            OpenedPacket::Accepted(payload) => Ok(payload),
+            OpenedPacket::Rejected(rejection) => {
                 self.note(&rejection, Direction::Inbound);
                 Err(PeerProblem::Rejected(Box::new(rejection)))
             }
-            Opened::Returned(_) | Opened::Stray => {
+            OpenedPacket::Returned(_) | OpenedPacket::Stray => {
                 Err(WireError::Inconsistent("a rejection in place of a call").into())
             }
         }
@@ -67,16 +67,16 @@ impl IdentityCheck {
 
     pub(super) fn open_datagram(&self, bytes: &Bytes) -> Result<InboundDatagram, WireError> {
         Ok(match self.identity.open(bytes)? {
-            Opened::Accepted(payload) => InboundDatagram::Deliver(bytes.slice_ref(payload)),
-            Opened::Rejected(rejection) => {
+            OpenedPacket::Accepted(payload) => InboundDatagram::Deliver(bytes.slice_ref(payload)),
+            OpenedPacket::Rejected(rejection) => {
                 self.note(&rejection, Direction::Inbound);
                 InboundDatagram::Respond(rejection.encode().into())
             }
-            Opened::Returned(rejection) => {
+            OpenedPacket::Returned(rejection) => {
                 self.note_returned(&rejection);
                 InboundDatagram::Discard
             }
-            Opened::Stray => InboundDatagram::Discard,
+            OpenedPacket::Stray => InboundDatagram::Discard,
         })
     }
 
@@ -113,7 +113,7 @@ impl IdentityCheck {
 }
 
 impl Sender for IdentityCheck {
-    fn identity(&self) -> &NodeIdentity {
+    fn identity(&self) -> &EnvelopeIdentity {
         &self.identity
     }
 
@@ -123,5 +123,5 @@ impl Sender for IdentityCheck {
 }
 
 fn labels(rejected: &RejectedPeer) -> [&str; 3] {
-    [&rejected.peer, rejected.reason.name(), &rejected.found]
+    [&rejected.peer, rejected.reason.label(), &rejected.found]
 }

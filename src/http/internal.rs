@@ -7,7 +7,7 @@ use super::answer::Problem;
 use super::gateway::Gateway;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::Rejection;
-use crate::messages::mailbox::Refused;
+use crate::messages::mailbox::MailboxError;
 use crate::transport::Call;
 
 /// Why a peer's message has no answer; nothing was changed by it.
@@ -21,7 +21,7 @@ pub enum PeerProblem {
     Rejected(Box<Rejection>),
     /// Nobody has taken it.
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Refused(#[from] MailboxError),
 }
 
 /// The call of this name.

@@ -17,13 +17,13 @@ use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::pieces::{PIECE, Pieces};
 use crate::core::causality::losses;
-use crate::core::causality::metadata::{Metadata, reading};
+use crate::core::causality::metadata::{Metadata, read_token};
 use crate::core::causality::write::{Value, Version};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::replication::replica::Admitted;
+use crate::core::replication::replica::Admission;
 use crate::core::wire::{KvsMethod, KvsRequest};
-use crate::messages::causality::{Answer, Change, Operation, Outcome};
+use crate::messages::causality::{ClientOutcome, ClientResponse, ClientWrite, Operation};
 
 /// Metadata longer than this goes into the body alone: many clients and proxies refuse more in a header.
 const HEADER_MAX_BYTES: usize = 8 << 10;
@@ -109,13 +109,13 @@ pub(super) async fn perform(
     // What is wrong with the rest is reported after the check of the dependencies.
     let operation = operation(request, &body, reading);
     let (operation, problem) = match (operation, bad_key) {
-        (Err(problem), _) | (Ok(_), Some(problem)) => (Operation::Check, Some(problem)),
+        (Err(problem), _) | (Ok(_), Some(problem)) => (Operation::CheckDependencies, Some(problem)),
         (Ok(operation), None) => (operation, None),
     };
     let asked = gateway.client(operation, metadata.clone(), request.wait_ms);
     let answer = asked.await?;
     match problem {
-        Some(problem) if matches!(answer.outcome, Outcome::Met) => Err(problem),
+        Some(problem) if matches!(answer.outcome, ClientOutcome::DependenciesMet) => Err(problem),
         _ => {
             // By the map that it was performed under, which may not be the present one any more.
             let shard = answer.shard;
@@ -130,13 +130,14 @@ pub(super) async fn perform(
 }
 
 /// How many replicas have what was written, if more than this one are to have it.
-async fn copies(request: &KvsRequest, outcome: &Outcome, gateway: &Gateway) -> Option<usize> {
-    let (Outcome::Created(written) | Outcome::Replaced(written) | Outcome::Deleted(written)) =
-        outcome
+async fn copies(request: &KvsRequest, outcome: &ClientOutcome, gateway: &Gateway) -> Option<usize> {
+    let (ClientOutcome::Created(written)
+    | ClientOutcome::Replaced(written)
+    | ClientOutcome::Deleted(written)) = outcome
     else {
         return None;
     };
-    let write = (request.key.clone(), written.name);
+    let write = (request.key.clone(), written.id);
     let wait_ms = request.replicas_wait_ms;
     match request.replicas {
         0 | 1 => None,
@@ -189,15 +190,15 @@ fn operation(
 ) -> Result<Operation, Problem> {
     let key = request.key.clone();
     let unchanged = |read: Metadata| match read {
-        nothing if nothing == Metadata::default() => reading(&request.key, None),
-        read => read.read,
+        nothing if nothing == Metadata::default() => read_token(&request.key, None),
+        read => read.read_token,
     };
     let raw = match (request.method, body.value) {
         (KvsMethod::Get, _) => return Ok(Operation::Get { key }),
         (KvsMethod::Delete, _) => {
-            return Ok(Operation::Change(Change {
-                unchanged: read?.map(unchanged),
-                ..Change::delete(key)
+            return Ok(Operation::Write(ClientWrite {
+                if_unchanged: read?.map(unchanged),
+                ..ClientWrite::delete(key)
             }));
         }
         (KvsMethod::Put, Some(raw)) => raw,
@@ -209,10 +210,10 @@ fn operation(
     let value = Value::new(raw.get()).ok_or_else(|| Problem::NoValue {
         detail: format!("the value is nested deeper than {}", Value::MAX_DEPTH),
     })?;
-    Ok(Operation::Change(Change {
+    Ok(Operation::Write(ClientWrite {
         ttl_ms: ttl_ms(body)?,
-        unchanged: read?.map(unchanged),
-        ..Change::put(key, value)
+        if_unchanged: read?.map(unchanged),
+        ..ClientWrite::put(key, value)
     }))
 }
 
@@ -255,7 +256,7 @@ fn preferred(request: &HttpRequest, what: &str) -> Option<u64> {
 /// `shard` are members about where the key is kept, each with its comma before it.
 fn respond(
     key: &Key,
-    answer: Answer,
+    answer: ClientResponse,
     sent: Metadata,
     in_header: bool,
     shard: &str,
@@ -263,25 +264,25 @@ fn respond(
     let lost = lost_to_json(&answer.admitted, &sent);
     let lost = Some(lost).filter(|lost| !lost.is_empty());
     let lost = lost.map_or_else(String::new, |lost| format!(r#","lost":{lost}"#));
-    let mut metadata = answer.metadata(sent);
+    let mut metadata = answer.updated_metadata(sent);
     let now = answer.admitted.now;
-    let found = answer.outcome.seen();
+    let found = answer.outcome.observed_version();
     let found = found.filter(|version| version.value_at(now).is_some());
-    metadata.read = reading(key, found.map(|version| version.name));
+    metadata.read_token = read_token(key, found.map(|version| version.id));
     let metadata = metadata.to_json();
     let rest = [shard, r#","causal-metadata":"#, &metadata, &lost].concat();
     let done = |status, done| json(status, [r#"{"result":"#, done, &rest, "}"].concat());
     let mut response = match answer.outcome {
-        Outcome::Created(_) => done(StatusCode::CREATED, r#""created""#),
-        Outcome::Replaced(_) => done(StatusCode::OK, r#""replaced""#),
-        Outcome::Deleted(_) => done(StatusCode::OK, r#""deleted""#),
-        Outcome::Found(version) => {
+        ClientOutcome::Created(_) => done(StatusCode::CREATED, r#""created""#),
+        ClientOutcome::Replaced(_) => done(StatusCode::OK, r#""replaced""#),
+        ClientOutcome::Deleted(_) => done(StatusCode::OK, r#""deleted""#),
+        ClientOutcome::Found(version) => {
             let value = version.content.value().ok_or(Problem::Gone)?;
             let rest = ttl_member(&version, now) + &rest + "}";
             json(StatusCode::OK, with_value(value, rest))
         }
-        Outcome::Absent(_) => Problem::NoSuchKey { members: rest }.into_response(),
-        Outcome::Changed(version) => {
+        ClientOutcome::Absent(_) => Problem::NoSuchKey { members: rest }.into_response(),
+        ClientOutcome::Conflict(version) => {
             let version = version.filter(|version| version.value_at(now).is_some());
             let present = version.and_then(|version| {
                 let value = version.content.value()?.json();
@@ -290,8 +291,8 @@ fn respond(
             let members = present.unwrap_or_default() + &rest;
             Problem::KeyChanged { members }.into_response()
         }
-        Outcome::Refused(refusal) => return Err(Problem::Refused(refusal)),
-        Outcome::Met | Outcome::Listed(_) => return Err(Problem::Gone),
+        ClientOutcome::Refused(refusal) => return Err(Problem::Refused(refusal)),
+        ClientOutcome::DependenciesMet | ClientOutcome::Listed(_) => return Err(Problem::Gone),
     };
     set_header(&mut response, &metadata, in_header);
     Ok(response)
@@ -311,7 +312,7 @@ fn with_value(value: &Value, rest: String) -> BoxBody {
 /// The seconds that are left to a value, as a member with its comma before it; nothing if it stays.
 fn ttl_member(version: &Version, now: Timestamp) -> String {
     let left = version
-        .gone()
+        .absent_from()
         .map(|gone| gone.ms().saturating_sub(now.ms()));
     left.map_or_else(String::new, |ms| {
         format!(r#","ttl":{}.{:03}"#, ms / 1_000, ms % 1_000)
@@ -319,11 +320,11 @@ fn ttl_member(version: &Version, now: Timestamp) -> String {
 }
 
 /// What is lost of what a client has `sent`, as in `"lost"`; nothing if nothing is lost.
-pub(super) fn lost_to_json(admitted: &Admitted, sent: &Metadata) -> String {
-    if !admitted.tells_of_losses() {
+pub(super) fn lost_to_json(admitted: &Admission, sent: &Metadata) -> String {
+    if !admitted.has_losses() {
         return String::new();
     }
-    let base = Some(sent.past.base).filter(|_| admitted.base_is_lost);
+    let base = Some(sent.deps.base).filter(|_| admitted.base_is_lost);
     losses::lost_to_json(&admitted.lost, base)
 }
 

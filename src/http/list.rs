@@ -20,10 +20,10 @@ use super::kvs;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Value;
 use crate::core::id::Key;
-use crate::core::id::writer::Group;
-use crate::core::store::Wanted;
-use crate::core::wire::{Asked, ForwardAnswer, ListPage, ListRequest};
-use crate::messages::causality::{Operation, Outcome, Refusal};
+use crate::core::id::writer::ShardRange;
+use crate::core::store::ListQuery;
+use crate::core::wire::{ForwardResponse, ForwardedOperation, ListPage, ListRequest};
+use crate::messages::causality::{ClientOutcome, ClientRefusal, Operation};
 
 /// Keys on a page if nothing is said, and at most.
 const LIMIT_DEFAULT: usize = 100;
@@ -43,7 +43,7 @@ enum Unlisted {
 impl From<Problem> for Unlisted {
     fn from(problem: Problem) -> Self {
         match problem {
-            Problem::Refused(Refusal::Moved) => Self::Moved,
+            Problem::Refused(ClientRefusal::Moved) => Self::Moved,
             problem => Self::Refused(problem.into_response()),
         }
     }
@@ -65,7 +65,7 @@ pub(super) async fn answer(
     for _ in 0..MAPS_MAX {
         let topology = forwarder.gateway().topology();
         let groups = topology.map.shards();
-        let groups = groups.filter_map(|shard| Group::new(shard, topology.map.count()));
+        let groups = groups.filter_map(|shard| ShardRange::new(shard, topology.map.shard_count()));
         let pages = try_join_all(groups.map(|of| {
             let request = ListRequest {
                 of,
@@ -87,7 +87,7 @@ pub(super) async fn answer(
 }
 
 /// What a client wants, by its query. In words what is wrong with that.
-fn wanted(query: &str) -> Result<Wanted, String> {
+fn wanted(query: &str) -> Result<ListQuery, String> {
     let mut given = BTreeMap::new();
     for part in query.split('&').filter(|part| !part.is_empty()) {
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
@@ -120,7 +120,7 @@ fn wanted(query: &str) -> Result<Wanted, String> {
         Some(name) => Err(format!(
             "{name:?} is none of prefix, after, limit and values"
         )),
-        None => Ok(Wanted {
+        None => Ok(ListQuery {
             prefix: prefix.unwrap_or_default(),
             after: after.unwrap_or_default(),
             limit,
@@ -138,7 +138,7 @@ async fn page(
     let gateway = forwarder.gateway();
     loop {
         let topology = gateway.topology();
-        let own = topology.is_own(request.of.shard());
+        let own = topology.owns(request.of.shard());
         let refused = if own {
             let wait_ms = Some(left_ms(until));
             let here = ListRequest {
@@ -146,16 +146,18 @@ async fn page(
                 ..request.clone()
             };
             match serve(&here, gateway).await {
-                Err(Problem::Refused(Refusal::Starting)) => Problem::Refused(Refusal::Starting),
+                Err(Problem::Refused(ClientRefusal::Starting)) => {
+                    Problem::Refused(ClientRefusal::Starting)
+                }
                 served => return Ok(served?),
             }
         } else {
             Problem::CannotForward { unknown: false }
         };
         if topology.map.is_sharded() || !own {
-            let ask = Asked::List(request.clone());
+            let ask = ForwardedOperation::List(request.clone());
             match forwarder.ask_in_turn(&ask, until).await {
-                Ok(ForwardAnswer::Listed(page)) => return Ok(page),
+                Ok(ForwardResponse::Listed(page)) => return Ok(page),
                 Ok(answer) => return Err(Unlisted::Refused(relayed(answer)?)),
                 Err(Problem::CannotForward { .. }) => {}
                 Err(problem) => return Err(problem.into()),
@@ -175,22 +177,22 @@ pub(super) async fn serve(request: &ListRequest, gateway: &Gateway) -> Result<Li
         detail: error.to_string(),
     })?;
     let operation = Operation::List {
-        wanted: request.wanted.clone(),
-        of: request.of,
+        query: request.wanted.clone(),
+        shard_range: request.of,
     };
     let asked = gateway.client(operation, metadata.clone(), request.wait_ms);
     let answer = asked.await?;
     let lost = kvs::lost_to_json(&answer.admitted, &metadata);
-    let metadata = answer.metadata(metadata).to_json();
+    let metadata = answer.updated_metadata(metadata).to_json();
     match answer.outcome {
-        Outcome::Listed(listed) => Ok(ListPage {
+        ClientOutcome::Listed(listed) => Ok(ListPage {
             keys: listed.keys,
             values: listed.values,
             after: listed.after,
             metadata,
             lost,
         }),
-        Outcome::Refused(refusal) => Err(Problem::Refused(refusal)),
+        ClientOutcome::Refused(refusal) => Err(Problem::Refused(refusal)),
         _ => Err(Problem::Gone),
     }
 }
@@ -218,7 +220,7 @@ fn merged(pages: Vec<ListPage>, limit: usize) -> (Vec<(Key, Option<Value>)>, Opt
 
 fn respond(
     pages: Vec<ListPage>,
-    wanted: &Wanted,
+    wanted: &ListQuery,
     in_header: bool,
 ) -> Result<HttpResponse, Problem> {
     let mut metadata = Metadata::default();

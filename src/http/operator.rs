@@ -8,8 +8,8 @@ use super::answer::{Problem, json};
 use super::gateway::Gateway;
 use crate::core::causality::clock::{Clock, Watermark};
 use crate::core::causality::range_state::RangeState;
-use crate::core::wire::Status;
-use crate::messages::causality::Refusal;
+use crate::core::wire::ServingStatus;
+use crate::messages::causality::ClientRefusal;
 
 /// The process lives.
 pub(super) fn health() -> HttpResponse {
@@ -19,12 +19,12 @@ pub(super) fn health() -> HttpResponse {
 /// Clients are answered.
 pub(super) async fn ready(gateway: &Gateway) -> Result<HttpResponse, Problem> {
     let refusal = match gateway.status().await? {
-        Status::Serving => {
+        ServingStatus::Serving => {
             return Ok(json(StatusCode::OK, r#"{"status":"ready"}"#.to_owned()));
         }
-        Status::Starting => Refusal::Starting,
-        Status::Removed => Refusal::Removed,
-        Status::Stopping => Refusal::Stopping,
+        ServingStatus::Starting => ClientRefusal::Starting,
+        ServingStatus::Removed => ClientRefusal::Removed,
+        ServingStatus::Stopping => ClientRefusal::Stopping,
     };
     Err(Problem::Refused(refusal))
 }
@@ -42,22 +42,22 @@ pub(super) fn metrics(gateway: &Gateway) -> HttpResponse {
 pub(super) async fn digest(gateway: &Gateway) -> Result<HttpResponse, Problem> {
     let report = gateway.digest().await?;
     let (mut unstable, mut watermark) = (Clock::default(), Watermark::default());
-    let kept = |range_state: &&RangeState| range_state.slots.meets(&report.kept);
+    let kept = |range_state: &&RangeState| range_state.slots.intersects(&report.owned_slots);
     for range_state in report.range_states.iter().filter(kept) {
-        watermark.merge(&range_state.covered.watermark);
+        watermark.merge(&range_state.coverage.watermark);
         for write in range_state.unstable_writes() {
-            unstable.raise(write.stream, write.timestamp);
+            unstable.raise(write.writer, write.timestamp);
         }
     }
     let clock = unstable.iter();
     let clock: Vec<String> = clock
-        .map(|(stream, timestamp)| format!(r#""{}":{timestamp}"#, stream.writer()))
+        .map(|(stream, timestamp)| format!(r#""{}":{timestamp}"#, stream.label()))
         .collect();
     let watermarks = watermark.iter();
     let watermarks: Vec<String> = watermarks
         .map(|(m, timestamp)| format!(r#""{m}":{timestamp}"#))
         .collect();
-    let group = report.stream.map(|stream| stream.group.to_string());
+    let group = report.writer.map(|stream| stream.range.to_string());
     let sizes = report.summary;
     let directory = gateway.directory();
     let directory = directory.map(|id| format!(r#","directory":"{id}""#));

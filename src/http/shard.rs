@@ -9,11 +9,11 @@ use super::body;
 use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::view;
-use crate::core::causality::json_integer::Whole;
+use crate::core::causality::json_integer::JsonInteger;
 use crate::core::id::{Address, ShardId};
-use crate::core::replication::replica::Standing;
+use crate::core::replication::replica::MemberProgress;
 use crate::core::sharding::map::MapId;
-use crate::messages::causality::{Everywhere, Refusal};
+use crate::messages::causality::{ClientRefusal, ClusterCondition};
 use crate::messages::view::{MapChange, MapOutcome};
 
 /// How often an added member may turn out not to be one, since another map was made at the same time, before the client is told to
@@ -27,7 +27,7 @@ pub(super) fn ids(gateway: &Gateway) -> HttpResponse {
 
 pub(super) fn of_this_node(gateway: &Gateway) -> HttpResponse {
     let topology = gateway.topology();
-    let shard = topology.map.shard_of_node(topology.own);
+    let shard = topology.map.shard_of_node(topology.own_address);
     let shard = shard.map_or_else(|| "null".to_owned(), |id| json_text(&id.to_string()));
     json(StatusCode::OK, format!(r#"{{"node-shard-id":{shard}}}"#))
 }
@@ -41,7 +41,7 @@ pub(super) fn members(id: &str, gateway: &Gateway) -> Result<HttpResponse, Probl
 
 pub(super) async fn key_count(id: &str, forwarder: &Forwarder) -> Result<HttpResponse, Problem> {
     let shard = named(id)?;
-    if !forwarder.gateway().topology().map.has(shard) {
+    if !forwarder.gateway().topology().map.has_shard(shard) {
         return Err(Problem::NoSuchShard);
     }
     let keys = forwarder.key_count(shard).await?;
@@ -70,9 +70,9 @@ pub(super) async fn add(
     let change = MapChange::AddMember { node, shard };
     for _ in 0..TRIES_MAX {
         match gateway.change_map(change).await? {
-            MapOutcome::Made(map) => gateway.until(Everywhere::InForce(map)).await?,
-            there @ MapOutcome::AlreadyThere(map) => {
-                gateway.until(Everywhere::InForce(map)).await?;
+            MapOutcome::Created(map) => gateway.until(ClusterCondition::MapActive(map)).await?,
+            there @ MapOutcome::AlreadyMember(map) => {
+                gateway.until(ClusterCondition::MapActive(map)).await?;
                 return Ok(there);
             }
             refused => return Ok(refused),
@@ -87,7 +87,7 @@ pub(super) async fn reshard(body: &[u8], gateway: &Gateway) -> Result<HttpRespon
         biased;
         // First, for the actors end soon after. What has begun the other nodes finish.
         () = gateway.stopping().wait_for(|stopping| *stopping) => {
-            return Err(Problem::Refused(Refusal::Stopping));
+            return Err(Problem::Refused(ClientRefusal::Stopping));
         }
         outcome = deal(shards, gateway) => outcome?,
     };
@@ -102,7 +102,7 @@ pub(super) async fn status(gateway: &Gateway) -> Result<HttpResponse, Problem> {
     let map = topology.map.id();
     let mut up = nodes.iter().filter(|node| node.up);
     let settled = up.all(|node| node.ready && node.map == Some(map));
-    let node = |node: &Standing| {
+    let node = |node: &MemberProgress| {
         let shard = topology.map.shard_of_node(node.member.address());
         serde_json::json!({
             "socket-address": node.member.to_string(),
@@ -114,12 +114,12 @@ pub(super) async fn status(gateway: &Gateway) -> Result<HttpResponse, Problem> {
     };
     let status = serde_json::json!({
         "map": map.to_string(),
-        "shard-count": topology.map.count(),
+        "shard-count": topology.map.shard_count(),
         "settled": settled,
         "nodes": nodes.iter().map(node).collect::<Vec<_>>(),
         "this-node": {
-            "socket-address": topology.own.to_string(),
-            "keys-held-for-others": gateway.metrics().keys_left_over.get(),
+            "socket-address": topology.own_address.to_string(),
+            "keys-held-for-others": gateway.metrics().handoff_keys.get(),
         },
     });
     Ok(json(StatusCode::OK, status.to_string()))
@@ -129,11 +129,11 @@ pub(super) async fn status(gateway: &Gateway) -> Result<HttpResponse, Problem> {
 /// that are asked for at the same time one holds; if by that there are as many shards, it is that which was asked for.
 pub(super) async fn deal(shards: usize, gateway: &Gateway) -> Result<MapOutcome, Problem> {
     // Who has died a moment ago is in the view still, and would be dealt a share.
-    gateway.until(Everywhere::Alive).await?;
-    let outcome = gateway.change_map(MapChange::Deal { shards }).await?;
-    if let MapOutcome::Made(map) = outcome {
-        gateway.until(Everywhere::InForce(map)).await?;
-        if usize::try_from(gateway.topology().map.count()) != Ok(shards) {
+    gateway.until(ClusterCondition::AllHeardFrom).await?;
+    let outcome = gateway.change_map(MapChange::Reshard { shards }).await?;
+    if let MapOutcome::Created(map) = outcome {
+        gateway.until(ClusterCondition::MapActive(map)).await?;
+        if usize::try_from(gateway.topology().map.shard_count()) != Ok(shards) {
             return Err(Problem::Superseded);
         }
     }
@@ -150,7 +150,9 @@ fn shard_count(body: &[u8]) -> Result<usize, Problem> {
     let is_number = text.starts_with(|first: char| first.is_ascii_digit());
     match serde_json::from_str(text) {
         // One that is too large to count with is too large for the nodes that there are.
-        Ok(Whole(count @ 1..)) if is_number => Ok(usize::try_from(count).unwrap_or(usize::MAX)),
+        Ok(JsonInteger(count @ 1..)) if is_number => {
+            Ok(usize::try_from(count).unwrap_or(usize::MAX))
+        }
         _ => Err(Problem::BadShardCount { unreadable: None }),
     }
 }
@@ -158,12 +160,12 @@ fn shard_count(body: &[u8]) -> Result<usize, Problem> {
 /// The map by which it is as it was asked for.
 fn done(outcome: MapOutcome) -> Result<MapId, Problem> {
     match outcome {
-        MapOutcome::Made(map) | MapOutcome::AlreadyThere(map) => Ok(map),
+        MapOutcome::Created(map) | MapOutcome::AlreadyMember(map) => Ok(map),
         MapOutcome::NoSuchShard => Err(Problem::NoSuchShard),
         MapOutcome::NotInView => Err(Problem::NotInView),
         MapOutcome::InAnotherShard => Err(Problem::InAnotherShard),
         MapOutcome::TooFewNodes => Err(Problem::TooFewNodes),
-        MapOutcome::NoSay => Err(Problem::Refused(Refusal::Removed)),
+        MapOutcome::SelfRemoved => Err(Problem::Refused(ClientRefusal::Removed)),
     }
 }
 

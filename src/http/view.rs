@@ -21,7 +21,7 @@ pub(super) async fn add(body: &[u8], gateway: &Gateway) -> Result<HttpResponse, 
     let (status, result) = match gateway.add(address).await? {
         AddOutcome::Added => (StatusCode::CREATED, "added"),
         AddOutcome::AlreadyPresent => (StatusCode::OK, "already present"),
-        AddOutcome::TooMany => return Err(Problem::ViewIsFull),
+        AddOutcome::TooManyMembers => return Err(Problem::ViewIsFull),
     };
     Ok(json(status, format!(r#"{{"result":"{result}"}}"#)))
 }
@@ -38,7 +38,7 @@ pub(super) async fn remove(body: &[u8], gateway: &Gateway) -> Result<HttpRespons
         RemoveOutcome::Removed => "deleted",
         RemoveOutcome::Forgotten => "forgotten",
         RemoveOutcome::NotInView => return Err(Problem::NotInView),
-        RemoveOutcome::NoSay => return Err(Problem::NoSay),
+        RemoveOutcome::SelfForgotten => return Err(Problem::NoSay),
     };
     Ok(json(StatusCode::OK, format!(r#"{{"result":"{result}"}}"#)))
 }

@@ -5,19 +5,20 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::mailbox::Reply;
-use super::store::Probe;
+use super::store::CheckCondition;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::range_state::RangeState;
-use crate::core::causality::write::{Past, Value, Version};
+use crate::core::causality::write::{Dependencies, Value, Version};
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Generation, Group, Name, Stream};
+use crate::core::id::writer::{Generation, ShardRange, WriteId, Writer};
 use crate::core::id::{Address, Key, ShardId};
-use crate::core::replication::replica::{Admitted, Standing, Subject, Unready};
+use crate::core::replication::replica::{Admission, AdmitError, MemberProgress, RequestScope};
 use crate::core::sharding::map::MapId;
-use crate::core::sharding::slots::Slots;
-use crate::core::store::{Listed, Snapshot, Summary, Wanted};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::{ListQuery, ListResult, StoreSnapshot, StoreSummary};
 use crate::core::wire::{
-    Batch, Digest, Heartbeat, JoinAnswer, JoinRequest, PushAnswer, Report, Status,
+    Digest, Heartbeat, ProgressReport, PushResponse, RepairRequest, RepairResponse, ServingStatus,
+    WriteBatch,
 };
 
 /// http → `Causality`: a client's request. Answered exactly once, by whichever actor decides it. If the client has gone before it is its turn,
@@ -38,34 +39,34 @@ pub struct ClientRequest {
 /// Where a client's outcome goes.
 #[derive(Debug)]
 pub struct ClientReply {
-    to: Reply<Answer>,
-    admitted: Admitted,
+    sender: Reply<ClientResponse>,
+    admitted: Admission,
     shard: Option<ShardId>,
 }
 
 /// What a client is answered by.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ClientResponse {
     /// What became of its request.
-    pub outcome: Outcome,
+    pub outcome: ClientOutcome,
     /// What the replica knew when it admitted the request.
-    pub admitted: Admitted,
+    pub admitted: Admission,
     /// The shard of the key by the map that the replica went by; `None` without shards.
     pub shard: Option<ShardId>,
 }
 
 impl ClientReply {
     /// A reply to whoever has the other end.
-    pub fn new(to: Reply<Answer>) -> Self {
+    pub fn new(to: Reply<ClientResponse>) -> Self {
         Self {
-            to,
-            admitted: Admitted::default(),
+            sender: to,
+            admitted: Admission::default(),
             shard: None,
         }
     }
 
     /// The request was admitted by a replica that knows this, and keeps this shard.
-    pub fn admit(&mut self, admitted: Admitted, shard: Option<ShardId>) {
+    pub fn record_admission(&mut self, admitted: Admission, shard: Option<ShardId>) {
         self.admitted = admitted;
         self.shard = shard;
     }
@@ -76,8 +77,8 @@ impl ClientReply {
     }
 
     /// Answers. A client that has gone by now misses its answer; what was done stays.
-    pub fn send(self, outcome: Outcome) {
-        let _ = self.to.send(Answer {
+    pub fn send(self, outcome: ClientOutcome) {
+        let _ = self.sender.send(ClientResponse {
             outcome,
             admitted: self.admitted,
             shard: self.shard,
@@ -86,20 +87,20 @@ impl ClientReply {
 
     /// Whether the client has gone.
     pub fn is_closed(&self) -> bool {
-        self.to.is_closed()
+        self.sender.is_closed()
     }
 }
 
-impl Answer {
+impl ClientResponse {
     /// The client's new metadata, after the one that it `sent`.
     #[must_use]
-    pub fn metadata(&self, sent: Metadata) -> Metadata {
-        let seen = self.outcome.seen().map(AsRef::as_ref);
+    pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
+        let seen = self.outcome.observed_version().map(AsRef::as_ref);
         let mut sent = sent;
-        if let Outcome::Listed(page) = &self.outcome {
-            sent.merge(&page.seen);
+        if let ClientOutcome::Listed(page) = &self.outcome {
+            sent.merge(&page.observed);
         }
-        self.admitted.settle(sent, seen)
+        self.admitted.response_metadata(sent, seen)
     }
 }
 
@@ -107,7 +108,7 @@ impl Answer {
 #[derive(Debug, Clone)]
 pub enum Operation {
     /// Write, or delete.
-    Change(Change),
+    Write(ClientWrite),
     /// Read.
     Get {
         /// Where.
@@ -116,18 +117,18 @@ pub enum Operation {
     /// Name the keys that this replica keeps.
     List {
         /// Which.
-        wanted: Wanted,
+        query: ListQuery,
         /// Of which shard the client's node takes it to be a member.
-        of: Group,
+        shard_range: ShardRange,
     },
     /// Nothing but the check of the metadata: for a request that will be refused for another reason,
     /// which the contract reports only after this one.
-    Check,
+    CheckDependencies,
 }
 
 /// A client's write.
 #[derive(Debug, Clone)]
-pub struct Change {
+pub struct ClientWrite {
     /// Where.
     pub key: Key,
     /// What is to be there; nothing by a DELETE.
@@ -135,17 +136,17 @@ pub struct Change {
     /// How long, in milliseconds, if not for ever.
     pub ttl_ms: Option<u64>,
     /// What the key has to have still, by [`reading`](crate::core::causality::metadata::reading), if that matters.
-    pub unchanged: Option<u64>,
+    pub if_unchanged: Option<u64>,
 }
 
-impl Change {
+impl ClientWrite {
     /// A DELETE, whatever the key has.
     pub fn delete(key: Key) -> Self {
         Self {
             key,
             value: None,
             ttl_ms: None,
-            unchanged: None,
+            if_unchanged: None,
         }
     }
 
@@ -160,18 +161,18 @@ impl Change {
 
 impl Operation {
     /// What it is about.
-    pub fn subject(&self) -> Subject<'_> {
+    pub fn subject(&self) -> RequestScope<'_> {
         match self {
-            Self::Change(Change { key, .. }) | Self::Get { key } => Subject::Key(key),
-            Self::List { .. } => Subject::All,
-            Self::Check => Subject::Any,
+            Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
+            Self::List { .. } => RequestScope::All,
+            Self::CheckDependencies => RequestScope::Any,
         }
     }
 }
 
 /// What became of a [`ClientRequest`], with the version that the client has read or made, and so depends on from now on.
 #[derive(Debug)]
-pub enum Outcome {
+pub enum ClientOutcome {
     /// PUT of a key that did not exist.
     Created(Arc<Version>),
     /// PUT of a key that existed.
@@ -183,29 +184,29 @@ pub enum Outcome {
     /// GET or DELETE of a key that does not exist; with its tombstone, if there is one.
     Absent(Option<Arc<Version>>),
     /// PUT or DELETE of a key that is not as the client has read it; with what it has now. Nothing was done.
-    Changed(Option<Arc<Version>>),
+    Conflict(Option<Arc<Version>>),
     /// A page of keys.
-    Listed(Listed),
+    Listed(ListResult),
     /// The answer to [`Operation::Check`].
-    Met,
+    DependenciesMet,
     /// Nothing was done.
-    Refused(Refusal),
+    Refused(ClientRefusal),
 }
 
-impl Outcome {
+impl ClientOutcome {
     /// The version that the client has read or made.
-    pub fn seen(&self) -> Option<&Arc<Version>> {
+    pub fn observed_version(&self) -> Option<&Arc<Version>> {
         match self {
             Self::Created(seen)
             | Self::Replaced(seen)
             | Self::Deleted(seen)
             | Self::Found(seen)
             | Self::Absent(Some(seen))
-            | Self::Changed(Some(seen)) => Some(seen),
+            | Self::Conflict(Some(seen)) => Some(seen),
             Self::Absent(None)
-            | Self::Changed(None)
+            | Self::Conflict(None)
             | Self::Listed(_)
-            | Self::Met
+            | Self::DependenciesMet
             | Self::Refused(_) => None,
         }
     }
@@ -213,11 +214,11 @@ impl Outcome {
 
 /// Why a request was refused. In every case nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refusal {
+pub enum ClientRefusal {
     /// This replica has not seen these writes, of which the client has.
-    Unmet {
+    UnmetDependencies {
         /// What it lacks.
-        missing: Past,
+        missing: Dependencies,
     },
     /// Not caught up yet.
     Starting,
@@ -240,11 +241,11 @@ pub enum Refusal {
     Overloaded,
 }
 
-impl From<Unready> for Refusal {
-    fn from(unready: Unready) -> Self {
+impl From<AdmitError> for ClientRefusal {
+    fn from(unready: AdmitError) -> Self {
         match unready {
-            Unready::Moved => Self::Moved,
-            Unready::Unmet(missing) => Self::Unmet { missing },
+            AdmitError::NotOwner => Self::Moved,
+            AdmitError::Unmet(missing) => Self::UnmetDependencies { missing },
         }
     }
 }
@@ -252,11 +253,11 @@ impl From<Unready> for Refusal {
 /// `PeerLink` → `Causality`: a batch came in over a steady link. After the answer its writes are
 /// applied, parked, known or dropped ([`PushAnswer::Admitted`]), or none was taken.
 #[derive(Debug)]
-pub struct Deliver {
+pub struct DeliverBatch {
     /// The writes.
-    pub batch: Batch,
+    pub batch: WriteBatch,
     /// Gets the answer for the peer.
-    pub reply: Reply<PushAnswer>,
+    pub reply: Reply<PushResponse>,
 }
 
 /// `View` → `Causality`: a heartbeat came in, of a node that is to be heeded.
@@ -268,22 +269,22 @@ pub struct PeerReported {
 
 /// `PeerLink` → `Causality`: the join that was asked for has ended.
 #[derive(Debug)]
-pub struct JoinEnded {
+pub struct RepairFetched {
     /// From whom.
     pub from: Address,
     /// By which request, of which life.
-    pub number: (Generation, u64),
+    pub request_id: (Generation, u64),
     /// What it has brought, or in words why nothing. None if nobody was asked, since the link to it is not steady yet.
-    pub result: Result<Option<JoinAnswer>, String>,
+    pub result: Result<Option<RepairResponse>, String>,
 }
 
 /// http → `Causality` → `Store`: a peer asks for what it lacks.
 #[derive(Debug)]
-pub struct ReadJoin {
+pub struct ReadRepair {
     /// The peer's request.
-    pub request: JoinRequest,
+    pub request: RepairRequest,
     /// Gets the answer for the peer.
-    pub reply: Reply<JoinAnswer>,
+    pub reply: Reply<RepairResponse>,
 }
 
 /// http → `Causality` → `Store`: what this replica has, for tests and tools.
@@ -297,45 +298,45 @@ pub struct ReadDigest {
 #[derive(Debug, Clone)]
 pub struct DigestReport {
     /// In which stream it writes, if it keeps anything.
-    pub stream: Option<Stream>,
+    pub writer: Option<Writer>,
     /// What it has, of what it is to keep and of what it keeps no longer, too.
     pub range_states: Vec<RangeState>,
     /// What it keeps.
-    pub kept: Slots,
+    pub owned_slots: SlotSet,
     /// Its merge mark, if a merge is pending.
     pub merge_mark: Option<Timestamp>,
     /// Sizes and fingerprint of the winners there.
-    pub summary: Summary,
+    pub summary: StoreSummary,
 }
 
 /// http → `Causality` → `Store`: all that this replica keeps. Dropped unanswered while it lacks something.
 #[derive(Debug)]
-pub struct Export {
+pub struct ExportSnapshot {
     /// Gets it.
-    pub reply: Reply<Snapshot>,
+    pub reply: Reply<StoreSnapshot>,
 }
 
 /// http → `Causality`: what this replica does for clients.
 #[derive(Debug)]
 pub struct ReadStatus {
     /// Gets the status.
-    pub reply: Reply<Status>,
+    pub reply: Reply<ServingStatus>,
 }
 
 /// `Store` → `Causality`: the key has what this write wants it to have, so it is to be made.
 #[derive(Debug)]
-pub struct Confirmed(pub Probe);
+pub struct ConditionConfirmed(pub CheckCondition);
 
 /// `Store` → `Causality`: the store has gone over its byte limit, or is below it again.
 #[derive(Debug, Clone, Copy)]
-pub struct StoreFilled {
+pub struct StoreLimitCrossed {
     /// Whether it is over.
     pub full: bool,
 }
 
 /// `Causality` → `Causality`: what has changed by now is to be saved.
 #[derive(Debug, Clone, Copy)]
-pub struct SaveDue;
+pub struct PersistTick;
 
 /// `Store` → `Causality`: the digest that `ComputeDigest` asked for.
 #[derive(Debug, Clone, Copy)]
@@ -343,34 +344,34 @@ pub struct DigestComputed(pub Digest);
 
 /// `Store` → `Causality`: the save that was asked for is done.
 #[derive(Debug, Clone)]
-pub struct Saved {
+pub struct Persisted {
     /// What the replica has and has promised by that.
-    pub report: Arc<Report>,
+    pub report: Arc<ProgressReport>,
 }
 
 /// `Store` → `Causality`: there are as many tombstones as are kept for members that are down, or fewer again.
 #[derive(Debug, Clone, Copy)]
-pub struct TombstonesFilled {
+pub struct TombstoneLimitCrossed {
     /// Whether there are as many.
     pub full: bool,
 }
 
 /// http or node → `Causality`: to be told once something is so of all nodes in the view.
 #[derive(Debug)]
-pub struct Await {
+pub struct AwaitCondition {
     /// What.
-    pub what: Everywhere,
+    pub condition: ClusterCondition,
     /// Told then. Dropped where too many wait already.
     pub reply: Reply<()>,
 }
 
 /// `PeerLink` → `Causality`: a peer has all of a stream of this node up to there.
 #[derive(Debug, Clone, Copy)]
-pub struct Copied {
+pub struct PushAcknowledged {
     /// Who.
-    pub by: Address,
+    pub peer: Address,
     /// Which stream.
-    pub stream: Stream,
+    pub writer: Writer,
     /// Up to where.
     pub upto: Timestamp,
 }
@@ -381,7 +382,7 @@ pub struct AwaitCopies {
     /// Where.
     pub key: Key,
     /// Which.
-    pub name: Name,
+    pub write_id: WriteId,
     /// How many are enough; then, or when there are no more to come, the other end is dropped.
     pub wanted: usize,
     /// Told each time that there are more.
@@ -390,20 +391,20 @@ pub struct AwaitCopies {
 
 /// What an [`Await`] waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Everywhere {
+pub enum ClusterCondition {
     /// Each has been heard since now.
-    Alive,
+    AllHeardFrom,
     /// This map, or a later one, is in force.
-    InForce(MapId),
+    MapActive(MapId),
     /// They have all that this node has written.
-    Written,
+    WritesReplicated,
 }
 
 /// http → `Causality`: how far the others are.
 #[derive(Debug)]
-pub struct ReadStanding {
+pub struct ReadMemberProgress {
     /// Gets the report, this node included, sorted by address.
-    pub reply: Reply<Vec<Standing>>,
+    pub reply: Reply<Vec<MemberProgress>>,
 }
 
 /// node → `Causality`: answer no more clients. After the answer all parked requests are answered

@@ -22,12 +22,12 @@ pub type Reply<T> = oneshot::Sender<T>;
 
 /// How many messages wait in one actor's mailbox, and how many may.
 #[derive(Debug, Clone)]
-pub struct Depth {
+pub struct MailboxDepth {
     waiting: Arc<AtomicUsize>,
     limit: usize,
 }
 
-impl Depth {
+impl MailboxDepth {
     /// A mailbox that refuses offers while `limit` messages wait.
     pub fn with_limit(limit: usize) -> Self {
         Self {
@@ -49,7 +49,7 @@ impl Depth {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         Mail {
             message,
-            counted: Counted(self.waiting.clone()),
+            guard: DepthGuard(self.waiting.clone()),
         }
     }
 }
@@ -58,7 +58,7 @@ impl Depth {
 #[derive(Debug)]
 pub struct Mail<M> {
     message: M,
-    counted: Counted,
+    guard: DepthGuard,
 }
 
 impl<M> Mail<M> {
@@ -68,8 +68,8 @@ impl<M> Mail<M> {
     }
 
     /// Takes the message out, which counts as waiting until the other one is dropped.
-    pub fn take(self) -> (M, Counted) {
-        (self.message, self.counted)
+    pub fn open_with_guard(self) -> (M, DepthGuard) {
+        (self.message, self.guard)
     }
 }
 
@@ -79,9 +79,9 @@ impl<M: 'static> Message for Mail<M> {
 
 /// A message that counts as waiting.
 #[derive(Debug)]
-pub struct Counted(Arc<AtomicUsize>);
+pub struct DepthGuard(Arc<AtomicUsize>);
 
-impl Drop for Counted {
+impl Drop for DepthGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -89,30 +89,30 @@ impl Drop for Counted {
 
 /// Why a message was not accepted, or a question not answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum MailboxError {
     /// The mailbox is at its limit, and nothing was done; later there may be room.
     #[error("overloaded")]
     Full,
     /// The actor has stopped, perhaps after it has done what was asked for.
     #[error("stopped")]
-    Gone,
+    Stopped,
 }
 
 /// The sending end of one edge of the actor graph.
 pub struct Edge<M: Send + 'static> {
-    to: Recipient<Mail<M>>,
-    depth: Depth,
+    recipient: Recipient<Mail<M>>,
+    depth: MailboxDepth,
 }
 
 impl<M: Send + 'static> Edge<M> {
     /// An edge to `actor`, whose mailbox is measured by `depth`.
-    pub fn new<A>(actor: &Addr<A>, depth: &Depth) -> Self
+    pub fn new<A>(actor: &Addr<A>, depth: &MailboxDepth) -> Self
     where
         A: Actor + Handler<Mail<M>>,
         A::Context: ToEnvelope<A, Mail<M>>,
     {
         Self {
-            to: actor.clone().recipient(),
+            recipient: actor.clone().recipient(),
             depth: depth.clone(),
         }
     }
@@ -121,9 +121,9 @@ impl<M: Send + 'static> Edge<M> {
     ///
     /// # Errors
     /// [`Refused`]; nothing was sent then.
-    pub fn offer(&self, message: M) -> Result<(), Refused> {
+    pub fn offer(&self, message: M) -> Result<(), MailboxError> {
         if !self.depth.has_room() {
-            return Err(Refused::Full);
+            return Err(MailboxError::Full);
         }
         self.send(message)
     }
@@ -145,11 +145,11 @@ impl<M: Send + 'static> Edge<M> {
         clippy::disallowed_methods,
         reason = "the one place: the limit is the depth's, checked by offer"
     )]
-    fn send(&self, message: M) -> Result<(), Refused> {
-        if !self.to.connected() {
-            return Err(Refused::Gone);
+    fn send(&self, message: M) -> Result<(), MailboxError> {
+        if !self.recipient.connected() {
+            return Err(MailboxError::Stopped);
         }
-        self.to.do_send(self.depth.mail(message));
+        self.recipient.do_send(self.depth.mail(message));
         Ok(())
     }
 }
@@ -157,7 +157,7 @@ impl<M: Send + 'static> Edge<M> {
 impl<M: Send + 'static> Clone for Edge<M> {
     fn clone(&self) -> Self {
         Self {
-            to: self.to.clone(),
+            recipient: self.recipient.clone(),
             depth: self.depth.clone(),
         }
     }

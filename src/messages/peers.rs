@@ -6,23 +6,23 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::mailbox::Reply;
-use crate::core::causality::buffer::Pushed;
+use crate::core::causality::buffer::PushedWrite;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
-use crate::core::wire::{Batch, JoinRequest, PushAnswer};
+use crate::core::wire::{PushResponse, RepairRequest, WriteBatch};
 
 /// `Causality` → `Broadcaster` → the `PeerLink` of everybody who keeps a key of this node's group: a write was made here; push it.
 #[derive(Debug, Clone)]
-pub struct Publish {
+pub struct PushWrite {
     /// The write.
-    pub pushed: Pushed,
+    pub pushed: PushedWrite,
     /// Who gets it, by the map under which it was made.
-    pub to: Arc<BTreeSet<Address>>,
+    pub recipients: Arc<BTreeSet<Address>>,
 }
 
 /// `Causality` → `Broadcaster` → every `PeerLink`: time for a heartbeat.
 #[derive(Debug, Clone)]
-pub struct Beat {
+pub struct SendHeartbeat {
     /// The bytes of a [`Heartbeat`](crate::core::wire::Heartbeat), the same for every peer.
     pub heartbeat: Bytes,
 }
@@ -30,16 +30,16 @@ pub struct Beat {
 /// `Causality` → `Broadcaster` → one `PeerLink`: ask this peer for what is lacking here. Answered by
 /// a `JoinEnded`, whatever happens.
 #[derive(Debug, Clone)]
-pub struct FetchJoin {
+pub struct FetchRepair {
     /// Whom.
-    pub from: Address,
+    pub peer: Address,
     /// What to ask.
-    pub request: JoinRequest,
+    pub request: RepairRequest,
 }
 
 /// `View` → `Broadcaster` → `PeerLink`: a peer's heartbeat came in.
 #[derive(Debug, Clone, Copy)]
-pub struct PeerCalled {
+pub struct HeartbeatReceived {
     /// Whose.
     pub from: Address,
     /// In which life.
@@ -48,11 +48,11 @@ pub struct PeerCalled {
 
 /// http → `Broadcaster` → `PeerLink`: a peer's batch came in.
 #[derive(Debug)]
-pub struct TakeBatch {
+pub struct ReceiveBatch {
     /// It, checked to be of one stream.
-    pub batch: Batch,
+    pub batch: WriteBatch,
     /// Gets the answer for the peer.
-    pub reply: Reply<PushAnswer>,
+    pub reply: Reply<PushResponse>,
 }
 
 /// `View` → `Broadcaster`: who is to hear of this node. Sent once at the start and then only on a change.
@@ -64,7 +64,7 @@ pub struct LinksChanged {
 
 /// `Broadcaster` → `PeerLink`: whether the peer stands removed, and so gets no writes.
 #[derive(Debug, Clone, Copy)]
-pub struct MarkRemoved {
+pub struct SetRemoved {
     /// Whether it does.
     pub removed: bool,
 }

@@ -10,15 +10,15 @@ use tokio::sync::Notify;
 /// Whoever waits goes on in the order in which they began to. Tokio's `watch` wakes them in random order, and by that
 /// simulated runs of one seed would differ.
 #[derive(Debug)]
-pub struct Shown<T>(Arc<(RwLock<Arc<T>>, Notify)>);
+pub struct SharedValue<T>(Arc<(RwLock<Arc<T>>, Notify)>);
 
-impl<T> Clone for Shown<T> {
+impl<T> Clone for SharedValue<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> Shown<T> {
+impl<T> SharedValue<T> {
     /// Shows this at first.
     pub fn new(first: T) -> Self {
         Self(Arc::new((RwLock::new(Arc::new(first)), Notify::new())))
@@ -31,7 +31,7 @@ impl<T> Shown<T> {
     }
 
     /// Shows this from now on, and wakes those who wait.
-    pub fn show(&self, next: T) {
+    pub fn set(&self, next: T) {
         let (shown, changed) = &*self.0;
         *shown.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
         changed.notify_waiters();
@@ -63,7 +63,7 @@ mod tests {
     #[test]
     fn all_who_wait_go_on_in_their_order_once_what_they_want_is_shown() {
         actix_rt::System::new().block_on(async {
-            let (latest, went_on) = (Shown::new(0), Rc::new(RefCell::new(Vec::new())));
+            let (latest, went_on) = (SharedValue::new(0), Rc::new(RefCell::new(Vec::new())));
             let waits = (0..50).map(|n| {
                 let (latest, went_on) = (latest.clone(), went_on.clone());
                 actix_rt::spawn(async move {
@@ -75,7 +75,7 @@ mod tests {
             for shown in 1..=2 {
                 tokio::task::yield_now().await;
                 assert!(went_on.borrow().is_empty());
-                latest.show(shown);
+                latest.set(shown);
             }
             for wait in waits {
                 wait.await.unwrap();

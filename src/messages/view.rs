@@ -5,15 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::mailbox::Reply;
-use super::shown::Shown;
+use super::shown::SharedValue;
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::membership::cluster::{Cluster, Stranger};
-use crate::core::membership::view::Known;
+use crate::core::membership::cluster::{ClusterState, NodeIdentity};
+use crate::core::membership::view::MembershipSnapshot;
 pub use crate::core::membership::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::{Heartbeat, HeartbeatAnswer};
+use crate::core::wire::{Heartbeat, HeartbeatResponse};
 
 /// http → `View`: the replicas believed up, this one included (unless removed), sorted numerically.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub struct ReadView {
 
 /// http → `View`: take this replica into the view (contract §3, PUT).
 #[derive(Debug)]
-pub struct AddReplica {
+pub struct AddMember {
     /// Who.
     pub address: Address,
     /// What came of it.
@@ -33,7 +33,7 @@ pub struct AddReplica {
 
 /// http → `View`: take this replica out of all views (contract §3, DELETE).
 #[derive(Debug)]
-pub struct RemoveReplica {
+pub struct RemoveMember {
     /// Who.
     pub address: Address,
     /// Whether nobody is to wait for it any longer either; it may then be down, or this very node.
@@ -44,27 +44,27 @@ pub struct RemoveReplica {
 
 /// transport → `View`: a SWIM datagram arrived.
 #[derive(Debug)]
-pub struct SwimDatagram {
+pub struct DatagramReceived {
     /// Its bytes, undecoded.
     pub bytes: Bytes,
 }
 
 /// http → `View`: a peer's heartbeat arrived.
 #[derive(Debug)]
-pub struct TakeHeartbeat {
+pub struct ReceiveHeartbeat {
     /// It.
     pub heartbeat: Heartbeat,
     /// Gets the answer for the peer.
-    pub reply: Reply<HeartbeatAnswer>,
+    pub reply: Reply<HeartbeatResponse>,
 }
 
 /// `PeerLink` → `View`: a peer has answered a heartbeat by what it knows of the cluster, since that is not what this node knows.
 #[derive(Debug)]
-pub struct ClusterHeard {
+pub struct ClusterReported {
     /// Who.
-    pub from: Stranger,
+    pub from: NodeIdentity,
     /// As it knows it.
-    pub cluster: Arc<Cluster>,
+    pub cluster: Arc<ClusterState>,
 }
 
 /// `Causality` → `View`: there are too many tombstones, which some member holds back; forget the one that has been down for
@@ -72,14 +72,14 @@ pub struct ClusterHeard {
 #[derive(Debug, Clone, Copy)]
 pub struct ForgetLongestDown {
     /// For how long it has been so.
-    pub crowded_ms: Millis,
+    pub over_limit_ms: Millis,
 }
 
 /// `Causality` → `View`: whether this replica has what there is to have. Sent on each change.
 #[derive(Debug, Clone, Copy)]
-pub struct Joined {
+pub struct BootstrapChanged {
     /// Whether it does.
-    pub joined: bool,
+    pub bootstrapped: bool,
 }
 
 /// `Causality` → `View`: all who are up have what is theirs by the pending map.
@@ -101,16 +101,16 @@ pub struct Leave {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewChanged {
     /// It.
-    pub known: Known,
+    pub membership: MembershipSnapshot,
 }
 
 /// `PeerLink` → `View`: a peer has fallen silent, or answers again.
 #[derive(Debug, Clone, Copy)]
-pub struct LinkTurned {
+pub struct ReachabilityChanged {
     /// Who.
     pub peer: Address,
     /// Whether it answers.
-    pub answers: bool,
+    pub reachable: bool,
 }
 
 /// http → `View`: a peer knows a map that holds before the one it was asked under.
@@ -130,4 +130,4 @@ pub struct ChangeMap {
 }
 
 /// What `View` shows to whoever routes requests, read without asking. Nobody else shows anything by it.
-pub type ShownTopology = Shown<Topology>;
+pub type SharedTopology = SharedValue<Topology>;

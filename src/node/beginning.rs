@@ -4,20 +4,20 @@ use std::rc::Rc;
 
 use crate::config::Settings;
 use crate::core::id::writer::{Generation, Member};
-use crate::core::membership::cluster::Cluster;
-use crate::core::replication::replica::Memory;
-use crate::core::sharding::map::Made;
+use crate::core::membership::cluster::ClusterState;
+use crate::core::replication::replica::ReplicaCheckpoint;
+use crate::core::sharding::map::MapOrigin;
 use crate::core::store::Store;
-use crate::disk::{Disk, Kept};
+use crate::disk::{Disk, RecoveredState};
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Beginning {
     pub(super) generation: Generation,
-    pub(super) cluster: Cluster,
+    pub(super) cluster: ClusterState,
     /// Who it was when it made its memory, and in which life.
     pub(super) before: Option<(Member, Generation)>,
-    pub(super) memory: Option<Memory>,
+    pub(super) memory: Option<ReplicaCheckpoint>,
     pub(super) winners: Store,
     pub(super) disk: Option<Rc<dyn Disk>>,
     /// That of its data directory.
@@ -27,38 +27,46 @@ pub(super) struct Beginning {
 impl Beginning {
     /// That of a replica that keeps nothing, or of one that saves, and may have begun before: then what it knew of shards holds, whatever its
     /// settings say.
-    pub(super) fn of(kept: Option<Kept>, settings: &Settings, wall_ms: u64, random: u64) -> Self {
+    pub(super) fn of(
+        kept: Option<RecoveredState>,
+        settings: &Settings,
+        wall_ms: u64,
+        random: u64,
+    ) -> Self {
         let Some(kept) = kept else {
-            return Self::with_nothing(settings, Generation::starting(wall_ms, random));
+            return Self::with_nothing(settings, Generation::new(wall_ms, random));
         };
-        let own = Member::at(settings.address);
+        let own = Member::new(settings.address);
         let mut beginning = Self::with_nothing(settings, kept.generation);
-        if let Some(memory) = &kept.memory {
-            let known = Cluster::clone(&memory.cluster);
+        if let Some(memory) = &kept.checkpoint {
+            let known = ClusterState::clone(&memory.cluster);
             beginning.cluster = known.resumed(own, kept.generation, &members(settings));
             let (old, ended) = (memory.member, memory.generation);
             if old != own {
                 log::info!("{old} has moved to {own}, with all that it has");
-                let made = Made { by: own, wall_ms };
-                beginning.cluster.move_from(old, ended, made);
+                let made = MapOrigin {
+                    author: own,
+                    wall_ms,
+                };
+                beginning.cluster.record_address_change(old, ended, made);
             }
             beginning.before = Some((old, ended));
         }
         Self {
-            memory: kept.memory,
-            winners: kept.winners,
+            memory: kept.checkpoint,
+            winners: kept.versions,
             disk: Some(kept.disk),
-            id: Some(kept.id),
+            id: Some(kept.directory_id),
             ..beginning
         }
     }
 
     fn with_nothing(settings: &Settings, generation: Generation) -> Self {
-        let (own, map) = (Member::at(settings.address), settings.shard_map());
+        let (own, map) = (Member::new(settings.address), settings.shard_map());
         let map = map.expect("settings are validated before a node starts");
         Self {
             generation,
-            cluster: Cluster::new(own, generation, &members(settings), map),
+            cluster: ClusterState::new(own, generation, &members(settings), map),
             before: None,
             memory: None,
             winners: Store::default(),
@@ -69,5 +77,5 @@ impl Beginning {
 }
 
 fn members(settings: &Settings) -> Vec<Member> {
-    settings.view.iter().copied().map(Member::at).collect()
+    settings.view.iter().copied().map(Member::new).collect()
 }

@@ -11,27 +11,27 @@ use crate::actors::causality::{Causality, CausalityEdges};
 use crate::actors::peer_link::PeerLinkEdges;
 use crate::actors::store::Store;
 use crate::actors::view::View;
-use crate::config::Replication;
+use crate::config::ReplicationSettings;
 use crate::disk::Disk;
 use crate::http::gateway::{Gateway, GatewayEdges};
-use crate::messages::mailbox::{Depth, Edge, Mail};
+use crate::messages::mailbox::{Edge, Mail, MailboxDepth};
 use crate::metrics::Metrics;
 use crate::transport::PeerTransport;
 
 /// The mailboxes of one replica.
 #[derive(Debug, Clone)]
 pub(super) struct Mailboxes {
-    pub(super) causality: Depth,
-    pub(super) store: Depth,
-    pub(super) broadcaster: Depth,
-    pub(super) links: Depth,
-    pub(super) view: Depth,
+    pub(super) causality: MailboxDepth,
+    pub(super) store: MailboxDepth,
+    pub(super) broadcaster: MailboxDepth,
+    pub(super) links: MailboxDepth,
+    pub(super) view: MailboxDepth,
 }
 
 impl Mailboxes {
     pub(super) fn new(limit: usize, metrics: &Metrics) -> Self {
         let watched = |actor| {
-            let depth = Depth::with_limit(limit);
+            let depth = MailboxDepth::with_limit(limit);
             metrics.watch_mailbox(actor, &depth);
             depth
         };
@@ -105,37 +105,37 @@ impl Graph {
 
     pub(super) fn of_causality(&self) -> CausalityEdges {
         CausalityEdges {
-            apply_own: self.to_store(),
-            apply: self.to_store(),
-            acknowledge: self.to_store(),
-            take: self.to_store(),
-            read: self.to_store(),
-            probe: self.to_store(),
-            list: self.to_store(),
-            page: self.to_store(),
-            read_all: self.to_store(),
-            summary: self.to_store(),
-            collect: self.to_store(),
-            release: self.to_store(),
-            digest: self.to_store(),
-            save: self.to_store(),
-            save_due: self.to_causality(),
-            publish: self.to_broadcaster(),
-            beat: self.to_broadcaster(),
-            fetch: self.to_broadcaster(),
-            joined: self.to_view(),
+            apply_local_write: self.to_store(),
+            apply_writes: self.to_store(),
+            acknowledge_push: self.to_store(),
+            apply_page: self.to_store(),
+            read_key: self.to_store(),
+            check_condition: self.to_store(),
+            read_list: self.to_store(),
+            read_page: self.to_store(),
+            read_snapshot: self.to_store(),
+            read_summary: self.to_store(),
+            collect_garbage: self.to_store(),
+            release_slots: self.to_store(),
+            compute_digest: self.to_store(),
+            persist: self.to_store(),
+            persist_tick: self.to_causality(),
+            push_write: self.to_broadcaster(),
+            send_heartbeat: self.to_broadcaster(),
+            fetch_repair: self.to_broadcaster(),
+            bootstrap_changed: self.to_view(),
             map_ready: self.to_view(),
-            make_room: self.to_view(),
+            forget_longest_down: self.to_view(),
         }
     }
 
     pub(super) fn of_links(&self) -> PeerLinkEdges {
         PeerLinkEdges {
             deliver: self.to_causality(),
-            copied: self.to_causality(),
-            joined: self.to_causality(),
-            cluster: self.to_view(),
-            turned: self.to_view(),
+            push_acknowledged: self.to_causality(),
+            repair_ended: self.to_causality(),
+            cluster_reported: self.to_view(),
+            reachability_changed: self.to_view(),
         }
     }
 
@@ -144,10 +144,10 @@ impl Graph {
         gateway: Gateway,
         transport: Rc<dyn PeerTransport>,
         disk: Option<Rc<dyn Disk>>,
-        replication: &Replication,
+        replication: &ReplicationSettings,
     ) -> Node {
         Node {
-            gateway,
+            handle: gateway,
             transport,
             datagrams: self.to_view(),
             drain: self.to_causality(),

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use crate::actors::causality::CausalityRules;
-use crate::actors::peer_link::PeerLinkRules;
-use crate::config::{self, Replication, Settings};
+use crate::actors::causality::CausalityConfig;
+use crate::actors::peer_link::PeerLinkConfig;
+use crate::config::{self, ReplicationSettings, Settings};
 use crate::core::causality::buffer::BufferLimits;
 use crate::core::membership::swim::Timing;
-use crate::core::membership::view::Parameters;
+use crate::core::membership::view::MembershipConfig;
 use crate::core::replication::link::LinkRules;
 use crate::core::replication::outbox::OutboxLimits;
-use crate::core::replication::replica::Rules;
+use crate::core::replication::replica::ReplicaConfig;
 
 /// Framing around the writes of a batch or page, generously.
 const FRAMING_BYTES: usize = 1 << 20;
 
-pub(super) fn link_rules(replication: &Replication) -> PeerLinkRules {
-    PeerLinkRules {
+pub(super) fn link_rules(replication: &ReplicationSettings) -> PeerLinkConfig {
+    PeerLinkConfig {
         link: LinkRules {
             break_ms: replication.link_break_ms,
             outage_long_ms: replication.outage_long_ms,
@@ -33,8 +33,8 @@ pub(super) fn link_rules(replication: &Replication) -> PeerLinkRules {
     }
 }
 
-pub(super) fn membership_parameters(settings: config::Membership) -> Parameters {
-    Parameters {
+pub(super) fn membership_parameters(settings: config::MembershipSettings) -> MembershipConfig {
+    MembershipConfig {
         timing: Timing {
             probe_period_ms: settings.probe_period_ms,
             probe_rtt_ms: settings.probe_rtt_ms,
@@ -48,21 +48,21 @@ pub(super) fn membership_parameters(settings: config::Membership) -> Parameters 
 
 /// Longest wait for a connection to another node through which a request is passed on: one that takes longer is of no use to a link, which
 /// breaks when a connection and an answer together take twice that.
-pub(super) fn connect_timeout_ms(replication: &Replication) -> u64 {
+pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
     replication.link_break_ms / 2
 }
 
 /// How much promises are behind the slowest wall clock: how late a push may come, and by how much clocks may differ.
 const MARGIN_MS: u64 = 2_000;
 
-pub(super) fn causality_rules(settings: &Settings) -> CausalityRules {
+pub(super) fn causality_rules(settings: &Settings) -> CausalityConfig {
     let (replication, limits) = (&settings.replication, &settings.limits);
-    CausalityRules {
-        replica: Rules {
+    CausalityConfig {
+        replica: ReplicaConfig {
             margin_ms: MARGIN_MS,
             bootstrap_ms: replication.bootstrap_ms,
             silence_ms: replication.link_break_ms,
-            answer_ms: replication.call_timeout_ms,
+            repair_timeout_ms: replication.call_timeout_ms,
             max_drift_ms: limits.max_drift_ms,
             clock_page_entries: (replication.batch_max_bytes / 256).max(1),
             buffer: BufferLimits {

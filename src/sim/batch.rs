@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::plan::{Kind, Plan};
-use super::run::{Verdict, Violation};
+use super::plan::{FaultKind, Plan};
+use super::run::{RunReport, Violation};
 
 /// What must have happened somewhere in a batch for its silence to mean anything: a name in
 /// [`Verdict::counts`], or the beginning of one.
-const MUST_HAPPEN: [&str; 14] = [
+const BASE_EVENTS: [&str; 14] = [
     "requests_refused reason=\"unmet\"",
     "requests_refused reason=\"starting\"",
     "requests_refused reason=\"removed\"",
@@ -27,7 +27,7 @@ const MUST_HAPPEN: [&str; 14] = [
 ];
 
 /// The same for a batch with faults about the life and end of nodes.
-const ENDS_MUST_HAPPEN: [&str; 6] = [
+const LIFECYCLE_EVENTS: [&str; 6] = [
     "answers that told of lost writes",
     "tombstones_collected",
     "begun_anew",
@@ -37,7 +37,7 @@ const ENDS_MUST_HAPPEN: [&str; 6] = [
 ];
 
 /// The same for a batch of clusters with shards.
-const SHARDS_MUST_HAPPEN: [&str; 5] = [
+const SHARD_EVENTS: [&str; 5] = [
     "forwards outcome=\"answered\"",
     "forwards outcome=\"unanswered\"",
     "forwards outcome=\"unreachable\"",
@@ -46,17 +46,17 @@ const SHARDS_MUST_HAPPEN: [&str; 5] = [
 ];
 
 /// The same for a batch in which keys are dealt anew.
-const DEALS_MUST_HAPPEN: [&str; 1] = ["shards dealt anew"];
+const RESHARD_EVENTS: [&str; 1] = ["shards dealt anew"];
 
 /// The same for a batch with disks.
-const DISKS_MUST_HAPPEN: [&str; 1] = ["requests_refused reason=\"store_full\""];
+const DISK_EVENTS: [&str; 1] = ["requests_refused reason=\"store_full\""];
 
 /// The same for a batch with accidents.
-const ACCIDENTS_MUST_HAPPEN: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
+const ACCIDENT_EVENTS: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
 
 /// The sum of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
-pub struct Batch {
+pub struct BatchSummary {
     /// Seeds run.
     pub seeds: u64,
     /// Simulated milliseconds.
@@ -69,9 +69,9 @@ pub struct Batch {
     pub failures: BTreeMap<u64, Vec<Violation>>,
 }
 
-impl Batch {
+impl BatchSummary {
     /// Adds one run.
-    pub fn add(&mut self, plan: &Plan, verdict: Verdict) {
+    pub fn add(&mut self, plan: &Plan, verdict: RunReport) {
         self.seeds += 1;
         self.simulated_ms += verdict.simulated_ms;
         for (name, value) in verdict.counts {
@@ -99,38 +99,38 @@ impl Batch {
     }
 
     /// What never happened in the whole batch, though it must: then it has proved less than it seems to.
-    pub fn never_happened(&self) -> Vec<String> {
+    pub fn coverage_gaps(&self) -> Vec<String> {
         let count = |name: &str| self.counts.get(name).copied().unwrap_or(0);
-        let had = |kind: &Kind| self.kinds.contains_key(&format!("{kind:?}"));
+        let had = |kind: &FaultKind| self.kinds.contains_key(&format!("{kind:?}"));
         let (ends, shards) = (
-            Kind::OF_ENDS.iter().any(had),
-            Kind::OF_SHARDS.iter().any(had),
+            FaultKind::LIFECYCLE.iter().any(had),
+            FaultKind::SHARDING.iter().any(had),
         );
-        let of_ends = Kind::OF_ENDS.iter().filter(|_| ends);
-        let of_shards = Kind::OF_SHARDS.iter().filter(|_| shards);
-        let disks = Kind::OF_DISKS.iter().any(had);
-        let of_disks = Kind::OF_DISKS.iter().filter(|_| disks);
-        let accidents = Kind::OF_ACCIDENTS.iter().any(had);
-        let of_accidents = Kind::OF_ACCIDENTS.iter().filter(|_| accidents);
-        let kinds = Kind::ALL
+        let of_ends = FaultKind::LIFECYCLE.iter().filter(|_| ends);
+        let of_shards = FaultKind::SHARDING.iter().filter(|_| shards);
+        let disks = FaultKind::DISK.iter().any(had);
+        let of_disks = FaultKind::DISK.iter().filter(|_| disks);
+        let accidents = FaultKind::ACCIDENTS.iter().any(had);
+        let of_accidents = FaultKind::ACCIDENTS.iter().filter(|_| accidents);
+        let kinds = FaultKind::BASE
             .iter()
             .chain(of_ends)
             .chain(of_shards)
             .chain(of_disks)
             .chain(of_accidents);
         let kinds: BTreeSet<String> = kinds.map(|kind| format!("{kind:?}")).collect();
-        let ends = ENDS_MUST_HAPPEN.into_iter().filter(|_| ends);
-        let shards = SHARDS_MUST_HAPPEN.into_iter().filter(|_| shards);
-        let deals = DEALS_MUST_HAPPEN
+        let ends = LIFECYCLE_EVENTS.into_iter().filter(|_| ends);
+        let shards = SHARD_EVENTS.into_iter().filter(|_| shards);
+        let deals = RESHARD_EVENTS
             .into_iter()
-            .filter(|_| had(&Kind::Reshard));
-        let events = MUST_HAPPEN
+            .filter(|_| had(&FaultKind::Reshard));
+        let events = BASE_EVENTS
             .into_iter()
             .chain(ends)
             .chain(shards)
             .chain(deals)
-            .chain(DISKS_MUST_HAPPEN.into_iter().filter(|_| disks))
-            .chain(ACCIDENTS_MUST_HAPPEN.into_iter().filter(|_| accidents));
+            .chain(DISK_EVENTS.into_iter().filter(|_| disks))
+            .chain(ACCIDENT_EVENTS.into_iter().filter(|_| accidents));
         let events = events.filter(|name| count(name) == 0);
         let kinds = kinds
             .into_iter()

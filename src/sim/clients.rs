@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::clock::EPOCH_MS;
-use super::plan::{Action, CLIENTS, Request, Session};
+use super::plan::{Action, CLIENTS, MetadataSource, PlannedRequest};
 use super::run::Violation;
 use crate::checker::{self, Absence, OperationId, Outcome};
-use crate::core::causality::metadata::{Metadata, reading};
+use crate::core::causality::metadata::{Metadata, read_token};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Name, Stream};
+use crate::core::id::writer::{WriteId, Writer};
 use crate::core::wire::{KvsAnswer, KvsMethod, KvsRequest};
 
 /// A value of a simulation that expires does so within this time.
@@ -35,7 +35,7 @@ fn is_compared(id: usize) -> bool {
 
 /// What a client carries: metadata, and the operations whose answers it is made of.
 #[derive(Debug, Clone, Default)]
-pub struct Observed {
+pub struct SessionState {
     /// As a replica gave it out.
     pub metadata: Metadata,
     by: Vec<OperationId>,
@@ -43,34 +43,34 @@ pub struct Observed {
 
 /// A request on its way.
 #[derive(Debug)]
-pub struct Sent {
+pub struct PendingRequest {
     id: usize,
     is_compared: bool,
     client: usize,
     at_ms: u64,
-    observed: Observed,
+    observed: SessionState,
     /// As HTTP brings it.
     pub request: KvsRequest,
 }
 
 /// A write that was made for a client.
 #[derive(Debug, Clone)]
-pub struct Made {
+pub struct AcknowledgedWrite {
     /// Where.
     pub key: Key,
     /// By which name.
-    pub name: Name,
+    pub id: WriteId,
 }
 
 /// All clients.
 #[derive(Debug)]
 pub struct Clients {
-    newest: Vec<Observed>,
-    handed_out: Vec<Observed>,
+    newest: Vec<SessionState>,
+    issued: Vec<SessionState>,
     operations: Vec<checker::Operation>,
-    made: BTreeMap<OperationId, Made>,
+    acknowledged: BTreeMap<OperationId, AcknowledgedWrite>,
     /// Who has changed what a client had read, by that and the stream.
-    changed: BTreeMap<(u64, Stream), OperationId>,
+    changed: BTreeMap<(u64, Writer), OperationId>,
     counts: BTreeMap<&'static str, u64>,
     /// Of each promise the first time that it was seen broken, which says enough.
     broken: BTreeMap<&'static str, String>,
@@ -84,10 +84,10 @@ pub fn key_name(number: u32) -> String {
 impl Default for Clients {
     fn default() -> Self {
         Self {
-            newest: vec![Observed::default(); CLIENTS],
-            handed_out: Vec::new(),
+            newest: vec![SessionState::default(); CLIENTS],
+            issued: Vec::new(),
             operations: Vec::new(),
-            made: BTreeMap::new(),
+            acknowledged: BTreeMap::new(),
             changed: BTreeMap::new(),
             counts: BTreeMap::new(),
             broken: BTreeMap::new(),
@@ -97,7 +97,7 @@ impl Default for Clients {
 
 /// What an answer says.
 #[derive(Debug)]
-pub struct Told {
+pub struct ClientResponse {
     /// The HTTP status.
     pub status: u16,
     /// What the client has observed from now on.
@@ -107,7 +107,7 @@ pub struct Told {
     value: Option<String>,
 }
 
-impl Told {
+impl ClientResponse {
     /// Reads an answer.
     ///
     /// # Errors
@@ -142,9 +142,9 @@ impl Told {
     }
 
     /// Whether it says that this write is lost.
-    pub fn tells_lost(&self, name: &Name) -> bool {
-        let range = self.lost.get(&name.stream.writer().to_string());
-        range.is_some_and(|(from, to)| (*from..=*to).contains(&name.timestamp.number()))
+    pub fn reports_lost(&self, name: &WriteId) -> bool {
+        let range = self.lost.get(&name.writer.label().to_string());
+        range.is_some_and(|(from, to)| (*from..=*to).contains(&name.timestamp.as_u64()))
     }
 }
 
@@ -153,10 +153,10 @@ impl Clients {
     ///
     /// # Panics
     /// Never: the names of its keys are short.
-    pub fn send(&mut self, request: &Request, now_ms: u64) -> Sent {
+    pub fn send(&mut self, request: &PlannedRequest, now_ms: u64) -> PendingRequest {
         let mut observed = self.observed(request);
-        if let Some(ahead_ms) = request.elsewhere_ms {
-            let read = Timestamp::at(EPOCH_MS.unsigned_abs() + now_ms + ahead_ms);
+        if let Some(ahead_ms) = request.foreign_read_ahead_ms {
+            let read = Timestamp::from_ms(EPOCH_MS.unsigned_abs() + now_ms + ahead_ms);
             observed.metadata.timestamp = observed.metadata.timestamp.max(read);
         }
         let id = self.operations.len();
@@ -204,7 +204,7 @@ impl Clients {
             replicas: 1,
             replicas_wait_ms: 0,
         };
-        Sent {
+        PendingRequest {
             id,
             is_compared,
             client: request.client,
@@ -214,33 +214,33 @@ impl Clients {
         }
     }
 
-    fn observed(&self, request: &Request) -> Observed {
+    fn observed(&self, request: &PlannedRequest) -> SessionState {
         let own = &self.newest[request.client];
-        match request.session {
-            Session::Own => own.clone(),
-            Session::Fresh => Observed::default(),
-            Session::HandedOver(other) => self.newest[other].clone(),
-            Session::Merged(other) => merged(own, &self.newest[other]),
-            Session::Repeated(n) => {
-                let at = n.checked_rem(self.handed_out.len());
-                at.map_or_else(Observed::default, |at| self.handed_out[at].clone())
+        match request.metadata {
+            MetadataSource::Own => own.clone(),
+            MetadataSource::Fresh => SessionState::default(),
+            MetadataSource::Borrowed(other) => self.newest[other].clone(),
+            MetadataSource::Merged(other) => merged(own, &self.newest[other]),
+            MetadataSource::Replayed(n) => {
+                let at = n.checked_rem(self.issued.len());
+                at.map_or_else(SessionState::default, |at| self.issued[at].clone())
             }
         }
     }
 
     /// Nobody was there to ask: nothing has happened.
-    pub fn refused(&mut self, sent: &Sent) {
+    pub fn record_refusal(&mut self, sent: &PendingRequest) {
         self.operations[sent.id].outcome = Outcome::Refused;
     }
 
     /// Writes down what came of a request. Returns the write that was made by it.
-    pub fn answered(
+    pub fn record_response(
         &mut self,
-        sent: &Sent,
+        sent: &PendingRequest,
         answer: &KvsAnswer,
         now_ms: u64,
     ) -> Option<OperationId> {
-        let told = match Told::read(answer) {
+        let told = match ClientResponse::read(answer) {
             Ok(told) => told,
             Err(why) => {
                 self.note("malformed answer", || format!("{}: {why}", sent.id));
@@ -276,17 +276,17 @@ impl Clients {
         if let Some(made) = made.as_ref().filter(|_| sent.is_compared) {
             self.judge_comparison(sent, made);
         }
-        let observed = Observed {
+        let observed = SessionState {
             metadata: told.metadata,
             by: vec![id],
         };
         self.newest[sent.client] = observed.clone();
-        self.handed_out.push(observed);
-        self.made.insert(id, made?);
+        self.issued.push(observed);
+        self.acknowledged.insert(id, made?);
         Some(id)
     }
 
-    fn outcome(&self, sent: &Sent, told: &Told, answer: &KvsAnswer) -> Outcome {
+    fn outcome(&self, sent: &PendingRequest, told: &ClientResponse, answer: &KvsAnswer) -> Outcome {
         match (told.status, &told.value) {
             (503 | 507, _) => {
                 // It went to another node, which may have done it.
@@ -303,7 +303,7 @@ impl Clients {
                 value: value.clone(),
             },
             (..) => Outcome::Acknowledged {
-                identity: written(sent, told).map(|made| made.name.to_string()),
+                identity: written(sent, told).map(|made| made.id.to_string()),
             },
         }
     }
@@ -319,14 +319,17 @@ impl Clients {
     }
 
     /// What a client gets covers what it sent, and a write is stamped above that.
-    fn judge_metadata(&mut self, sent: &Sent, told: &Told) {
+    fn judge_metadata(&mut self, sent: &PendingRequest, told: &ClientResponse) {
         let (before, after) = (&sent.observed.metadata, &told.metadata);
         let is_there = |(stream, timestamp)| {
-            let name = Name { timestamp, stream };
-            let covered = after.past.clock.get(&stream).max(after.past.base);
-            covered >= timestamp || told.tells_lost(&name)
+            let name = WriteId {
+                timestamp,
+                writer: stream,
+            };
+            let covered = after.deps.clock.get(&stream).max(after.deps.base);
+            covered >= timestamp || told.reports_lost(&name)
         };
-        let is_less = after.timestamp < before.timestamp || !before.past.clock.iter().all(is_there);
+        let is_less = after.timestamp < before.timestamp || !before.deps.clock.iter().all(is_there);
         if is_less {
             let (before, after) = (before.to_json(), after.to_json());
             let text = || format!("{} sent {before} and got {after}", sent.id);
@@ -343,14 +346,14 @@ impl Clients {
     }
 
     /// Of two who change what both have read only one succeeds at the same replica.
-    fn judge_comparison(&mut self, sent: &Sent, made: &Made) {
+    fn judge_comparison(&mut self, sent: &PendingRequest, made: &AcknowledgedWrite) {
         self.count("writes done since the key had not changed");
-        let read = sent.observed.metadata.read;
-        if sent.observed.metadata == Metadata::default() || read == reading(&made.key, None) {
+        let read = sent.observed.metadata.read_token;
+        if sent.observed.metadata == Metadata::default() || read == read_token(&made.key, None) {
             return;
         }
         let id = OperationId(sent.id as u64);
-        if let Some(other) = self.changed.insert((read, made.name.stream), id) {
+        if let Some(other) = self.changed.insert((read, made.id.writer), id) {
             let text = || format!("{other} and {id} have changed the same value");
             self.note("changed twice", text);
         }
@@ -370,8 +373,8 @@ impl Clients {
     }
 
     /// The writes that were made for clients that were told so.
-    pub fn made(&self) -> &BTreeMap<OperationId, Made> {
-        &self.made
+    pub fn acknowledged(&self) -> &BTreeMap<OperationId, AcknowledgedWrite> {
+        &self.acknowledged
     }
 
     /// All that clients have observed in the end.
@@ -384,8 +387,8 @@ impl Clients {
     }
 
     /// Every metadata that was ever given to a client.
-    pub fn handed_out(&self) -> impl Iterator<Item = &Metadata> {
-        self.handed_out.iter().map(|observed| &observed.metadata)
+    pub fn issued(&self) -> impl Iterator<Item = &Metadata> {
+        self.issued.iter().map(|observed| &observed.metadata)
     }
 
     /// Everything that they have done, in the order of the requests.
@@ -406,17 +409,20 @@ impl Clients {
 }
 
 /// The write that was made: nothing that its client has seen is stamped as late.
-fn written(sent: &Sent, told: &Told) -> Option<Made> {
+fn written(sent: &PendingRequest, told: &ClientResponse) -> Option<AcknowledgedWrite> {
     let timestamp = told.metadata.timestamp;
-    let mut clock = told.metadata.past.clock.iter();
+    let mut clock = told.metadata.deps.clock.iter();
     let (stream, _) = clock.find(|(_, last)| *last == timestamp)?;
-    Some(Made {
+    Some(AcknowledgedWrite {
         key: sent.request.key.clone(),
-        name: Name { timestamp, stream },
+        id: WriteId {
+            timestamp,
+            writer: stream,
+        },
     })
 }
 
-fn merged(one: &Observed, other: &Observed) -> Observed {
+fn merged(one: &SessionState, other: &SessionState) -> SessionState {
     let mut both = one.clone();
     both.metadata.merge(&other.metadata);
     both.by.extend(&other.by);

@@ -13,7 +13,7 @@ pub(super) const EPOCH_MS: i64 = 1_800_000_000_000;
 /// One node's wall clock. Clones share the offset, so that it can be set while the node runs.
 #[derive(Debug, Clone)]
 pub struct SkewedClock {
-    began: Instant,
+    started: Instant,
     offset_ms: Arc<AtomicI64>,
 }
 
@@ -21,7 +21,10 @@ impl SkewedClock {
     /// A clock that reads the epoch plus `offset_ms` at `began`.
     pub fn new(began: Instant, offset_ms: i64) -> Self {
         let offset_ms = Arc::new(AtomicI64::new(offset_ms));
-        Self { began, offset_ms }
+        Self {
+            started: began,
+            offset_ms,
+        }
     }
 
     /// By how much it is ahead of the simulation's clock.
@@ -37,7 +40,7 @@ impl SkewedClock {
 
 impl WallClock for SkewedClock {
     fn now_ms(&self) -> u64 {
-        let elapsed = i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX / 2);
+        let elapsed = i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX / 2);
         let now = EPOCH_MS + self.offset_ms.load(Ordering::Relaxed) + elapsed;
         u64::try_from(now).unwrap_or(0)
     }

@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use super::clock::SkewedClock;
 use super::disk::Machine;
 use super::network::Network;
-use super::plan::{self, DiskState, Shape};
+use super::plan::{self, ClusterConfig, DiskState};
 use crate::core::causality::range_state::RangeState;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::http::gateway::Gateway;
 use crate::messages::causality::DigestReport;
-use crate::node::{Node, World};
+use crate::node::{Environment, Node};
 use crate::time::WallClock;
 
 /// A cluster on a network of its own.
@@ -32,7 +32,7 @@ pub struct Cluster {
     /// The disks of nodes that run on an empty one for the time being, by place.
     unmounted: BTreeMap<usize, Machine>,
     snapshots: BTreeMap<usize, Machine>,
-    shape: Shape,
+    shape: ClusterConfig,
     seed: u64,
     generations: u64,
 }
@@ -45,8 +45,8 @@ impl Drop for Cluster {
 
 impl Cluster {
     /// A cluster of which no node runs yet.
-    pub fn new(shape: &Shape, seed: u64) -> Self {
-        let addresses: Vec<Address> = (0..shape.nodes).map(plan::address).collect();
+    pub fn new(shape: &ClusterConfig, seed: u64) -> Self {
+        let addresses: Vec<Address> = (0..shape.nodes).map(plan::node_address).collect();
         let began = Instant::now();
         let clock = |skew: &i64| SkewedClock::new(began, *skew);
         Self {
@@ -78,11 +78,11 @@ impl Cluster {
         let machine = self.shape.disks.map(|_| &self.machines[at]);
         let node = Rc::new(Node::start(
             &settings,
-            World {
+            Environment {
                 transport: self.network.transport(address),
-                wall: Arc::new(self.clocks[at].clone()),
+                wall_clock: Arc::new(self.clocks[at].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
-                kept: machine.map(|machine| machine.start(wall_ms)),
+                recovered: machine.map(|machine| machine.start_process(wall_ms)),
             },
         ));
         self.network.attach(address, node.clone());
@@ -96,13 +96,13 @@ impl Cluster {
         };
         self.network.detach(self.addresses[at]);
         node.halt();
-        self.machines[at].end(power_cut);
+        self.machines[at].end_process(power_cut);
         self.ended.push(node);
         true
     }
 
     /// Lets go of the nodes that have ended, and returns them with what they have counted.
-    pub fn bury(&mut self) -> Vec<Rc<Node>> {
+    pub fn take_stopped(&mut self) -> Vec<Rc<Node>> {
         std::mem::take(&mut self.ended)
     }
 
@@ -112,12 +112,12 @@ impl Cluster {
     }
 
     /// The entrance of a node that runs.
-    pub fn gateway(&self, at: usize) -> Option<Gateway> {
-        self.nodes[at].as_ref().map(|node| node.gateway().clone())
+    pub fn handle(&self, at: usize) -> Option<Gateway> {
+        self.nodes[at].as_ref().map(|node| node.handle().clone())
     }
 
     pub(super) fn set_disk(&self, at: usize, state: DiskState) {
-        self.machines[at].set(state);
+        self.machines[at].set_disk_state(state);
     }
 
     /// Gives a stopped node an empty disk, and keeps its own for [`Cluster::remount`].
@@ -179,10 +179,10 @@ impl Cluster {
         let Some((_, first)) = self.running().next() else {
             return Vec::new();
         };
-        let map = first.gateway().topology().map.clone();
+        let map = first.handle().topology().map.clone();
         let nodes = || self.addresses.iter().enumerate();
         let members = |shard| {
-            let its = nodes().filter(|(_, node)| map.keeps(Member::at(**node), shard));
+            let its = nodes().filter(|(_, node)| map.is_owner(Member::new(**node), shard));
             its.map(|(at, _)| at).collect()
         };
         map.shards().map(members).collect()
@@ -206,14 +206,14 @@ impl Cluster {
 
     /// What a node that runs has.
     pub async fn digest(&self, at: usize) -> Option<DigestReport> {
-        self.gateway(at)?.digest().await.ok()
+        self.handle(at)?.digest().await.ok()
     }
 
     /// What every life of every node has counted, in Prometheus text.
     pub fn metrics(&self) -> Vec<String> {
         let running = self.nodes.iter().flatten();
         let all = running.chain(&self.ended);
-        all.map(|node| node.gateway().metrics_text()).collect()
+        all.map(|node| node.handle().metrics_text()).collect()
     }
 }
 
@@ -222,30 +222,33 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::core::causality::metadata::{Metadata, reading};
+    use crate::core::causality::metadata::{Metadata, read_token};
     use crate::core::causality::write::Value;
     use crate::core::id::Key;
-    use crate::messages::causality::{Change, Operation, Outcome};
+    use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
     /// Clients of a plan hardly ever meet between the look at a key and the write.
     #[actix_rt::test]
     async fn of_two_who_compare_at_one_node_at_the_same_moment_one_writes() {
         tokio::time::pause();
-        let mut cluster = Cluster::new(&plan::Plan::from_seed(1).shape, 1);
+        let mut cluster = Cluster::new(&plan::Plan::from_seed(1).cluster, 1);
         cluster.start(0);
         tokio::time::sleep(Duration::from_secs(2)).await;
-        let (gateway, key) = (cluster.gateway(0).unwrap(), Key::new("k").unwrap());
+        let (gateway, key) = (cluster.handle(0).unwrap(), Key::new("k").unwrap());
         let create = async || {
-            let change = Change {
-                unchanged: Some(reading(&key, None)),
-                ..Change::put(key.clone(), Value::new("1").unwrap())
+            let change = ClientWrite {
+                if_unchanged: Some(read_token(&key, None)),
+                ..ClientWrite::put(key.clone(), Value::new("1").unwrap())
             };
-            let asked = gateway.client(Operation::Change(change), Metadata::default(), None);
+            let asked = gateway.client(Operation::Write(change), Metadata::default(), None);
             asked.await.unwrap().outcome
         };
         let both = futures::join!(create(), create());
         assert!(
-            matches!(both, (Outcome::Created(_), Outcome::Changed(_))),
+            matches!(
+                both,
+                (ClientOutcome::Created(_), ClientOutcome::Conflict(_))
+            ),
             "{both:?}"
         );
     }

@@ -13,51 +13,53 @@ use super::plan::DiskState;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::id::writer::Generation;
-use crate::core::replication::replica::Memory;
+use crate::core::replication::replica::ReplicaCheckpoint;
 use crate::core::sharding::placement::SLOTS;
 use crate::core::store::Store;
-use crate::disk::{Disk, Kept, Outcome, Save};
+use crate::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};
 
 /// What a machine keeps while it has no power, and what its operating system has yet to write.
 #[derive(Debug)]
-pub(super) struct Machine(Rc<RefCell<Image>>);
+pub(super) struct Machine(Rc<RefCell<DiskImage>>);
 
 #[derive(Debug)]
-struct Image {
+struct DiskImage {
     /// What was synced, or outlived the last process.
-    winners: Store,
+    store: Store,
     collected: Clock,
-    memory: Option<Memory>,
+    checkpoint: Option<ReplicaCheckpoint>,
     generation: Generation,
-    unsynced: VecDeque<Save>,
+    unsynced: VecDeque<PersistBatch>,
     /// The save that is under way, or has failed.
-    writing: Option<Save>,
+    in_flight: Option<PersistBatch>,
     state: DiskState,
     /// How often a process has begun with it: an ended one writes nothing more.
-    starts: u64,
+    process_number: u64,
     rng: ChaCha8Rng,
 }
 
-impl Image {
+impl DiskImage {
     fn write(
         &mut self,
-        Save {
-            changes, memory, ..
-        }: Save,
+        PersistBatch {
+            changes,
+            checkpoint: memory,
+            ..
+        }: PersistBatch,
     ) {
-        let read = self.winners.change(&changes.bytes, |_| true);
+        let read = self.store.replay(&changes.bytes, |_| true);
         read.expect("what was written is read");
         self.collected = changes.collected;
-        self.memory = Some(memory);
+        self.checkpoint = Some(memory);
     }
 
     /// Returns a copy of the synced keys.
-    fn store(&self) -> Store {
+    fn copy_store(&self) -> Store {
         let mut store = Store::default();
-        for write in self.winners.writes() {
+        for write in self.store.writes() {
             store.apply(write);
         }
-        store.note_collected(&self.collected);
+        store.record_collected(&self.collected);
         store
     }
 
@@ -70,47 +72,47 @@ impl Image {
 
 impl Machine {
     pub(super) fn new(seed: u64) -> Self {
-        Self(Rc::new(RefCell::new(Image {
-            winners: Store::default(),
+        Self(Rc::new(RefCell::new(DiskImage {
+            store: Store::default(),
             collected: Clock::default(),
-            memory: None,
+            checkpoint: None,
             generation: Generation::UNKNOWN,
             unsynced: VecDeque::new(),
-            writing: None,
-            state: DiskState::Sound,
-            starts: 0,
+            in_flight: None,
+            state: DiskState::Healthy,
+            process_number: 0,
             rng: ChaCha8Rng::seed_from_u64(seed ^ 0xD15C),
         })))
     }
 
     /// What a process begins with that starts here.
-    pub(super) fn start(&self, wall_ms: u64) -> Kept {
+    pub(super) fn start_process(&self, wall_ms: u64) -> RecoveredState {
         let mut image = self.0.borrow_mut();
         image.sync();
-        image.starts += 1;
-        image.state = DiskState::Sound;
+        image.process_number += 1;
+        image.state = DiskState::Healthy;
         let random = image.rng.next_u64();
-        image.generation = image.generation.succeeding(wall_ms, random);
-        let mut winners = image.store();
-        winners.note_changes(image.rng.random_range(0..SLOTS));
-        Kept {
+        image.generation = image.generation.successor(wall_ms, random);
+        let mut winners = image.copy_store();
+        winners.start_change_log(image.rng.random_range(0..SLOTS));
+        RecoveredState {
             disk: Rc::new(SimulatedDisk {
                 image: self.0.clone(),
-                start: image.starts,
+                process_number: image.process_number,
             }),
-            id: String::new(),
+            directory_id: String::new(),
             generation: image.generation,
-            memory: image.memory.clone(),
-            winners,
+            checkpoint: image.checkpoint.clone(),
+            versions: winners,
         }
     }
 
     /// The process has ended, perhaps for want of power: then any part of what was not synced is gone, the last first.
-    pub(super) fn end(&self, power_cut: bool) {
+    pub(super) fn end_process(&self, power_cut: bool) {
         let mut image = self.0.borrow_mut();
-        image.starts += 1;
+        image.process_number += 1;
         // It is whole, or torn: then the log ends before it.
-        if let Some(save) = image.writing.take()
+        if let Some(save) = image.in_flight.take()
             && image.rng.random_bool(0.5)
         {
             image.unsynced.push_back(save);
@@ -128,36 +130,36 @@ impl Machine {
         let (image, snapshot) = (self.0.borrow(), Self::new(seed));
         {
             let mut copy = snapshot.0.borrow_mut();
-            (copy.winners, copy.collected) = (image.store(), image.collected.clone());
-            (copy.memory, copy.generation) = (image.memory.clone(), image.generation);
+            (copy.store, copy.collected) = (image.copy_store(), image.collected.clone());
+            (copy.checkpoint, copy.generation) = (image.checkpoint.clone(), image.generation);
         }
         snapshot
     }
 
-    pub(super) fn set(&self, state: DiskState) {
+    pub(super) fn set_disk_state(&self, state: DiskState) {
         self.0.borrow_mut().state = state;
     }
 
     /// What a process would have that starts here now.
     pub(super) fn range_states(&self) -> Vec<RangeState> {
         let image = self.0.borrow();
-        let memory = image.memory.as_ref();
+        let memory = image.checkpoint.as_ref();
         memory.map_or_else(Vec::new, |memory| memory.report.range_states.clone())
     }
 }
 
 #[derive(Debug)]
 struct SimulatedDisk {
-    image: Rc<RefCell<Image>>,
-    start: u64,
+    image: Rc<RefCell<DiskImage>>,
+    process_number: u64,
 }
 
 impl Disk for SimulatedDisk {
-    fn save(&self, save: Save) -> LocalBoxFuture<'static, Outcome> {
-        let (image, start) = (self.image.clone(), self.start);
+    fn save(&self, save: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
+        let (image, start) = (self.image.clone(), self.process_number);
         let sync = save.sync;
-        if image.borrow().starts == start {
-            image.borrow_mut().writing = Some(save);
+        if image.borrow().process_number == start {
+            image.borrow_mut().in_flight = Some(save);
         }
         let takes = {
             let rng = &mut image.borrow_mut().rng;
@@ -172,16 +174,16 @@ impl Disk for SimulatedDisk {
         Box::pin(async move {
             tokio::time::sleep(takes).await;
             let mut image = image.borrow_mut();
-            if image.starts != start || image.state == DiskState::Failing {
-                return Outcome::Failed;
+            if image.process_number != start || image.state == DiskState::Failing {
+                return PersistOutcome::Failed;
             }
-            let written = image.writing.take();
+            let written = image.in_flight.take();
             image.unsynced.extend(written);
             if sync {
                 image.sync();
             }
             let full = image.state == DiskState::Full;
-            Outcome::Saved { full }
+            PersistOutcome::Persisted { disk_full: full }
         })
     }
 

@@ -7,73 +7,76 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::clients::Made;
+use super::clients::AcknowledgedWrite;
 use super::cluster::Cluster;
 use crate::checker::{Operation, OperationId};
 use crate::core::causality::range_state::RangeState;
-use crate::core::id::writer::{Generation, Member, Stream};
+use crate::core::id::writer::{Generation, Member, Writer};
 use crate::core::sharding::placement::slot_of;
-use crate::core::sharding::slots::Slots;
+use crate::core::sharding::slots::SlotSet;
 
 /// The members that one running node waits for, by their places.
 type MemberSet = BTreeSet<usize>;
 
 /// The range states in the whole cluster at one moment.
 #[derive(Debug)]
-pub(super) struct Copies {
+pub(super) struct CopyCensus {
     /// Those of each node: in memory if it runs, otherwise on its disk.
-    of_nodes: Vec<Vec<RangeState>>,
+    by_node: Vec<Vec<RangeState>>,
     /// Those on disks that are not mounted and will return.
     unmounted: Vec<RangeState>,
     member_sets: BTreeSet<MemberSet>,
 }
 
-impl Copies {
-    pub(super) async fn of(cluster: &Cluster) -> Self {
+impl CopyCensus {
+    pub(super) async fn take(cluster: &Cluster) -> Self {
         let mut of_nodes = Vec::new();
         for at in 0..cluster.addresses.len() {
             let digest = cluster.digest(at).await;
             of_nodes.push(digest.map_or_else(|| cluster.on_disk(at), |it| it.range_states));
         }
         Self {
-            of_nodes,
+            by_node: of_nodes,
             unmounted: cluster.on_unmounted_disks(),
             member_sets: member_sets(cluster).await,
         }
     }
 
     fn all(&self) -> impl Iterator<Item = &RangeState> {
-        self.of_nodes.iter().flatten().chain(&self.unmounted)
+        self.by_node.iter().flatten().chain(&self.unmounted)
     }
 
-    fn have_all_slots(&self) -> bool {
-        let joined = self.all().filter(|it| it.joined);
-        joined.fold(Slots::none(), |slots, it| slots.or(&it.slots)) == Slots::all()
+    fn has_all_slots(&self) -> bool {
+        let joined = self.all().filter(|it| it.bootstrapped);
+        joined.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots)) == SlotSet::all()
     }
 
-    fn include(&self, write: &Made) -> bool {
+    fn has_copy(&self, write: &AcknowledgedWrite) -> bool {
         covers(self.all(), write)
     }
 
-    fn are_in_reach(&self, write: &Made) -> bool {
-        let has = |at: &usize| covers(self.of_nodes[*at].iter(), write);
+    fn is_reachable(&self, write: &AcknowledgedWrite) -> bool {
+        let has = |at: &usize| covers(self.by_node[*at].iter(), write);
         self.member_sets.iter().all(|set| set.iter().any(has))
     }
 }
 
-fn covers<'a>(mut range_states: impl Iterator<Item = &'a RangeState>, write: &Made) -> bool {
+fn covers<'a>(
+    mut range_states: impl Iterator<Item = &'a RangeState>,
+    write: &AcknowledgedWrite,
+) -> bool {
     let slot = slot_of(&write.key);
-    range_states.any(|it| it.slots.has(slot) && it.covered.clock.covers(&write.name))
+    range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(&write.id))
 }
 
 /// Returns the member sets of the running nodes, and the set of all nodes.
 async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
     let places = || 0..cluster.addresses.len();
     let mut sets = BTreeSet::from([places().collect()]);
-    for gateway in places().filter_map(|at| cluster.gateway(at)) {
+    for gateway in places().filter_map(|at| cluster.handle(at)) {
         if let Ok(members) = gateway.standing().await {
             let is_member = |at: &usize| {
-                let member = Member::at(cluster.addresses[*at]);
+                let member = Member::new(cluster.addresses[*at]);
                 members.iter().any(|it| it.member == member)
             };
             sets.insert(places().filter(is_member).collect());
@@ -88,12 +91,12 @@ struct Destruction {
     at_ms: u64,
     /// The last writer of each node that had ended by then.
     ended: BTreeMap<Member, Generation>,
-    left: Copies,
+    remaining: CopyCensus,
 }
 
 /// The lost and the missing writes of a run.
 #[derive(Debug, Default)]
-pub(super) struct Losses {
+pub(super) struct LossTracker {
     lost: BTreeSet<OperationId>,
     missing: BTreeSet<OperationId>,
     /// True if some slot has lost all its copies since the first write, with keys in it or without.
@@ -104,65 +107,69 @@ pub(super) struct Losses {
     destructions: Vec<Destruction>,
 }
 
-impl Losses {
+impl LossTracker {
     /// Records that a writer is about to end.
-    pub(super) fn end(&mut self, writer: Stream) {
-        self.ended.insert(writer.member, writer.since);
+    pub(super) fn record_writer_end(&mut self, writer: Writer) {
+        self.ended.insert(writer.member, writer.generation);
     }
 
     /// Records the writes whose last copy a fault has just destroyed. A write that had no copy
     /// before the fault is not excused: a node has destroyed it by itself.
-    pub(super) fn note_destruction(
+    pub(super) fn record_destruction(
         &mut self,
-        (before, after): (&Copies, Copies),
+        (before, after): (&CopyCensus, CopyCensus),
         at_ms: u64,
-        made: &BTreeMap<OperationId, Made>,
+        made: &BTreeMap<OperationId, AcknowledgedWrite>,
     ) {
-        let existed = |write: &Made| {
+        let existed = |write: &AcknowledgedWrite| {
             // The writer may have made it between the reading of `before` and the fault.
-            let writer = write.name.stream;
-            before.include(write) || self.ended.get(&writer.member) == Some(&writer.since)
+            let writer = write.id.writer;
+            before.has_copy(write) || self.ended.get(&writer.member) == Some(&writer.generation)
         };
         let lost = made
             .iter()
-            .filter(|(_, it)| !after.include(it) && existed(it));
+            .filter(|(_, it)| !after.has_copy(it) && existed(it));
         self.lost.extend(lost.map(|(id, _)| *id));
-        self.slot_lost |= !made.is_empty() && !after.have_all_slots();
+        self.slot_lost |= !made.is_empty() && !after.has_all_slots();
         self.check(&after, made);
         self.destructions.push(Destruction {
             at_ms,
             ended: self.ended.clone(),
-            left: after,
+            remaining: after,
         });
     }
 
     /// Records the writes that are out of reach, and stops excusing lost ones that have returned.
-    pub(super) fn check(&mut self, copies: &Copies, made: &BTreeMap<OperationId, Made>) {
-        self.lost.retain(|id| !copies.include(&made[id]));
+    pub(super) fn check(
+        &mut self,
+        copies: &CopyCensus,
+        made: &BTreeMap<OperationId, AcknowledgedWrite>,
+    ) {
+        self.lost.retain(|id| !copies.has_copy(&made[id]));
         let unchecked = made.iter().filter(|(id, _)| !self.missing.contains(id));
-        let missing = unchecked.filter(|(_, write)| !copies.are_in_reach(write));
+        let missing = unchecked.filter(|(_, write)| !copies.is_reachable(write));
         let missing: Vec<OperationId> = missing.map(|(id, _)| *id).collect();
         self.missing.extend(missing);
     }
 
     /// Records the writes whose response reached the client after their last copy was destroyed.
-    pub(super) fn note_late(
+    pub(super) fn record_late_responses(
         &mut self,
         operations: &[Operation],
-        made: &BTreeMap<OperationId, Made>,
+        made: &BTreeMap<OperationId, AcknowledgedWrite>,
     ) {
         for operation in operations {
             let Some(write) = made.get(&operation.id) else {
                 continue;
             };
             let under_way = operation.start_ms..=operation.end_ms.unwrap_or(u64::MAX);
-            let writer = write.name.stream;
+            let writer = write.id.writer;
             for destruction in &self.destructions {
-                let has_ended = destruction.ended.get(&writer.member) >= Some(&writer.since);
+                let has_ended = destruction.ended.get(&writer.member) >= Some(&writer.generation);
                 if has_ended && under_way.contains(&destruction.at_ms) {
-                    let left = &destruction.left;
-                    (self.lost).extend((!left.include(write)).then_some(operation.id));
-                    (self.missing).extend((!left.are_in_reach(write)).then_some(operation.id));
+                    let left = &destruction.remaining;
+                    (self.lost).extend((!left.has_copy(write)).then_some(operation.id));
+                    (self.missing).extend((!left.is_reachable(write)).then_some(operation.id));
                 }
             }
         }
@@ -186,7 +193,7 @@ impl Losses {
     }
 
     /// True if no write and no slot has lost its last copy.
-    pub(super) fn are_none(&self) -> bool {
+    pub(super) fn nothing_lost(&self) -> bool {
         self.lost.is_empty() && !self.slot_lost
     }
 }

@@ -24,7 +24,7 @@ use crate::transport::{Call, CallError, PeerTransport};
 
 /// What the network does to every message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Weather {
+pub struct NetworkConditions {
     /// Shortest way, in microseconds.
     pub delay_min_us: u64,
     /// Longest way, but for stragglers.
@@ -37,9 +37,9 @@ pub struct Weather {
     pub doubles: u32,
 }
 
-impl Weather {
+impl NetworkConditions {
     /// Fast and faultless.
-    pub const FAIR: Self = Self {
+    pub const RELIABLE: Self = Self {
         delay_min_us: 100,
         delay_max_us: 2_000,
         stragglers: 0,
@@ -54,19 +54,19 @@ pub struct Network(Rc<RefCell<State>>);
 
 /// What happened on the network.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Tally {
+pub struct NetworkStats {
     /// Messages sent.
     pub sent: u64,
     /// Of these lost by bad luck.
     pub lost: u64,
     /// Sent where the way was cut.
-    pub cut: u64,
+    pub partitioned: u64,
     /// Delivered twice.
-    pub doubled: u64,
+    pub duplicated: u64,
     /// Held because a node was paused.
     pub held: u64,
     /// Joins that were cut in the middle.
-    pub joins_cut: u64,
+    pub repairs_interrupted: u64,
 }
 
 impl Network {
@@ -94,7 +94,7 @@ impl Network {
     /// From now on `node` is reached at `address`.
     pub fn attach(&self, address: Address, node: Rc<Node>) {
         let mut state = self.0.borrow_mut();
-        let forwarder = Rc::new(node.forwarder());
+        let forwarder = Rc::new(node.router());
         state.forwarders.insert(address, forwarder);
         state.nodes.insert(address, node);
     }
@@ -126,7 +126,7 @@ impl Network {
     }
 
     /// The entrance there for requests that other nodes may have to answer.
-    pub(super) fn forwarder(&self, address: Address) -> Option<Rc<Forwarder>> {
+    pub(super) fn router(&self, address: Address) -> Option<Rc<Forwarder>> {
         let state = self.0.borrow();
         let forwarder = state.forwarders.get(&address).cloned();
         forwarder.filter(|_| state.nodes.contains_key(&address))
@@ -138,17 +138,17 @@ impl Network {
     }
 
     /// Changes what happens to every message.
-    pub fn set_weather(&self, weather: Weather) {
+    pub fn set_conditions(&self, weather: NetworkConditions) {
         self.0.borrow_mut().weather = weather;
     }
 
     /// From now on nothing passes from the one to the other; the way back is another matter.
-    pub fn cut(&self, from: Address, to: Address) {
+    pub fn block(&self, from: Address, to: Address) {
         self.0.borrow_mut().cut.insert((from, to));
     }
 
     /// Opens what [`Network::cut`] has closed.
-    pub fn mend(&self, from: Address, to: Address) {
+    pub fn unblock(&self, from: Address, to: Address) {
         self.0.borrow_mut().cut.remove(&(from, to));
     }
 
@@ -172,7 +172,7 @@ impl Network {
     }
 
     /// The next join that passes is cut after its first answer, both ways, until the heal.
-    pub fn cut_next_join(&self) {
+    pub fn interrupt_next_repair(&self) {
         self.0.borrow_mut().cut_next_join = true;
     }
 
@@ -183,7 +183,7 @@ impl Network {
     }
 
     /// What happened so far.
-    pub fn tally(&self) -> Tally {
+    pub fn stats(&self) -> NetworkStats {
         self.0.borrow().tally
     }
 
@@ -226,7 +226,7 @@ impl Network {
         let mut state = self.0.borrow_mut();
         let chance = state.weather.doubles;
         let twice = chance > 0 && state.rng.random_range(0..1_000) < chance;
-        state.tally.doubled += u64::from(twice);
+        state.tally.duplicated += u64::from(twice);
         twice
     }
 
@@ -241,7 +241,7 @@ impl Network {
         let refused = || CallError::Unreachable("connection refused".to_owned());
         let is_same = |node: &Rc<Node>| begun.as_ref().is_none_or(|begun| Rc::ptr_eq(begun, node));
         let node = self.node(to).filter(is_same).ok_or_else(refused)?;
-        let answer = node.gateway().peer_call(call, body).await;
+        let answer = node.handle().peer_call(call, body).await;
         if call == Call::Forward && !self.is_generation(to, &node) {
             // Its process is gone: nobody can tell what it has done.
             return Err(CallError::BrokenOff("connection reset".to_owned()));
@@ -283,11 +283,13 @@ impl Network {
 
     async fn send(self, from: Address, to: Address, bytes: Bytes) {
         self.travel(from, to, "datagram", &bytes).await;
-        let Some(rejection) = self.node(to).and_then(|node| node.datagram(&bytes)) else {
+        let Some(rejection) = self.node(to).and_then(|node| node.receive_datagram(&bytes)) else {
             return;
         };
         self.travel(to, from, "datagram", &rejection).await;
-        let response = self.node(from).and_then(|node| node.datagram(&rejection));
+        let response = self
+            .node(from)
+            .and_then(|node| node.receive_datagram(&rejection));
         assert!(response.is_none(), "a rejection is never answered");
     }
 }

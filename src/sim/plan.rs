@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-pub use self::kind::Kind;
-use super::network::Weather;
+pub use self::kind::FaultKind;
+use super::network::NetworkConditions;
 use crate::config::{Settings, SyncMode};
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
@@ -26,17 +26,17 @@ pub struct Plan {
     /// Where it came from; also seeds the network and the nodes.
     pub seed: u64,
     /// The kinds of faults that it was made of.
-    pub kinds: BTreeSet<Kind>,
+    pub kinds: BTreeSet<FaultKind>,
     /// The cluster.
-    pub shape: Shape,
+    pub cluster: ClusterConfig,
     /// What the network does to every message until the quiet.
-    pub weather: Weather,
+    pub network: NetworkConditions,
     /// When the quiet begins: all faults end, everybody runs. In milliseconds from the start.
-    pub quiet_ms: u64,
+    pub faults_end_ms: u64,
     /// Faults, by time.
     pub faults: Vec<Timed<Fault>>,
     /// What clients do, by time.
-    pub operations: Vec<Timed<Request>>,
+    pub operations: Vec<Timed<PlannedRequest>>,
 }
 
 /// Something at a time, in milliseconds from the start.
@@ -45,12 +45,12 @@ pub struct Timed<T> {
     /// When.
     pub at_ms: u64,
     /// What.
-    pub what: T,
+    pub event: T,
 }
 
 /// The cluster before anything happens to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Shape {
+pub struct ClusterConfig {
     /// How many nodes.
     pub nodes: u8,
     /// When each node starts.
@@ -58,20 +58,20 @@ pub struct Shape {
     /// By how much each node's wall clock is off.
     pub skews_ms: Vec<i64>,
     /// Whether queues, buffers and pages are so small that they overflow.
-    pub tight: bool,
+    pub small_limits: bool,
     /// After how many milliseconds a member that is not up is forgotten; `None` if not within a simulation.
     pub forget_after_ms: Option<u64>,
     /// From how many tombstones members that are down are forgotten; `None` if there are never as many.
     pub tombstones_max: Option<u64>,
     /// Who keeps what; `None` for a cluster without shards.
-    pub shards: Option<Shards>,
+    pub shards: Option<ShardLayout>,
     /// What outlives its nodes' processes; `None` for nothing.
-    pub disks: Option<OnDisk>,
+    pub disks: Option<Durability>,
 }
 
 /// When an answer to a write means that it outlives a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub enum OnDisk {
+pub enum Durability {
     /// Always.
     Always,
     /// A little later.
@@ -82,7 +82,7 @@ pub enum OnDisk {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum DiskState {
     /// As it should be.
-    Sound,
+    Healthy,
     /// With hardly any room left.
     Full,
     /// It refuses every save.
@@ -91,18 +91,18 @@ pub enum DiskState {
 
 /// How a sharded cluster begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Shards {
+pub struct ShardLayout {
     /// How many there are.
     pub count: u8,
     /// What each node is told of that: `SHARD_COUNT`, which one of them may have wrong; `None` for a node that keeps no shard, and
     /// that the others are not told of.
-    pub told: Vec<Option<u8>>,
+    pub configured_counts: Vec<Option<u8>>,
 }
 
-impl Shards {
+impl ShardLayout {
     /// The nodes that keep a shard, by place.
     pub fn owners(&self) -> impl Iterator<Item = usize> + '_ {
-        let told = self.told.iter().enumerate();
+        let told = self.configured_counts.iter().enumerate();
         told.filter(|(_, told)| told.is_some()).map(|(at, _)| at)
     }
 
@@ -113,15 +113,15 @@ impl Shards {
     }
 
     fn first_map(&self, addresses: &[Address], count: u8) -> Option<ShardMap> {
-        let owners = self.owners().map(|at| Member::at(addresses[at]));
-        ShardMap::first(owners, usize::from(count)).ok()
+        let owners = self.owners().map(|at| Member::new(addresses[at]));
+        ShardMap::initial(owners, usize::from(count)).ok()
     }
 
     /// Another `SHARD_COUNT`, by which a node would find another map than the others, which gives way to theirs. Not 1: by that one it
     /// would pass nothing on.
     pub(super) fn wrong_count(&self) -> Option<u8> {
-        let places = u8::try_from(self.told.len()).ok()?;
-        let addresses: Vec<Address> = (0..places).map(address).collect();
+        let places = u8::try_from(self.configured_counts.len()).ok()?;
+        let addresses: Vec<Address> = (0..places).map(node_address).collect();
         let id = |count| Some(self.first_map(&addresses, count)?.id());
         let gives_way = |count: &u8| id(*count).is_some_and(|other| Some(other) < id(self.count));
         (2..=places / 2).find(gives_way)
@@ -132,17 +132,17 @@ impl Shards {
 ///
 /// # Panics
 /// Never: what it makes up is an address.
-pub(super) fn address(place: u8) -> Address {
+pub(super) fn node_address(place: u8) -> Address {
     let ip = std::net::Ipv4Addr::new(10, 10, 0, place + 2);
     let address = Address::try_from(std::net::SocketAddr::from((ip, 8090)));
     address.expect("10.10.0.x:8090 is an address")
 }
 
-impl Shape {
+impl ClusterConfig {
     /// The settings of a node.
     pub(super) fn settings(&self, addresses: &[Address], at: usize) -> Settings {
         let mut settings = Settings::new(addresses[at], addresses.to_vec());
-        if let Some((shards, told)) = self.shards.as_ref().zip(self.told(at)) {
+        if let Some((shards, told)) = self.shards.as_ref().zip(self.configured_shard_count(at)) {
             settings.view = shards.owners().map(|at| addresses[at]).collect();
             settings.shard_count = Some(usize::from(told));
         }
@@ -150,7 +150,7 @@ impl Shape {
             // So that joins take several answers, few as the keys are.
             settings.replication.batch_max_bytes = 2_000;
         }
-        if self.tight {
+        if self.small_limits {
             settings.replication.outbox_max_writes = 4;
             settings.replication.batch_max_writes = 2;
             settings.replication.batch_max_bytes = 1_000;
@@ -158,7 +158,7 @@ impl Shape {
             settings.limits.parked_max = 2;
             settings.limits.mailbox_max = 12;
         }
-        if self.disks == Some(OnDisk::Always) {
+        if self.disks == Some(Durability::Always) {
             settings.storage.sync = SyncMode::Always;
         }
         if let Some(ms) = self.forget_after_ms {
@@ -170,8 +170,10 @@ impl Shape {
         settings
     }
 
-    fn told(&self, at: usize) -> Option<u8> {
-        self.shards.as_ref().and_then(|shards| shards.told[at])
+    fn configured_shard_count(&self, at: usize) -> Option<u8> {
+        self.shards
+            .as_ref()
+            .and_then(|shards| shards.configured_counts[at])
     }
 }
 
@@ -179,11 +181,11 @@ impl Shape {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Fault {
     /// Nothing passes from the first to the second.
-    Cut(usize, usize),
+    BlockLink(usize, usize),
     /// It passes again.
-    Mend(usize, usize),
+    UnblockLink(usize, usize),
     /// Nothing passes between nodes of different groups; each node's group by its place.
-    Split(Vec<u8>),
+    Partition(Vec<u8>),
     /// Every cut is mended, nobody is slow.
     Heal,
     /// The node ends with its memory.
@@ -217,7 +219,7 @@ pub enum Fault {
     /// The first node is asked to have the second forgotten.
     Forget(usize, usize),
     /// The next join is cut in the middle.
-    CutNextJoin,
+    InterruptNextRepair,
     /// The first node is asked to add the second to this shard.
     AddMember(usize, usize, usize),
     /// The node is asked to deal the nodes to so many shards.
@@ -226,7 +228,7 @@ pub enum Fault {
 
 /// What one client does at one time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Request {
+pub struct PlannedRequest {
     /// Which client.
     pub client: usize,
     /// Whom it asks.
@@ -236,12 +238,12 @@ pub struct Request {
     /// What for.
     pub action: Action,
     /// With which metadata.
-    pub session: Session,
+    pub metadata: MetadataSource,
     /// How long it is willing to wait, in seconds; `None` if it does not say.
     pub wait_s: Option<u64>,
     /// The client has just read in another shard, where hybrid time is ahead of virtual time by this many
     /// milliseconds; `None` if it has not. There is no such shard: its metadata's stamp is all that comes of it.
-    pub elsewhere_ms: Option<u64>,
+    pub foreign_read_ahead_ms: Option<u64>,
 }
 
 /// What a request is for.
@@ -257,49 +259,51 @@ pub enum Action {
 
 /// Where a request's metadata comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub enum Session {
+pub enum MetadataSource {
     /// The client's own newest.
     Own,
     /// None: a fresh start.
     Fresh,
     /// Another client's newest, instead of its own.
-    HandedOver(usize),
+    Borrowed(usize),
     /// Another client's newest and its own.
     Merged(usize),
     /// One that was handed out long ago: the n-th, counted modulo how many there were.
-    Repeated(usize),
+    Replayed(usize),
 }
 
 impl Plan {
     /// True if members may be forgotten in this plan.
     pub fn may_forget(&self) -> bool {
-        let by_nodes = self.shape.forget_after_ms.or(self.shape.tombstones_max);
+        let by_nodes = self.cluster.forget_after_ms.or(self.cluster.tombstones_max);
         let mut faults = self.faults.iter();
-        by_nodes.is_some() || faults.any(|it| matches!(it.what, Fault::Forget(..)))
+        by_nodes.is_some() || faults.any(|it| matches!(it.event, Fault::Forget(..)))
     }
 
     /// True if a disk is discarded in this plan, with whatever only it has.
     pub fn discards_disks(&self) -> bool {
         let mut faults = self.faults.iter();
-        faults.any(|it| matches!(it.what, Fault::Unmount(_) | Fault::Restore(_)))
+        faults.any(|it| matches!(it.event, Fault::Unmount(_) | Fault::Restore(_)))
     }
 
     /// Returns the most by which the time that a node goes by is ever ahead of the simulation's, as
     /// far as it can reach closed timestamps: these also follow most of the other clocks.
     pub fn closed_offset_ms(&self, node: usize) -> i64 {
         let highest_offset = |node: usize| {
-            let jumps = self.faults.iter().filter_map(|fault| match fault.what {
+            let jumps = self.faults.iter().filter_map(|fault| match fault.event {
                 Fault::ClockJump(at, by_ms) if at == node => Some(by_ms),
                 _ => None,
             });
-            let skew = self.shape.skews_ms[node];
+            let skew = self.cluster.skews_ms[node];
             let offsets = jumps.scan(skew, |offset, by_ms| {
                 *offset += by_ms;
                 Some(*offset)
             });
             offsets.fold(skew, i64::max)
         };
-        let mut all: Vec<i64> = (0..self.shape.skews_ms.len()).map(highest_offset).collect();
+        let mut all: Vec<i64> = (0..self.cluster.skews_ms.len())
+            .map(highest_offset)
+            .collect();
         all.sort_unstable();
         highest_offset(node).min(all[all.len() / 2])
     }
@@ -310,8 +314,8 @@ impl Plan {
     }
 
     /// The same with faults about the life and end of origins on top.
-    pub fn with_ends(seed: u64) -> Self {
-        draft::plan_with_ends(seed)
+    pub fn with_lifecycle_faults(seed: u64) -> Self {
+        draft::plan_with_lifecycle_faults(seed)
     }
 
     /// The plan of a seed for a cluster with shards.
@@ -325,8 +329,8 @@ impl Plan {
     }
 
     /// The same with faults about the life and end of origins on top.
-    pub fn with_reshards_and_ends(seed: u64) -> Self {
-        sharded::plan_with_reshards_and_ends(seed)
+    pub fn with_reshards_and_lifecycle_faults(seed: u64) -> Self {
+        sharded::plan_with_reshards_and_lifecycle_faults(seed)
     }
 
     /// The same for nodes that keep what they have on disks, and machines that lose their power.
@@ -344,7 +348,7 @@ impl Plan {
 
 /// A stamp that is as many milliseconds ahead of virtual time is further ahead of every node's wall clock than may
 /// be (mechanism 3).
-pub const FAR_MS: u64 = 600_000;
+pub const FAR_FUTURE_MS: u64 = 600_000;
 
 /// How many clients there are.
 pub const CLIENTS: usize = 10;
@@ -364,12 +368,12 @@ mod tests {
         let mut seen = BTreeSet::new();
         for seed in 0..200 {
             let plan = Plan::from_seed(seed);
-            assert!((3..=7).contains(&plan.shape.nodes));
-            assert!(plan.quiet_ms >= 60_000 && plan.operations.len() >= 500);
+            assert!((3..=7).contains(&plan.cluster.nodes));
+            assert!(plan.faults_end_ms >= 60_000 && plan.operations.len() >= 500);
             assert!(plan.kinds.len() >= 4);
-            assert!(plan.faults.iter().all(|f| f.at_ms < plan.quiet_ms));
+            assert!(plan.faults.iter().all(|f| f.at_ms < plan.faults_end_ms));
             seen.extend(plan.kinds);
         }
-        assert_eq!(seen.len(), Kind::ALL.len());
+        assert_eq!(seen.len(), FaultKind::BASE.len());
     }
 }

@@ -14,24 +14,24 @@ use tokio::time::Instant;
 
 use super::clients::Clients;
 use super::cluster::Cluster;
-use super::losses::{Copies, Losses};
-use super::network::{Network, Tally};
-use super::plan::{Fault, Plan, Request, Timed};
+use super::losses::{CopyCensus, LossTracker};
+use super::network::{Network, NetworkStats};
+use super::plan::{Fault, Plan, PlannedRequest, Timed};
 use crate::core::id::{Address, ShardId};
 use crate::messages::view::MapOutcome;
 
 /// How often it is looked whether somebody was forgotten.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const MEMBER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What came of a plan.
 #[derive(Debug, Clone, Serialize)]
-pub struct Verdict {
+pub struct RunReport {
     /// What was wrong; empty if all held.
     pub violations: Vec<Violation>,
     /// How often what happened, summed over all nodes.
     pub counts: BTreeMap<String, u64>,
     /// What happened on the network.
-    pub network: Tally,
+    pub network: NetworkStats,
     /// How many events there were, and the hash of them all.
     pub events: (u64, u64),
     /// Simulated milliseconds.
@@ -57,7 +57,7 @@ impl Violation {
 
 /// Runs a plan on this thread, in a runtime that `paused` makes: single-threaded, its clock paused. The caller makes
 /// it, since only builds for tests and examples can.
-pub fn run(plan: &Plan, paused: fn() -> tokio::runtime::Runtime) -> Verdict {
+pub fn run(plan: &Plan, paused: fn() -> tokio::runtime::Runtime) -> RunReport {
     let plan = plan.clone();
     let system = actix_rt::System::with_tokio_rt(paused);
     system.block_on(async move { Run::new(plan).finish().await })
@@ -65,13 +65,13 @@ pub fn run(plan: &Plan, paused: fn() -> tokio::runtime::Runtime) -> Verdict {
 
 struct Run {
     plan: Plan,
-    began: Instant,
+    started: Instant,
     cluster: Cluster,
     network: Network,
     clients: Rc<RefCell<Clients>>,
-    losses: Losses,
+    losses: LossTracker,
     /// When the member sets were last checked.
-    looked: Instant,
+    members_checked: Instant,
     /// How often the shard map was changed on request.
     map_changes: Rc<RefCell<BTreeMap<&'static str, u64>>>,
     violations: Vec<Violation>,
@@ -80,29 +80,29 @@ struct Run {
 enum Step {
     Start(usize),
     Fault(Fault),
-    Request(Request),
+    Request(PlannedRequest),
 }
 
 impl Run {
     fn new(plan: Plan) -> Self {
-        let cluster = Cluster::new(&plan.shape, plan.seed);
+        let cluster = Cluster::new(&plan.cluster, plan.seed);
         let network = cluster.network.clone();
-        network.set_weather(plan.weather);
+        network.set_conditions(plan.network);
         Self {
             plan,
-            began: Instant::now(),
+            started: Instant::now(),
             cluster,
             network,
             clients: Rc::default(),
-            losses: Losses::default(),
-            looked: Instant::now(),
+            losses: LossTracker::default(),
+            members_checked: Instant::now(),
             map_changes: Rc::default(),
             violations: Vec::new(),
         }
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
     fn violation(&mut self, name: &str, text: String) {
@@ -110,10 +110,11 @@ impl Run {
     }
 
     fn steps(&self) -> Vec<(u64, Step)> {
-        let starts = self.plan.shape.starts_ms.iter().enumerate();
+        let starts = self.plan.cluster.starts_ms.iter().enumerate();
         let starts = starts.map(|(node, at_ms)| (*at_ms, Step::Start(node)));
-        let fault = |timed: &Timed<Fault>| (timed.at_ms, Step::Fault(timed.what.clone()));
-        let request = |timed: &Timed<Request>| (timed.at_ms, Step::Request(timed.what.clone()));
+        let fault = |timed: &Timed<Fault>| (timed.at_ms, Step::Fault(timed.event.clone()));
+        let request =
+            |timed: &Timed<PlannedRequest>| (timed.at_ms, Step::Request(timed.event.clone()));
         let faults = self.plan.faults.iter().map(fault);
         let requests = self.plan.operations.iter().map(request);
         let mut steps: Vec<_> = starts.chain(faults).chain(requests).collect();
@@ -121,21 +122,21 @@ impl Run {
         steps
     }
 
-    async fn finish(mut self) -> Verdict {
+    async fn finish(mut self) -> RunReport {
         let mut requests = Vec::new();
         for (at_ms, step) in self.steps() {
-            self.wait_until(self.began + Duration::from_millis(at_ms))
+            self.wait_until(self.started + Duration::from_millis(at_ms))
                 .await;
             match step {
                 Step::Start(node) => self.cluster.start(node),
-                Step::Fault(fault) => self.cause(fault).await,
+                Step::Fault(fault) => self.inject(fault).await,
                 Step::Request(request) => requests.push(self.request(request)),
             }
         }
-        let quiet = self.began + Duration::from_millis(self.plan.quiet_ms);
+        let quiet = self.started + Duration::from_millis(self.plan.faults_end_ms);
         self.wait_until(quiet).await;
-        self.put_all_right().await;
-        self.wait_for_agreement(quiet).await;
+        self.end_all_faults().await;
+        self.wait_for_convergence(quiet).await;
         for request in requests {
             if request.await.is_err() {
                 self.violation("panic", "a client's request panicked".to_owned());
@@ -148,39 +149,40 @@ impl Run {
     async fn wait_until(&mut self, time: Instant) {
         let may_forget = self.plan.may_forget();
         while may_forget && Instant::now() < time {
-            tokio::time::sleep_until(time.min(self.looked + LOOK_EVERY)).await;
-            if self.looked.elapsed() >= LOOK_EVERY {
-                self.mind_forgotten().await;
+            tokio::time::sleep_until(time.min(self.members_checked + MEMBER_CHECK_INTERVAL)).await;
+            if self.members_checked.elapsed() >= MEMBER_CHECK_INTERVAL {
+                self.check_forgotten_members().await;
             }
         }
         tokio::time::sleep_until(time).await;
     }
 
-    async fn mind_forgotten(&mut self) {
-        self.looked = Instant::now();
-        let made = self.clients.borrow().made().len();
+    async fn check_forgotten_members(&mut self) {
+        self.members_checked = Instant::now();
+        let made = self.clients.borrow().acknowledged().len();
         if self.losses.is_check_due(&self.cluster, made).await {
             self.check_copies().await;
         }
     }
 
     async fn check_copies(&mut self) {
-        let made = self.clients.borrow().made().clone();
-        self.losses.check(&Copies::of(&self.cluster).await, &made);
+        let made = self.clients.borrow().acknowledged().clone();
+        self.losses
+            .check(&CopyCensus::take(&self.cluster).await, &made);
     }
 
     // --- what happens ---
 
-    fn request(&self, request: Request) -> actix_rt::task::JoinHandle<()> {
-        let (network, clients, began) = (self.network.clone(), self.clients.clone(), self.began);
+    fn request(&self, request: PlannedRequest) -> actix_rt::task::JoinHandle<()> {
+        let (network, clients, began) = (self.network.clone(), self.clients.clone(), self.started);
         let address = self.cluster.addresses[request.node];
         let now_ms = move || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         actix_rt::spawn(async move {
             let sent = clients.borrow_mut().send(&request, now_ms());
             network.until_resumed(address).await;
-            let nodes = network.node(address).zip(network.forwarder(address));
+            let nodes = network.node(address).zip(network.router(address));
             let Some((node, forwarder)) = nodes else {
-                return clients.borrow_mut().refused(&sent);
+                return clients.borrow_mut().record_refusal(&sent);
             };
             let answer = tokio::select! {
                 biased;
@@ -188,16 +190,18 @@ impl Run {
                 () = network.until_ended(address, &node) => return,
             };
             network.until_resumed(address).await;
-            clients.borrow_mut().answered(&sent, &answer, now_ms());
+            clients
+                .borrow_mut()
+                .record_response(&sent, &answer, now_ms());
         })
     }
 
-    async fn cause(&mut self, fault: Fault) {
+    async fn inject(&mut self, fault: Fault) {
         let address = |node: usize| self.cluster.addresses[node];
         match fault {
-            Fault::Cut(from, to) => self.network.cut(address(from), address(to)),
-            Fault::Mend(from, to) => self.network.mend(address(from), address(to)),
-            Fault::Split(group_of) => self.split(&group_of),
+            Fault::BlockLink(from, to) => self.network.block(address(from), address(to)),
+            Fault::UnblockLink(from, to) => self.network.unblock(address(from), address(to)),
+            Fault::Partition(group_of) => self.partition(&group_of),
             Fault::Heal => self.network.heal(),
             Fault::Crash(node) => self.crash(node, false).await,
             Fault::PowerCut(node) => self.crash(node, true).await,
@@ -216,29 +220,29 @@ impl Run {
                 self.network.slow_down(address(node), by);
             }
             Fault::ClockJump(node, by_ms) => self.cluster.jump_clock(node, by_ms),
-            Fault::Remove(asked, target) => self.operator(asked, target, false).await,
-            Fault::Add(asked, target) => self.operator(asked, target, true).await,
+            Fault::Remove(asked, target) => self.change_view(asked, target, false).await,
+            Fault::Add(asked, target) => self.change_view(asked, target, true).await,
             Fault::Forget(asked, target) => self.forget(asked, target).await,
-            Fault::CutNextJoin => self.network.cut_next_join(),
+            Fault::InterruptNextRepair => self.network.interrupt_next_repair(),
             Fault::AddMember(asked, node, shard) => self.add_member(asked, node, shard),
             Fault::Reshard(asked, shards) => self.reshard(asked, shards),
         }
     }
 
-    fn split(&self, group_of: &[u8]) {
+    fn partition(&self, group_of: &[u8]) {
         let nodes = || self.cluster.addresses.iter().zip(group_of);
         for (one, its_group) in nodes() {
             for (other, other_group) in nodes() {
                 if its_group != other_group {
-                    self.network.cut(*one, *other);
+                    self.network.block(*one, *other);
                 }
             }
         }
     }
 
-    async fn operator(&self, asked: usize, target: usize, add: bool) {
+    async fn change_view(&self, asked: usize, target: usize, add: bool) {
         let target = self.cluster.addresses[target];
-        let Some(gateway) = self.cluster.gateway(asked) else {
+        let Some(gateway) = self.cluster.handle(asked) else {
             return;
         };
         // An operator who meets a stopping node has to try elsewhere; the quiet puts all right.
@@ -250,9 +254,9 @@ impl Run {
     }
 
     async fn forget(&mut self, asked: usize, target: usize) {
-        if let Some(gateway) = self.cluster.gateway(asked) {
+        if let Some(gateway) = self.cluster.handle(asked) {
             let _ = gateway.remove(self.cluster.addresses[target], true).await;
-            self.mind_forgotten().await;
+            self.check_forgotten_members().await;
         }
     }
 
@@ -261,10 +265,10 @@ impl Run {
         let shard = ShardId(u32::try_from(shard).unwrap_or(u32::MAX));
         let node: Address = self.cluster.addresses[node];
         let made = self.map_changes.clone();
-        if let Some(gateway) = self.cluster.gateway(asked) {
+        if let Some(gateway) = self.cluster.handle(asked) {
             actix_rt::spawn(async move {
                 let added = gateway.add_member(node, shard).await;
-                if matches!(added, Some(MapOutcome::AlreadyThere(_))) {
+                if matches!(added, Some(MapOutcome::AlreadyMember(_))) {
                     *made.borrow_mut().entry("members added").or_default() += 1;
                 }
             });
@@ -273,10 +277,10 @@ impl Run {
 
     fn reshard(&self, asked: usize, shards: usize) {
         let made = self.map_changes.clone();
-        if let Some(gateway) = self.cluster.gateway(asked) {
+        if let Some(gateway) = self.cluster.handle(asked) {
             actix_rt::spawn(async move {
                 let dealt = gateway.reshard(shards).await;
-                if matches!(dealt, Some(MapOutcome::Made(_))) {
+                if matches!(dealt, Some(MapOutcome::Created(_))) {
                     *made.borrow_mut().entry("shards dealt anew").or_default() += 1;
                 }
             });
@@ -286,10 +290,10 @@ impl Run {
     async fn crash(&mut self, node: usize, power_cut: bool) {
         if self.cluster.node(node).is_some() {
             let digest = self.cluster.digest(node).await;
-            if let Some(stream) = digest.and_then(|digest| digest.stream) {
-                self.losses.end(stream);
+            if let Some(stream) = digest.and_then(|digest| digest.writer) {
+                self.losses.record_writer_end(stream);
             }
-            let before = Copies::of(&self.cluster).await;
+            let before = CopyCensus::take(&self.cluster).await;
             self.cluster.crash(node, power_cut);
             // Its last answers are still on their way to its clients.
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -299,15 +303,16 @@ impl Run {
 
     async fn change_disk(&mut self, node: usize, change: fn(&mut Cluster, usize)) {
         self.crash(node, false).await;
-        let before = Copies::of(&self.cluster).await;
+        let before = CopyCensus::take(&self.cluster).await;
         change(&mut self.cluster, node);
         self.note_destruction(&before).await;
     }
 
-    async fn note_destruction(&mut self, before: &Copies) {
-        let (made, at_ms) = (self.clients.borrow().made().clone(), self.now_ms());
-        let after = Copies::of(&self.cluster).await;
-        self.losses.note_destruction((before, after), at_ms, &made);
+    async fn note_destruction(&mut self, before: &CopyCensus) {
+        let (made, at_ms) = (self.clients.borrow().acknowledged().clone(), self.now_ms());
+        let after = CopyCensus::take(&self.cluster).await;
+        self.losses
+            .record_destruction((before, after), at_ms, &made);
     }
 
     async fn stop(&mut self, node: usize) {

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub use self::figures::{Figures, grown};
+pub use self::figures::{Measurement, grown};
 use self::worker::{Shift, Worker};
 use super::cluster::Cluster;
-use super::network::Weather;
-use super::plan::Shape;
+use super::network::NetworkConditions;
+use super::plan::ClusterConfig;
 use super::run::Violation;
-use super::samples::{counted, samples};
+use super::samples::{counter_name, parse_samples};
 
 /// Before a count, clients end their round of four requests and pause. This long after that every tombstone is
 /// collected, and nothing is on its way.
@@ -27,7 +27,7 @@ const REST: Duration = Duration::from_secs(20);
 
 /// What a run is made of.
 #[derive(Debug, Clone)]
-pub struct Course {
+pub struct SteadyPlan {
     /// Nodes.
     pub nodes: u8,
     /// All choices follow from it.
@@ -43,16 +43,16 @@ pub struct Course {
     /// How long a node is down, in milliseconds.
     pub down_ms: u64,
     /// After how many restarts to count, ascending; the last one ends the run.
-    pub count_after: Vec<u32>,
+    pub measure_after: Vec<u32>,
     /// Whether the run ends with a week without requests and restarts, and a last count.
     pub idle_week: bool,
 }
 
 /// What came of it.
 #[derive(Debug, Clone)]
-pub struct Outcome {
+pub struct SteadyReport {
     /// What was counted, each time.
-    pub figures: Vec<Figures>,
+    pub measurements: Vec<Measurement>,
     /// How often what happened, summed over all lives of all nodes and over all clients.
     pub counts: BTreeMap<String, u64>,
     /// Promises that were broken.
@@ -62,11 +62,11 @@ pub struct Outcome {
 /// Runs it on this thread, in a runtime that `paused` makes (see [`run`](super::run::run)). `memory` tells how many bytes
 /// the process has allocated, if anybody knows. `seen` is shown each count when it is made.
 pub fn run(
-    course: &Course,
+    course: &SteadyPlan,
     paused: fn() -> tokio::runtime::Runtime,
     memory: fn() -> Option<u64>,
-    mut seen: impl FnMut(&Figures) + 'static,
-) -> Outcome {
+    mut seen: impl FnMut(&Measurement) + 'static,
+) -> SteadyReport {
     let course = course.clone();
     let system = actix_rt::System::with_tokio_rt(paused);
     system.block_on(async move {
@@ -77,34 +77,34 @@ pub fn run(
 }
 
 struct Run {
-    course: Course,
+    course: SteadyPlan,
     memory: fn() -> Option<u64>,
     began: Instant,
     cluster: Cluster,
     shift: Rc<Shift>,
-    figures: Vec<Figures>,
+    figures: Vec<Measurement>,
     /// Bytes that they take themselves.
     figures_bytes: u64,
     counts: BTreeMap<String, u64>,
 }
 
 impl Run {
-    fn new(course: Course, memory: fn() -> Option<u64>) -> Self {
-        let shape = Shape {
+    fn new(course: SteadyPlan, memory: fn() -> Option<u64>) -> Self {
+        let shape = ClusterConfig {
             nodes: course.nodes,
             starts_ms: vec![0; usize::from(course.nodes)],
             skews_ms: vec![0; usize::from(course.nodes)],
-            tight: false,
+            small_limits: false,
             forget_after_ms: None,
             tombstones_max: None,
             shards: None,
             disks: None,
         };
         let cluster = Cluster::new(&shape, course.seed);
-        cluster.network.set_weather(Weather {
+        cluster.network.set_conditions(NetworkConditions {
             delay_min_us: 1_000,
             delay_max_us: 1_000,
-            ..Weather::FAIR
+            ..NetworkConditions::RELIABLE
         });
         let shift = Rc::new(Shift::new(&cluster));
         Self {
@@ -119,17 +119,17 @@ impl Run {
         }
     }
 
-    async fn go(&mut self, seen: &mut impl FnMut(&Figures)) {
+    async fn go(&mut self, seen: &mut impl FnMut(&Measurement)) {
         for node in 0..self.cluster.addresses.len() {
             self.cluster.start(node);
         }
         let workers: Vec<_> = (0..self.course.clients)
             .map(|n| actix_rt::spawn(Worker::new(n, &self.course, self.shift.clone()).work()))
             .collect();
-        let last = self.course.count_after.last().copied().unwrap_or(0);
+        let last = self.course.measure_after.last().copied().unwrap_or(0);
         for restart in 1..=last {
             self.restart(restart).await;
-            if self.course.count_after.contains(&restart) {
+            if self.course.measure_after.contains(&restart) {
                 self.shift.pause(true);
                 tokio::time::sleep(self.pause()).await;
                 self.count(restart, seen).await;
@@ -154,7 +154,7 @@ impl Run {
 
     /// Half of the time before, half of it after the restart; with the pause, if there is one, as long as without.
     async fn restart(&mut self, restart: u32) {
-        let counts = self.course.count_after.contains(&restart);
+        let counts = self.course.measure_after.contains(&restart);
         let pause = if counts { self.pause() } else { Duration::ZERO };
         let every = Duration::from_millis(self.course.restart_every_ms);
         let down = Duration::from_millis(self.course.down_ms);
@@ -168,23 +168,23 @@ impl Run {
 
     fn crash(&mut self, node: usize) {
         self.cluster.crash(node, false);
-        for ended in self.cluster.bury() {
-            for (name, value) in samples(&ended.gateway().metrics_text()) {
-                if let Some(name) = counted(name) {
+        for ended in self.cluster.take_stopped() {
+            for (name, value) in parse_samples(&ended.handle().metrics_text()) {
+                if let Some(name) = counter_name(name) {
                     *self.counts.entry(name).or_default() += value;
                 }
             }
         }
     }
 
-    async fn count(&mut self, restarts: u32, seen: &mut impl FnMut(&Figures)) {
+    async fn count(&mut self, restarts: u32, seen: &mut impl FnMut(&Measurement)) {
         let mut sizes = figures::of_nodes(&self.cluster).await;
         self.shift.count(&mut sizes);
         if let Some(bytes) = (self.memory)() {
             let bytes = bytes.saturating_sub(self.figures_bytes);
             sizes.insert(figures::ALLOCATED.to_owned(), bytes);
         }
-        let figures = Figures {
+        let figures = Measurement {
             after: self.began.elapsed(),
             restarts,
             sizes,
@@ -197,13 +197,13 @@ impl Run {
         }
     }
 
-    fn outcome(mut self) -> Outcome {
+    fn outcome(mut self) -> SteadyReport {
         self.shift.tally(&mut self.counts);
-        let sent = self.cluster.network.tally().sent;
+        let sent = self.cluster.network.stats().sent;
         self.counts
             .insert("messages between nodes".to_owned(), sent);
-        Outcome {
-            figures: self.figures,
+        SteadyReport {
+            measurements: self.figures,
             counts: self.counts,
             violations: self.shift.violations(),
         }

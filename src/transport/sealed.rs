@@ -10,12 +10,12 @@ use futures::{FutureExt, TryFutureExt};
 
 use super::{Call, CallError, PeerTransport};
 use crate::core::id::Address;
-use crate::core::wire::envelope::{NodeIdentity, Rejection};
+use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
 
 /// The node on whose behalf a [`SealedTransport`] sends.
 pub trait Sender: fmt::Debug {
     /// The identity that its envelopes carry.
-    fn identity(&self) -> &NodeIdentity;
+    fn identity(&self) -> &EnvelopeIdentity;
 
     /// Reports that one of its messages was rejected.
     fn note_returned(&self, rejection: &Rejection);

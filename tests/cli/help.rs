@@ -1,6 +1,6 @@
 //! `--help` and `--version`.
 
-use causet::config::{Kind, SETTINGS};
+use causet::config::{SETTINGS, SettingKind};
 
 use crate::support::{causet, run};
 
@@ -10,7 +10,7 @@ async fn help_shows_flag_variable_default_and_unit_of_every_setting() {
     assert_eq!((help.code, help.stderr.as_str()), (Some(0), ""));
     for setting in SETTINGS {
         let unit = match &setting.kind {
-            Kind::Number(number) => format!(" {}", number.unit.name()),
+            SettingKind::Number(number) => format!(" {}", number.unit.name()),
             _ => String::new(),
         };
         let (variable, default) = (setting.variable, setting.default_text());
@@ -81,7 +81,7 @@ fn the_page_of_settings_says_of_each_what_the_help_says() {
     for setting in SETTINGS {
         let (flag, variable) = (setting.flag, setting.variable);
         let row = format!("| --{flag} | {variable} | {}", setting.default_text());
-        let about = format!(" | {} |", setting.about.replace('`', ""));
+        let about = format!(" | {} |", setting.help.replace('`', ""));
         let share = setting.share_of_memory().unwrap_or_default();
         let is_it =
             |line: &str| line.starts_with(&row) && line.contains(share) && line.ends_with(&about);

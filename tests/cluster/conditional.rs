@@ -21,9 +21,9 @@ fn put_if(key: &str, read: &str) -> KvsRequest {
 
 /// Four clients race to create each of 20 keys of the other shard; exactly one must win each race.
 async fn race(cluster: &Cluster) {
-    let topology = cluster.nodes[0].gateway().topology();
-    let is_remote = |key: &String| !topology.is_own(topology.map.shard_of(&Key::new(key).unwrap()));
-    let entry = cluster.nodes[0].forwarder();
+    let topology = cluster.nodes[0].handle().topology();
+    let is_remote = |key: &String| !topology.owns(topology.map.shard_of(&Key::new(key).unwrap()));
+    let entry = cluster.nodes[0].router();
     for key in (0..).map(|n| format!("race{n}")).filter(is_remote).take(20) {
         let responses = join_all((0..4).map(|_| entry.kvs(put_if(&key, "null")))).await;
         let mut statuses: Vec<u16> = responses.iter().map(|it| it.status).collect();

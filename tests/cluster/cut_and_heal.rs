@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use causet::core::causality::metadata::Metadata;
-use causet::messages::causality::Refusal;
+use causet::messages::causality::ClientRefusal;
 
 use crate::simulation::{Cluster, run, until};
 
@@ -47,7 +47,10 @@ async fn story(seed: u64) -> (u64, u64) {
     for waited in [1_000, 1_000] {
         pause(waited).await;
         let refused = cluster.get(C, "lunch", &mut alice.clone()).await;
-        assert!(matches!(refused, Err(Refusal::Unmet { .. })), "{refused:?}");
+        assert!(
+            matches!(refused, Err(ClientRefusal::UnmetDependencies { .. })),
+            "{refused:?}"
+        );
         let old = cluster.get(C, "lunch", &mut before_the_cut.clone()).await;
         assert_eq!(old, Ok(Some("soup".to_owned())));
     }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use bytes::Bytes;
 use causet::config::Settings;
 use causet::core::causality::metadata::Metadata;
-use causet::core::wire::envelope::NodeIdentity;
+use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::{self, KvsMethod, WireError};
 use causet::http::internal::PeerProblem;
 use causet::transport::Call;
@@ -42,7 +42,7 @@ async fn get(cluster: &Cluster, at: usize, key: &str) -> Option<String> {
 }
 
 fn refusals(cluster: &Cluster, at: usize) -> Vec<String> {
-    let metrics = cluster.nodes[at].gateway().metrics_text();
+    let metrics = cluster.nodes[at].handle().metrics_text();
     let lines = metrics.lines();
     let series = lines.filter_map(|line| line.strip_prefix("causet_peer_refused"));
     series.map(str::to_owned).collect()
@@ -142,10 +142,10 @@ fn the_sender_of_a_refused_datagram_learns_why_and_does_not_respond() {
         restart_alone(&mut cluster, 0, Some("prod"));
         restart_alone(&mut cluster, 1, Some("staging"));
         let (from, to) = (cluster.addresses[0], cluster.addresses[1]);
-        let datagram = Bytes::from(NodeIdentity::new(Some("prod"), from).seal(to, b"ping"));
-        let rejection = cluster.nodes[1].datagram(&datagram).unwrap();
-        assert_eq!(cluster.nodes[0].datagram(&rejection), None);
-        assert_eq!(cluster.nodes[1].datagram(&rejection), None);
+        let datagram = Bytes::from(EnvelopeIdentity::new(Some("prod"), from).seal(to, b"ping"));
+        let rejection = cluster.nodes[1].receive_datagram(&datagram).unwrap();
+        assert_eq!(cluster.nodes[0].receive_datagram(&rejection), None);
+        assert_eq!(cluster.nodes[1].receive_datagram(&rejection), None);
         assert_eq!(refusals(&cluster, 0), [series(to, "cluster", "staging")]);
     });
 }
@@ -154,9 +154,9 @@ fn the_sender_of_a_refused_datagram_learns_why_and_does_not_respond() {
 fn every_call_checks_the_protocol_version_and_then_the_envelope() {
     run(async {
         let cluster = named(&[Some("prod")]).await;
-        let (gateway, own) = (cluster.nodes[0].gateway(), cluster.addresses[0]);
+        let (gateway, own) = (cluster.nodes[0].handle(), cluster.addresses[0]);
         let other = "10.10.9.9:8090".parse().unwrap();
-        let foreign = NodeIdentity::new(Some("staging"), other).seal(own, b"");
+        let foreign = EnvelopeIdentity::new(Some("staging"), other).seal(own, b"");
         let old = wire::PROTOCOL - 1;
         for call in Call::ALL {
             let refused = gateway.peer_call(call, &foreign).await;

@@ -40,8 +40,8 @@ pub(crate) async fn with_keys_at(size: u8, shards: Option<usize>) -> (Cluster, S
 }
 
 pub(crate) async fn deal_at(cluster: &Cluster, at: usize, count: usize) {
-    let answer = cluster.nodes[at].gateway().reshard(count).await;
-    assert!(matches!(answer, Some(MapOutcome::Made(_))), "{answer:?}");
+    let answer = cluster.nodes[at].handle().reshard(count).await;
+    assert!(matches!(answer, Some(MapOutcome::Created(_))), "{answer:?}");
 }
 
 pub(crate) async fn restart(cluster: &mut Cluster, at: usize) {
@@ -61,7 +61,7 @@ pub(crate) fn all_keys() -> Vec<String> {
 
 /// Those that this node keeps now.
 pub(crate) fn keys_of(cluster: &Cluster, at: usize) -> Vec<String> {
-    let map = cluster.nodes[at].gateway().topology().map.clone();
+    let map = cluster.nodes[at].handle().topology().map.clone();
     let own = map.shard_of_node(cluster.addresses[at]);
     let mut keys = all_keys();
     keys.retain(|key| Some(map.shard_of(&Key::new(key).unwrap())) == own);

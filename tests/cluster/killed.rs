@@ -29,7 +29,7 @@ fn whoever_is_killed_while_keys_are_dealt_anew_asking_again_completes_it_and_no_
                     format!("{before} to {after}, node {victim} killed after {killed_after_ms} ms");
                 unanswered += run(async move {
                     let (mut cluster, seen) = with_keys(before).await;
-                    let gateway = cluster.nodes[ASKED].gateway().clone();
+                    let gateway = cluster.nodes[ASKED].handle().clone();
                     let asked = actix_rt::spawn(async move { gateway.reshard(after).await });
                     sleep(Duration::from_millis(killed_after_ms)).await;
                     let unanswered = !asked.is_finished();
@@ -39,9 +39,9 @@ fn whoever_is_killed_while_keys_are_dealt_anew_asking_again_completes_it_and_no_
                     let again = (victim + 1) % 6;
                     let full = async || cluster.views_are_full().await;
                     until(10_000, "all see all again", full).await;
-                    let answer = cluster.nodes[again].gateway().reshard(after).await;
+                    let answer = cluster.nodes[again].handle().reshard(after).await;
                     assert!(
-                        matches!(answer, Some(MapOutcome::Made(_))),
+                        matches!(answer, Some(MapOutcome::Created(_))),
                         "{case}: {answer:?}"
                     );
                     for (at, n) in (0..6).flat_map(|at| (0..KEYS).map(move |n| (at, n))) {
@@ -50,7 +50,7 @@ fn whoever_is_killed_while_keys_are_dealt_anew_asking_again_completes_it_and_no_
                         assert_eq!(status, 200, "{case}: {key} at node {at}");
                     }
                     let maps = cluster.nodes.iter();
-                    let mut counts = maps.map(|node| node.gateway().topology().map.count());
+                    let mut counts = maps.map(|node| node.handle().topology().map.shard_count());
                     assert!(
                         counts.all(|count| usize::try_from(count) == Ok(after)),
                         "{case}"
@@ -72,7 +72,7 @@ fn a_reshard_is_answered_though_a_node_is_lost_meanwhile() {
     for lost_after_ms in [0, 1, 3, 10, 30, 100] {
         unanswered += run(async move {
             let (mut cluster, seen) = with_keys(3).await;
-            let gateway = cluster.nodes[ASKED].gateway().clone();
+            let gateway = cluster.nodes[ASKED].handle().clone();
             let asked = actix_rt::spawn(async move { gateway.reshard(2).await });
             sleep(Duration::from_millis(lost_after_ms)).await;
             let unanswered = !asked.is_finished();
@@ -81,7 +81,7 @@ fn a_reshard_is_answered_though_a_node_is_lost_meanwhile() {
             let answer = asked.await.unwrap();
             let case = format!("lost after {lost_after_ms} ms");
             assert!(
-                matches!(answer, Some(MapOutcome::Made(_))),
+                matches!(answer, Some(MapOutcome::Created(_))),
                 "{case}: {answer:?}"
             );
             for (at, n) in (0..lost).flat_map(|at| (0..KEYS).map(move |n| (at, n))) {
@@ -99,7 +99,7 @@ fn a_reshard_is_answered_though_a_node_is_lost_meanwhile() {
 fn no_client_waits_twice_because_a_member_has_fallen_silent() {
     run(async {
         let (cluster, seen) = with_keys(2).await;
-        let map = cluster.nodes[ASKED].gateway().topology().map.clone();
+        let map = cluster.nodes[ASKED].handle().topology().map.clone();
         let own = map.shard_of_node(cluster.addresses[ASKED]);
         let silent = (0..6).find(|at| map.shard_of_node(cluster.addresses[*at]) != own);
         cluster.cut_off(silent.unwrap());
@@ -171,9 +171,9 @@ fn keys_stay_readable_however_often_they_are_dealt_anew_and_all_nodes_restarted_
 fn keys_stay_writable_though_all_who_had_them_are_down_and_all_others_are_restarted_in_turn() {
     run(async {
         let (mut cluster, _) = with_keys(3).await;
-        let map = cluster.nodes[ASKED].gateway().topology().map.clone();
+        let map = cluster.nodes[ASKED].handle().topology().map.clone();
         let last = map.shards().last().unwrap();
-        let is_last = |at: &usize| map.keeps(Member::at(cluster.addresses[*at]), last);
+        let is_last = |at: &usize| map.is_owner(Member::new(cluster.addresses[*at]), last);
         let (down, up): (Vec<_>, Vec<_>) = (0..6).partition(is_last);
         let keys = (0..KEYS).map(|n| format!("key{n}"));
         let gone = keys.filter(|key| map.shard_of(&Key::new(key).unwrap()) == last);
@@ -212,9 +212,9 @@ fn whoever_is_left_alone_as_keys_are_dealt_anew_still_has_the_keys_that_it_kept(
         for at in 0..down {
             restart(&mut cluster, at).await;
         }
-        let map = cluster.nodes[ASKED].gateway().topology().map.clone();
+        let map = cluster.nodes[ASKED].handle().topology().map.clone();
         let own = map.shard_of_node(cluster.addresses[ASKED]).unwrap();
-        let is_peer = |at: &usize| map.keeps(Member::at(cluster.addresses[*at]), own);
+        let is_peer = |at: &usize| map.is_owner(Member::new(cluster.addresses[*at]), own);
         let (peers, others): (Vec<_>, Vec<_>) = (1..down).partition(is_peer);
         for at in peers {
             cluster.crash(at);
@@ -243,7 +243,7 @@ fn a_request_that_one_member_refuses_for_its_metadata_is_answered_by_the_member_
         // These two keep the first shard, and the one that lacks the write is asked first.
         cluster.part(0, 2);
         let mut keys = (0..).map(|n| format!("key{n}"));
-        let map: ShardMap = cluster.nodes[2].gateway().topology().map.clone();
+        let map: ShardMap = cluster.nodes[2].handle().topology().map.clone();
         let own = map.shard_of_node(cluster.addresses[2]);
         let is_kept = |key: &String| Some(map.shard_of(&Key::new(key).unwrap())) == own;
         let (key, mut seen) = (keys.find(is_kept).unwrap(), Metadata::default());

@@ -12,7 +12,7 @@ const STRANGER: &str = "10.10.9.9:8090";
 
 /// Names a write of the second shard, so far ahead, and claims to have seen nothing that late.
 fn made_up(cluster: &Cluster, writer: &str, ahead_ms: u64) -> String {
-    let timestamp = Timestamp::at(cluster.clocks[0].now_ms() + ahead_ms);
+    let timestamp = Timestamp::from_ms(cluster.clocks[0].now_ms() + ahead_ms);
     format!(r#"{{"stamp":1,"clocks":{{"1/2":{{"{writer}@1":{timestamp}}}}}}}"#)
 }
 

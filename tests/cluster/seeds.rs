@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use causet::sim::batch::Batch;
+use causet::sim::batch::BatchSummary;
 use causet::sim::plan::Plan;
 use causet::sim::run::run;
 use tokio::time::{Duration, Instant};
@@ -13,8 +13,8 @@ use crate::simulation::paused;
 const FRESH: Duration = Duration::from_secs(20);
 
 /// Runs these, which must break no promise.
-fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> Batch {
-    let mut batch = Batch::default();
+fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
+    let mut batch = BatchSummary::default();
     for seed in seeds {
         let plan = plan(seed);
         batch.add(&plan, run(&plan, paused));
@@ -26,28 +26,28 @@ fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> Batch {
 #[test]
 fn pinned_seeds_break_no_promise_and_between_them_everything_happens() {
     let batch = run_all(1..41, Plan::from_seed);
-    assert_eq!(batch.never_happened(), [""; 0]);
+    assert_eq!(batch.coverage_gaps(), [""; 0]);
 }
 
 #[test]
 fn pinned_seeds_with_ends_of_lives_break_no_promise() {
-    run_all(1..16, Plan::with_ends);
+    run_all(1..16, Plan::with_lifecycle_faults);
 }
 
 #[test]
 fn floors_get_their_time_for_a_parked_write_that_is_done_after_the_last_fault() {
-    run_all(260..261, Plan::with_ends);
+    run_all(260..261, Plan::with_lifecycle_faults);
 }
 
 #[test]
 fn writes_that_only_a_forgotten_node_has_are_noted_as_missing_in_time() {
-    run_all(36_401_896..36_401_897, Plan::with_ends);
+    run_all(36_401_896..36_401_897, Plan::with_lifecycle_faults);
 }
 
 #[test]
 fn a_node_gets_back_into_all_views_though_only_swim_knew_a_later_life_of_it() {
     for seed in [36_701_148, 36_900_288] {
-        run_all(seed..seed + 1, Plan::with_ends);
+        run_all(seed..seed + 1, Plan::with_lifecycle_faults);
     }
 }
 
@@ -89,7 +89,7 @@ fn replicas_converge_after_a_node_with_a_fast_clock_has_forgotten_all_others() {
 
 #[test]
 fn fresh_seeds_break_no_promise() {
-    let (began, mut batch) = (Instant::now(), Batch::default());
+    let (began, mut batch) = (Instant::now(), BatchSummary::default());
     let mut seed = fresh_seed();
     println!("fresh seeds from {seed}");
     while began.elapsed() < FRESH {

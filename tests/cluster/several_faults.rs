@@ -41,7 +41,7 @@ async fn restart_together(cluster: &mut Cluster, nodes: &[usize]) {
 
 async fn forget(cluster: &Cluster, at: usize, nodes: &[usize]) {
     for &whom in nodes {
-        let gateway = cluster.nodes[at].gateway();
+        let gateway = cluster.nodes[at].handle();
         gateway.remove(cluster.addresses[whom], true).await.unwrap();
     }
     settle().await;
@@ -71,7 +71,7 @@ fn forgotten_nodes_bring_back_no_value_that_was_overwritten() {
         settle().await;
         // An operator has removed each of them. The larger side is taken back first.
         for address in &cluster.addresses {
-            cluster.nodes[0].gateway().add(*address).await.unwrap();
+            cluster.nodes[0].handle().add(*address).await.unwrap();
         }
         settle().await;
         expect(&cluster, ALL, &all_keys(), &writer, Told::Value(2)).await;
@@ -225,7 +225,7 @@ fn no_key_reads_as_absent_while_the_map_of_nodes_that_restarted_beyond_a_cut_tak
             }
             sleep(Duration::from_millis(100)).await;
         }
-        assert_eq!(cluster.nodes[5].gateway().topology().map.count(), 1);
+        assert_eq!(cluster.nodes[5].handle().topology().map.shard_count(), 1);
         expect(&cluster, ALL, &all_keys(), &clients, Told::Value(1)).await;
     });
 }
@@ -269,7 +269,7 @@ fn a_write_that_one_survivor_has_reaches_all_new_keepers() {
             run(async move {
                 let (mut cluster, _) = with_keys(2).await;
                 let keys = keys_of(&cluster, 0);
-                let gateway = cluster.nodes[1].gateway().clone();
+                let gateway = cluster.nodes[1].handle().clone();
                 actix_rt::spawn(async move { gateway.reshard(3).await });
                 cluster
                     .network

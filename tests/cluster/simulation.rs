@@ -11,8 +11,8 @@ use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::Value;
 use causet::core::id::{Address, Key};
 use causet::core::wire::{KvsMethod, KvsRequest};
-use causet::messages::causality::{Change, DigestReport, Operation, Outcome};
-use causet::node::{Node, World};
+use causet::messages::causality::{ClientOutcome, ClientWrite, DigestReport, Operation};
+use causet::node::{Environment, Node};
 use causet::sim::clock::SkewedClock;
 use causet::sim::network::Network;
 use tokio::time::Instant;
@@ -92,11 +92,11 @@ impl Cluster {
         let address = self.addresses[at];
         let node = Rc::new(Node::start(
             &self.settings[at],
-            World {
+            Environment {
                 transport: self.network.transport(address),
-                wall: Arc::new(self.clocks[at].clone()),
+                wall_clock: Arc::new(self.clocks[at].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
-                kept: None,
+                recovered: None,
             },
         ));
         self.network.attach(address, node.clone());
@@ -120,8 +120,8 @@ impl Cluster {
     /// From now on nothing passes between these two, in both directions.
     pub(crate) fn part(&self, one: usize, other: usize) {
         let (one, other) = (self.addresses[one], self.addresses[other]);
-        self.network.cut(one, other);
-        self.network.cut(other, one);
+        self.network.block(one, other);
+        self.network.block(other, one);
     }
 
     /// Ends a node with its memory.
@@ -150,20 +150,20 @@ impl Cluster {
 
     /// The status and the body of a node's answer.
     pub(crate) async fn answer(&self, at: usize, request: KvsRequest) -> (u16, serde_json::Value) {
-        let answer = self.nodes[at].forwarder().kvs(request).await;
+        let answer = self.nodes[at].router().kvs(request).await;
         (answer.status, serde_json::from_slice(&answer.body).unwrap())
     }
 
     /// How many answers of other members, of this kind, the node has got to what it passed on.
     pub(crate) fn forwards(&self, at: usize, outcome: &str) -> u64 {
-        let metrics = self.nodes[at].gateway().metrics_text();
+        let metrics = self.nodes[at].handle().metrics_text();
         let name = format!("causet_forwards_total{{outcome=\"{outcome}\"}} ");
         let mut counts = metrics.lines().filter_map(|line| line.strip_prefix(&name));
         counts.next().map_or(0, |count| count.parse().unwrap())
     }
 
-    async fn operate(&self, at: usize, operation: Operation, seen: &Metadata) -> Outcome {
-        let gateway = self.nodes[at].gateway().clone();
+    async fn operate(&self, at: usize, operation: Operation, seen: &Metadata) -> ClientOutcome {
+        let gateway = self.nodes[at].handle().clone();
         let answer = gateway.client(operation, seen.clone(), None).await;
         answer.expect("the node runs").outcome
     }
@@ -171,13 +171,13 @@ impl Cluster {
     /// Writes, as soon as the node takes it, and notes it in `seen`.
     pub(crate) async fn put(&self, at: usize, key: &str, value: &str, seen: &mut Metadata) {
         let value = Value::new(&format!("{value:?}")).unwrap();
-        let operation = Operation::Change(Change::put(Key::new(key).unwrap(), value));
+        let operation = Operation::Write(ClientWrite::put(Key::new(key).unwrap(), value));
         loop {
             match self.operate(at, operation.clone(), seen).await {
-                Outcome::Created(made) | Outcome::Replaced(made) => {
+                ClientOutcome::Created(made) | ClientOutcome::Replaced(made) => {
                     return seen.observe(&made);
                 }
-                Outcome::Refused(_) => tokio::time::sleep(Duration::from_millis(10)).await,
+                ClientOutcome::Refused(_) => tokio::time::sleep(Duration::from_millis(10)).await,
                 other => panic!("{other:?}"),
             }
         }
@@ -189,26 +189,26 @@ impl Cluster {
         at: usize,
         key: &str,
         seen: &mut Metadata,
-    ) -> Result<Option<String>, causet::messages::causality::Refusal> {
+    ) -> Result<Option<String>, causet::messages::causality::ClientRefusal> {
         let key = Key::new(key).unwrap();
         match self.operate(at, Operation::Get { key }, seen).await {
-            Outcome::Found(found) => {
+            ClientOutcome::Found(found) => {
                 seen.observe(&found);
                 let value = found.content.value().expect("it is found");
                 Ok(Some(serde_json::from_str(value.json()).unwrap()))
             }
-            Outcome::Absent(_) => Ok(None),
-            Outcome::Refused(refusal) => Err(refusal),
+            ClientOutcome::Absent(_) => Ok(None),
+            ClientOutcome::Refused(refusal) => Err(refusal),
             other => panic!("{other:?}"),
         }
     }
 
     pub(crate) async fn view(&self, at: usize) -> Vec<Address> {
-        self.nodes[at].gateway().view().await.unwrap()
+        self.nodes[at].handle().view().await.unwrap()
     }
 
     pub(crate) async fn digest(&self, at: usize) -> DigestReport {
-        self.nodes[at].gateway().digest().await.unwrap()
+        self.nodes[at].handle().digest().await.unwrap()
     }
 
     /// Whether all nodes have the same winners and the same clock.

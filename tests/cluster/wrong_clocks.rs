@@ -31,7 +31,7 @@ async fn with_expiring_keys() -> Cluster {
 }
 
 fn overruled_seconds(cluster: &Cluster, at: usize) -> i64 {
-    let metrics = cluster.nodes[at].gateway().metrics_text();
+    let metrics = cluster.nodes[at].handle().metrics_text();
     let mut lines = metrics.lines();
     let sample = lines.find_map(|it| it.strip_prefix("causet_clock_overruled_seconds "));
     sample.unwrap().parse().unwrap()

@@ -7,10 +7,10 @@ use crate::world::World;
 use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::{Content, Value};
 use causet::core::id::Key;
-use causet::core::id::writer::Name;
-use causet::core::replication::replica::Subject;
+use causet::core::id::writer::WriteId;
+use causet::core::replication::replica::RequestScope;
 use causet::core::sharding::placement::slot_of;
-use causet::core::wire::Batch;
+use causet::core::wire::WriteBatch;
 
 const KEYS: u32 = 12;
 /// So long after they have met, clusters that ran apart have each other's data.
@@ -55,7 +55,7 @@ impl Seen {
 #[derive(Debug, Clone)]
 pub(crate) struct Made {
     pub(crate) key: Key,
-    pub(crate) name: Name,
+    pub(crate) name: WriteId,
     pub(crate) deletes: bool,
     /// All that its client had seen, and it.
     pub(crate) past: Seen,
@@ -119,8 +119,8 @@ impl World {
             let node = self.nodes[*at].as_ref();
             side.is_none_or(|side| side == self.sides[*at])
                 && node
-                    .and_then(|it| it.replica.range_states().of(slot_of(&key)))
-                    .is_some_and(|it| it.joined)
+                    .and_then(|it| it.replica.range_states().get(slot_of(&key)))
+                    .is_some_and(|it| it.bootstrapped)
         };
         let at = order.into_iter().find(holds);
         let Some(at) = at else {
@@ -140,7 +140,7 @@ impl World {
         let Some(node) = &mut self.nodes[at] else {
             return false;
         };
-        let Ok(admitted) = node.replica.admit(Subject::Key(key), &client.metadata) else {
+        let Ok(admitted) = node.replica.admit(RequestScope::Key(key), &client.metadata) else {
             return false;
         };
         let winner = node.store.get(key).cloned();
@@ -157,16 +157,17 @@ impl World {
         let Some(content) = content else {
             self.judge_read(at, key, winner.as_deref(), (client, told));
             if let Some(version) = &winner {
-                let made = self.writes.iter().find(|it| it.name == version.name);
+                let made = self.writes.iter().find(|it| it.name == version.id);
                 client
                     .seen
                     .merge(&made.expect("somebody has made it").past.clone());
             }
-            client.metadata = admitted.settle(client.metadata.clone(), winner.as_deref());
+            client.metadata =
+                admitted.response_metadata(client.metadata.clone(), winner.as_deref());
             self.judge_lost(&lost, told);
             return true;
         };
-        if !node.replica.has_joined() {
+        if !node.replica.is_bootstrapped() {
             return false;
         }
         let deletes = content.value().is_none();
@@ -178,9 +179,9 @@ impl World {
         };
         let peers = node.cluster.shard_peers(node.own);
         node.store.apply(write.clone());
-        client.metadata = admitted.settle(client.metadata.clone(), Some(&write.version));
-        let batch = Batch {
-            stream: write.name().stream,
+        client.metadata = admitted.response_metadata(client.metadata.clone(), Some(&write.version));
+        let batch = WriteBatch {
+            writer: write.id().writer,
             after,
             writes: vec![write.clone()],
         };
@@ -201,7 +202,7 @@ impl World {
         deletes: bool,
         client: &mut Client,
     ) {
-        let (id, name) = (self.writes.len(), write.name());
+        let (id, name) = (self.writes.len(), write.id());
         let seen = |other: &(usize, &Made)| client.seen.has(other.0) && other.1.name >= name;
         if let Some((other, _)) = self.writes.iter().enumerate().find(seen) {
             self.wrong("stamp below a cause", &format!("write {id} and {other}"));
@@ -225,7 +226,7 @@ impl World {
         self.tell(|| {
             format!(
                 "WRITE {id} n{at} {key} deletes {deletes} {name} {:?}",
-                write.version.past
+                write.version.deps
             )
         });
     }

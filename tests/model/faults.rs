@@ -7,8 +7,8 @@ use rand::seq::SliceRandom;
 use crate::world::{Event, World};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Member;
-use causet::core::membership::cluster::Decision;
-use causet::core::sharding::map::{Made, ShardMap};
+use causet::core::membership::cluster::ForgetDecision;
+use causet::core::sharding::map::{MapOrigin, ShardMap};
 
 /// What may happen in a run.
 #[derive(Debug, Clone, Copy)]
@@ -47,14 +47,14 @@ impl Faults {
         if self.strangers {
             let (one, other) = members.split_at(rng.random_range(1..members.len()));
             let settings =
-                |side: &[Member]| vec![(side.to_vec(), ShardMap::implicit()); side.len()];
+                |side: &[Member]| vec![(side.to_vec(), ShardMap::unsharded()); side.len()];
             return [settings(one), settings(other)].concat();
         }
         let shards = rng.random_range(1..=members.len() / 2);
         let map = if self.shards && rng.random_bool(0.7) {
-            ShardMap::first(members.iter().copied(), shards).unwrap()
+            ShardMap::initial(members.iter().copied(), shards).unwrap()
         } else {
-            ShardMap::implicit()
+            ShardMap::unsharded()
         };
         vec![(members.to_vec(), map); members.len()]
     }
@@ -120,11 +120,12 @@ impl World {
         self.count("strangers met");
         self.tell(|| format!("n{one} is told of n{other}"));
         // Who restarts from now on is told of all.
-        self.told.fill((self.members.clone(), ShardMap::implicit()));
+        self.told
+            .fill((self.members.clone(), ShardMap::unsharded()));
         let theirs = self.members[other];
         if let Some(node) = &mut self.nodes[one] {
             node.cluster
-                .meet(theirs, causet::core::id::writer::Generation::UNKNOWN);
+                .record_generation(theirs, causet::core::id::writer::Generation::UNKNOWN);
         }
     }
 
@@ -136,7 +137,7 @@ impl World {
         let all = self.rng.random_bool(0.4);
         let Some(node) = self.nodes[at]
             .as_mut()
-            .filter(|node| node.replica.has_joined())
+            .filter(|node| node.replica.is_bootstrapped())
         else {
             return;
         };
@@ -153,9 +154,9 @@ impl World {
         down.shuffle(&mut self.rng);
         down.truncate(if by_operator && all { down.len() } else { 1 });
         for member in &down {
-            let decision = Decision {
-                at: Timestamp::at(wall_ms),
-                by: node.own,
+            let decision = ForgetDecision {
+                decided_at: Timestamp::from_ms(wall_ms),
+                decided_by: node.own,
                 by_operator,
             };
             node.cluster.forget(*member, decision);
@@ -174,12 +175,12 @@ impl World {
         };
         let up = node.up(now);
         let shards = self.rng.random_range(1..=(up.len() / 2).max(1));
-        let made = Made {
-            by: node.own,
+        let made = MapOrigin {
+            author: node.own,
             wall_ms,
         };
-        if let Ok(map) = node.cluster.next().dealt_anew(up, shards, made) {
-            node.cluster.take_map(&map);
+        if let Ok(map) = node.cluster.newest_map().resharded(up, shards, made) {
+            node.cluster.merge_map(&map);
             node.note_cluster(now);
             self.count("reshards");
             self.tell(|| format!("n{at} RESHARDS to {shards}: {map:?}"));

@@ -1,11 +1,11 @@
 //! What must be true, by what the model itself knows.
 
-use causet::core::causality::losses::Lost;
+use causet::core::causality::losses::LostWrites;
 use causet::core::causality::range_state::RangeState;
 use causet::core::causality::write::Version;
 use causet::core::id::Key;
-use causet::core::id::writer::Name;
-use causet::core::replication::replica::Subject;
+use causet::core::id::writer::WriteId;
+use causet::core::replication::replica::RequestScope;
 use causet::core::sharding::placement::slot_of;
 
 use crate::clients::{Client, Made, keys};
@@ -14,11 +14,13 @@ use crate::world::World;
 
 fn range_state<'a>(node: &'a Node, key: &Key) -> Option<&'a RangeState> {
     let slot = slot_of(key);
-    node.replica.held().find(|it| it.slots.has(slot))
+    node.replica
+        .held_states()
+        .find(|it| it.slots.contains(slot))
 }
 
 fn covers(node: &Node, write: &Made) -> bool {
-    range_state(node, &write.key).is_some_and(|it| it.covered.clock.covers(&write.name))
+    range_state(node, &write.key).is_some_and(|it| it.coverage.clock.covers(&write.name))
 }
 
 impl World {
@@ -29,7 +31,7 @@ impl World {
         for write in &mut self.writes[first..] {
             let holders = nodes.iter().filter(|node| covers(node, write));
             let holders: Vec<_> = holders.map(|node| node.own).collect();
-            let reaches = |node: &&Node| holders.iter().any(|it| node.cluster.has(*it));
+            let reaches = |node: &&Node| holders.iter().any(|it| node.cluster.is_member(*it));
             write.missing |= holders.is_empty() || !nodes.iter().all(reaches);
             write.lost |= holders.is_empty();
         }
@@ -37,7 +39,7 @@ impl World {
 
     /// True if a node that has applied `write` may hold `found` for its key. An earlier version is
     /// allowed only if it was missing and has undone a later delete.
-    fn may_hold(&self, node: &Node, write: &Made, found: Option<Name>) -> bool {
+    fn may_hold(&self, node: &Node, write: &Made, found: Option<WriteId>) -> bool {
         let mut of_key = self.writes.iter().filter(|it| it.key == write.key);
         let later_delete = |it: &Made| it.deletes && it.name >= write.name && covers(node, it);
         match found {
@@ -58,13 +60,13 @@ impl World {
                 let Some(range_state) = range_state(node, &write.key) else {
                     continue;
                 };
-                let found = node.store.get(&write.key).map(|version| version.name);
+                let found = node.store.get(&write.key).map(|version| version.id);
                 let text = || format!("{} has {found:?} for write {id} {}", node.own, write.name);
-                if range_state.covered.clock.covers(&write.name) {
+                if range_state.coverage.clock.covers(&write.name) {
                     if !self.may_hold(node, write, found) {
                         wrong.push(("covered but not held", text()));
                     }
-                } else if !range_state.covered.awaits(&write.name) && !write.missing {
+                } else if !range_state.coverage.awaits(&write.name) && !write.missing {
                     wrong.push(("not awaited and not held", text()));
                 }
             }
@@ -87,7 +89,7 @@ impl World {
         let Some((id, latest)) = seen.max_by_key(|(_, it)| it.name).filter(|_| !told) else {
             return;
         };
-        let (node, found) = (self.nodes[at].as_ref().unwrap(), found.map(|it| it.name));
+        let (node, found) = (self.nodes[at].as_ref().unwrap(), found.map(|it| it.id));
         if !self.may_hold(node, latest, found) {
             let (since, metadata) = (latest.at, client.metadata.to_json());
             let range_state = range_state(node, key);
@@ -99,13 +101,13 @@ impl World {
     }
 
     /// Counts the reports of lost writes that name a write which was never missing.
-    pub(crate) fn judge_lost(&mut self, lost: &Lost, told: bool) {
+    pub(crate) fn judge_lost(&mut self, lost: &LostWrites, told: bool) {
         if told {
             self.count("told of losses");
         }
         for (stream, (after, upto)) in lost {
-            let is_it = |name: &Name| {
-                name.stream == *stream && name.timestamp > *after && name.timestamp <= *upto
+            let is_it = |name: &WriteId| {
+                name.writer == *stream && name.timestamp > *after && name.timestamp <= *upto
             };
             let mut named = self.writes.iter().filter(|made| is_it(&made.name));
             if named.any(|made| !made.missing) {
@@ -120,8 +122,8 @@ impl World {
         let mut wrong = Vec::new();
         let nodes: Vec<&Node> = self.nodes.iter().flatten().collect();
         for (at, node) in nodes.iter().enumerate() {
-            let map = node.cluster.map().id();
-            if map != nodes[0].cluster.next().id() {
+            let map = node.cluster.active_map().id();
+            if map != nodes[0].cluster.newest_map().id() {
                 wrong.push(("maps differ", format!("n{at} goes by {map}")));
             }
             if !node.cluster.agrees_with(&nodes[0].cluster) {
@@ -133,10 +135,10 @@ impl World {
             let range_states: Vec<_> = node.replica.range_states().iter().collect();
             let is_at_rest = range_states
                 .iter()
-                .all(|it| it.unstable_writes().next().is_none() && it.joined);
+                .all(|it| it.unstable_writes().next().is_none() && it.bootstrapped);
             // A repair whose only source died leaves range states that differ in their clocks.
             let is_united = range_states.windows(2).all(|pair| {
-                let (one, other) = (&pair[0].covered, &pair[1].covered);
+                let (one, other) = (&pair[0].coverage, &pair[1].coverage);
                 one.watermark == other.watermark && one.clock != other.clock
             });
             if !is_united || !is_at_rest || node.replica.pending_merge().is_some() {
@@ -145,7 +147,7 @@ impl World {
                     format!("n{at} {range_states:?} stable {:?}", node.replica.stable()),
                 ));
             }
-            let kept = node.cluster.map().slots_of(node.own);
+            let kept = node.cluster.active_map().slots_of(node.own);
             let (all, of_kept) = (node.store.summary(), node.store.summary_of(&kept));
             if all != of_kept {
                 wrong.push(("leftovers are left", format!("n{at} {all:?} {of_kept:?}")));
@@ -158,10 +160,10 @@ impl World {
             }
             for client in &self.handed_out {
                 let refused = keys().find(|key| {
-                    kept.has(slot_of(key))
+                    kept.contains(slot_of(key))
                         && node
                             .replica
-                            .admit(Subject::Key(key), &client.metadata)
+                            .admit(RequestScope::Key(key), &client.metadata)
                             .is_err()
                 });
                 if let Some(key) = refused {
@@ -175,12 +177,15 @@ impl World {
             }
         }
         for key in keys() {
-            let owners = nodes
-                .iter()
-                .filter(|it| it.cluster.map().slots_of(it.own).has(slot_of(&key)));
+            let owners = nodes.iter().filter(|it| {
+                it.cluster
+                    .active_map()
+                    .slots_of(it.own)
+                    .contains(slot_of(&key))
+            });
             let held: Vec<_> = owners
                 .clone()
-                .map(|it| it.store.get(&key).map(|it| it.name))
+                .map(|it| it.store.get(&key).map(|it| it.id))
                 .collect();
             if held.iter().any(|name| *name != held[0]) {
                 wrong.push(("replicas differ", format!("{key:?}: {held:?}")));

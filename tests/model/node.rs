@@ -7,30 +7,32 @@ use crate::world::SILENCE_MS;
 use causet::core::Millis;
 use causet::core::causality::buffer::BufferLimits;
 use causet::core::id::writer::{Generation, Member};
-use causet::core::membership::cluster::{Cluster, Stranger};
-use causet::core::replication::replica::{RepairOutcome, RepairPlan, Replica, Rules};
+use causet::core::membership::cluster::{ClusterState, NodeIdentity};
+use causet::core::replication::replica::{RepairOutcome, RepairPlan, Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::{PageLimits, Store};
-use causet::core::wire::{Batch, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest, Status};
+use causet::core::wire::{
+    Heartbeat, HeartbeatResponse, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
+};
 
 /// What nodes send each other.
 #[derive(Debug, Clone)]
 pub(crate) enum Message {
     Heartbeat(Arc<Heartbeat>),
-    Answer(HeartbeatAnswer),
-    Push(Batch),
-    Ask(JoinRequest),
-    Page(Generation, u64, JoinAnswer),
+    Answer(HeartbeatResponse),
+    Push(WriteBatch),
+    Ask(RepairRequest),
+    Page(Generation, u64, RepairResponse),
 }
 
 /// To whom, and what.
 pub(crate) type Sent = (Member, Message);
 
-pub(crate) const RULES: Rules = Rules {
+pub(crate) const RULES: ReplicaConfig = ReplicaConfig {
     margin_ms: 60,
     bootstrap_ms: 200,
     silence_ms: SILENCE_MS,
-    answer_ms: 150,
+    repair_timeout_ms: 150,
     max_drift_ms: 60_000,
     clock_page_entries: 4,
     buffer: BufferLimits {
@@ -44,7 +46,7 @@ pub(crate) const RULES: Rules = Rules {
 pub(crate) struct Node {
     pub(crate) own: Member,
     pub(crate) generation: Generation,
-    pub(crate) cluster: Cluster,
+    pub(crate) cluster: ClusterState,
     pub(crate) replica: Replica,
     pub(crate) store: Store,
     /// When the others were last heard.
@@ -62,7 +64,7 @@ impl Node {
         page_bytes: usize,
         now: Millis,
     ) -> Self {
-        let cluster = Cluster::new(own, generation, view, map);
+        let cluster = ClusterState::new(own, generation, view, map);
         let replica = Replica::new(own, generation, Arc::new(cluster.clone()), RULES, now);
         Self {
             own,
@@ -79,7 +81,7 @@ impl Node {
     pub(crate) fn up(&self, now: Millis) -> BTreeSet<Member> {
         let recent = |(_, at): &(&Member, &Millis)| now - **at < SILENCE_MS;
         let up = self.heard.iter().filter(recent).map(|(member, _)| *member);
-        let up = up.filter(|member| self.cluster.has(*member));
+        let up = up.filter(|member| self.cluster.is_member(*member));
         up.chain([self.own]).collect()
     }
 
@@ -93,8 +95,8 @@ impl Node {
             .cluster
             .generation(self.own)
             .max(self.generation)
-            .succeeding(wall_ms, 7);
-        self.cluster.meet(self.own, self.generation);
+            .successor(wall_ms, 7);
+        self.cluster.record_generation(self.own, self.generation);
         self.replica.renew(self.generation);
         self.renewals += 1;
     }
@@ -102,12 +104,12 @@ impl Node {
     pub(crate) fn beat(&mut self, now: Millis, wall_ms: u64) -> Vec<Sent> {
         self.note_cluster(now);
         let wall = self.replica.wall_time(wall_ms, now);
-        let due = self.replica.progress(now, wall);
-        self.store.collect(due.collect);
+        let due = self.replica.tick(now, wall);
+        self.store.collect_tombstones(due.collect_upto);
         self.store.retain_collected(&due.recent_writers);
-        self.store.release(&due.release);
-        if let Some(map) = due.in_force {
-            self.cluster.put_in_force(map);
+        self.store.release(&due.released_slots);
+        if let Some(map) = due.activate_map {
+            self.cluster.activate_map(map);
             self.note_cluster(now);
         }
         let mut sent = self.join(now);
@@ -117,8 +119,11 @@ impl Node {
 
     fn speak(&mut self, now: Millis, wall_ms: u64) -> impl Iterator<Item = Sent> + use<> {
         let wall = self.replica.wall_time(wall_ms, now);
-        let heartbeat = Arc::new(self.replica.heartbeat(Status::Serving, wall));
-        let others = self.cluster.known().filter(|other| *other != self.own);
+        let heartbeat = Arc::new(self.replica.heartbeat(ServingStatus::Serving, wall));
+        let others = self
+            .cluster
+            .known_members()
+            .filter(|other| *other != self.own);
         let others: Vec<Member> = others.collect();
         others
             .into_iter()
@@ -126,18 +131,23 @@ impl Node {
     }
 
     fn join(&mut self, now: Millis) -> Vec<Sent> {
-        let join = self.replica.next_join(now);
+        let join = self.replica.next_repair(now);
         join.into_iter()
             .map(|(whom, request)| (whom, Message::Ask(request)))
             .collect()
     }
 
     /// Merges a peer's membership state, and returns whether the peer's generation is current.
-    fn hear(&mut self, from: Stranger, theirs: &Cluster, (now, wall_ms): (Millis, u64)) -> bool {
+    fn hear(
+        &mut self,
+        from: NodeIdentity,
+        theirs: &ClusterState,
+        (now, wall_ms): (Millis, u64),
+    ) -> bool {
         let known = self.cluster.clone();
-        self.cluster.learn(theirs);
-        self.cluster.meet(from.member, from.generation);
-        if self.cluster.has_ended(self.replica.stranger()) {
+        self.cluster.merge(theirs);
+        self.cluster.record_generation(from.member, from.generation);
+        if self.cluster.has_ended(self.replica.identity()) {
             self.renew(wall_ms);
         }
         if self.cluster != known {
@@ -148,8 +158,8 @@ impl Node {
 
     pub(crate) fn receive(&mut self, message: Message, (now, wall_ms): (Millis, u64)) -> Vec<Sent> {
         let answer = |node: &Self, to: Member| {
-            let answer = HeartbeatAnswer {
-                from: node.replica.stranger(),
+            let answer = HeartbeatResponse {
+                from: node.replica.identity(),
                 cluster: Some(node.replica.cluster().clone()),
             };
             vec![(to, Message::Answer(answer))]
@@ -162,7 +172,7 @@ impl Node {
                     return answer(self, from.member);
                 }
                 self.heard.insert(from.member, now);
-                self.replica.hear(heartbeat, now);
+                self.replica.receive_heartbeat(heartbeat, now);
                 let mut sent = self.join(now);
                 if self.cluster != known {
                     sent.extend(self.speak(now, wall_ms));
@@ -184,11 +194,11 @@ impl Node {
             }
             Message::Ask(request) => {
                 let (to, number) = (request.from, request.number);
-                let answer = match self.replica.asked(request, now) {
+                let answer = match self.replica.plan_repair(request, now) {
                     RepairPlan::ReadPage(asked) => {
-                        let mut page = self.store.page(asked, self.page);
+                        let mut page = self.store.read_page(asked, self.page);
                         page.merge_mark = self.replica.pending_merge().unwrap_or_default();
-                        JoinAnswer::Page(page)
+                        RepairResponse::Page(page)
                     }
                     RepairPlan::Respond(response) => response,
                 };
@@ -198,10 +208,10 @@ impl Node {
                 if to != self.generation {
                     return Vec::new();
                 }
-                let is_answered = !matches!(answer, JoinAnswer::Refused(_));
-                let outcome = self.replica.joined(number, Some(answer), now);
+                let is_answered = !matches!(answer, RepairResponse::Refused(_));
+                let outcome = self.replica.receive_repair(number, Some(answer), now);
                 if let RepairOutcome::Apply(page, released) = outcome {
-                    self.store.take(page);
+                    self.store.apply_page(page);
                     for write in released {
                         self.store.apply(write);
                     }

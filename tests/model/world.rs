@@ -67,7 +67,7 @@ impl World {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let nodes = rng.random_range(3..=6);
         let members: Vec<Member> = (1..=nodes)
-            .map(|n| Member::at(format!("10.0.0.{n}:8090").parse().unwrap()))
+            .map(|n| Member::new(format!("10.0.0.{n}:8090").parse().unwrap()))
             .collect();
         let told = faults.settings(&members, &mut rng);
         let page_bytes = if rng.random_bool(0.5) { 400 } else { 1 << 20 };
@@ -220,7 +220,7 @@ impl World {
         if self.nodes[at].is_some() {
             return;
         }
-        let generation = Generation::starting(self.wall(at), self.rng.next_u64());
+        let generation = Generation::new(self.wall(at), self.rng.next_u64());
         self.tell(|| format!("START n{at} {generation}"));
         let (view, map) = self.told[at].clone();
         let who = (self.members[at], generation);

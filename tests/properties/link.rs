@@ -2,14 +2,14 @@
 //! break time, and for each outage of the peer's present life, only when its settling is over.
 
 use causet::core::Millis;
-use causet::core::replication::link::{Link, LinkRules, Standing};
+use causet::core::replication::link::{Link, LinkRules, LinkState};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use causet::core::id::writer::Generation;
 
 fn generation(n: u64) -> Generation {
-    Generation::starting(1_000 + n, 0)
+    Generation::new(1_000 + n, 0)
 }
 
 const RULES: LinkRules = LinkRules {
@@ -56,7 +56,7 @@ impl Answers {
         gaps.filter(|(last, first)| first - last >= RULES.break_ms)
     }
 
-    fn expected(&self, now: Millis) -> Standing {
+    fn expected(&self, now: Millis) -> LinkState {
         let settles_until = |(last, first): (Millis, Millis)| {
             let outage = first - last;
             let long = outage >= RULES.outage_long_ms;
@@ -67,11 +67,11 @@ impl Answers {
             .last()
             .is_none_or(|last| now - last >= RULES.break_ms);
         if silent {
-            Standing::Broken
+            LinkState::Broken
         } else if self.outages().map(settles_until).any(|until| now < until) {
-            Standing::Settling
+            LinkState::Settling
         } else {
-            Standing::Steady
+            LinkState::Steady
         }
     }
 
@@ -98,33 +98,33 @@ proptest! {
         let (mut now, mut generations) = (0, 0);
         for (gap, happens) in history {
             for at in [now, now + gap / 2, now + gap - 1, now + gap] {
-                let standing = link.standing(at);
+                let standing = link.state(at);
                 prop_assert_eq!(standing, answers.expected(at), "at {} after {:?}", at, &answers);
-                let may_join = link.may_join(at);
+                let may_join = link.may_repair(at);
                 for asked in [0, at / 2, at.saturating_sub(700), at] {
                     let out = answers.out_since(asked, at);
-                    prop_assert_eq!(link.was_out_since(asked, at), out, "asked at {}", asked);
+                    prop_assert_eq!(link.had_long_outage_since(asked, at), out, "asked at {}", asked);
                 }
                 match standing {
-                    Standing::Steady => prop_assert!(may_join),
-                    Standing::Settling => prop_assert!(!may_join || answers.long_on_trial(at)),
-                    Standing::Broken => prop_assert!(!may_join),
+                    LinkState::Steady => prop_assert!(may_join),
+                    LinkState::Settling => prop_assert!(!may_join || answers.long_on_trial(at)),
+                    LinkState::Broken => prop_assert!(!may_join),
                 }
             }
             now += gap;
             match happens {
                 Happens::Answer => {
-                    link.answered(now, generation(generations));
+                    link.record_response(now, generation(generations));
                     answers.0.push(now);
                 }
                 Happens::AnswerReborn => {
                     generations += 1;
-                    link.answered(now, generation(generations));
+                    link.record_response(now, generation(generations));
                     answers.0 = vec![now];
                 }
                 Happens::Reborn => {
                     generations += 1;
-                    link.met(generation(generations));
+                    link.record_generation(generation(generations));
                     answers.0.clear();
                 }
             }
@@ -136,16 +136,16 @@ proptest! {
     #[test]
     fn a_flapping_link_is_joined_over_in_the_end(gaps in vec(500_u64..1_030, 1..30)) {
         let mut link = Link::new(RULES);
-        link.answered(0, generation(0));
+        link.record_response(0, generation(0));
         let (mut now, mut first) = (0, None);
         for gap in gaps {
             now += gap;
-            link.answered(now, generation(0));
+            link.record_response(now, generation(0));
             if gap >= RULES.outage_long_ms {
                 first = Some(now);
             }
             let first = *first.get_or_insert(now);
-            prop_assert_eq!(link.may_join(now), now - first >= RULES.settle_at_most_ms);
+            prop_assert_eq!(link.may_repair(now), now - first >= RULES.settle_at_most_ms);
         }
     }
 }

@@ -6,15 +6,15 @@ use causet::core::causality::buffer::BufferLimits;
 use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::{Content, Value, Version};
 use causet::core::id::timestamp::Timestamp;
-use causet::core::id::writer::{Generation, Name};
+use causet::core::id::writer::{Generation, WriteId};
 use causet::core::id::{Address, Key};
-use causet::core::membership::cluster::Cluster;
+use causet::core::membership::cluster::ClusterState;
 use causet::core::membership::swim::Datagram;
-use causet::core::replication::replica::{Replica, Rules};
+use causet::core::replication::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::{
-    self, Batch, Forward, ForwardAnswer, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest,
-    PushAnswer, RepairQuery, Status,
+    self, ForwardRequest, ForwardResponse, Heartbeat, HeartbeatResponse, PushResponse, RepairQuery,
+    RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
@@ -25,11 +25,11 @@ use serde::de::DeserializeOwned;
 
 use super::merging::{member, stream};
 
-const RULES: Rules = Rules {
+const RULES: ReplicaConfig = ReplicaConfig {
     margin_ms: 2_000,
     bootstrap_ms: 500,
     silence_ms: 750,
-    answer_ms: 2_000,
+    repair_timeout_ms: 2_000,
     max_drift_ms: 60_000,
     clock_page_entries: 100,
     buffer: BufferLimits {
@@ -40,8 +40,8 @@ const RULES: Rules = Rules {
 
 /// A replica that has made some writes, and what it says.
 fn messages() -> Vec<Vec<u8>> {
-    let (own, generation) = (member(0), Generation::starting(1_000, 7));
-    let cluster = Cluster::new(own, generation, &[own, member(1)], ShardMap::implicit());
+    let (own, generation) = (member(0), Generation::new(1_000, 7));
+    let cluster = ClusterState::new(own, generation, &[own, member(1)], ShardMap::unsharded());
     let mut replica = Replica::new(own, generation, Arc::new(cluster), RULES, 0);
     let write = |replica: &mut Replica, n: u64| {
         let key = Key::new(&format!("k{n}")).unwrap();
@@ -51,22 +51,22 @@ fn messages() -> Vec<Vec<u8>> {
     };
     let (first, after) = write(&mut replica, 1);
     let (second, _) = write(&mut replica, 2);
-    let batch = Batch {
-        stream: first.name().stream,
+    let batch = WriteBatch {
+        writer: first.id().writer,
         after,
         writes: vec![first, second],
     };
-    let request = JoinRequest {
-        from: replica.stranger(),
+    let request = RepairRequest {
+        from: replica.identity(),
         number: 1,
         query: RepairQuery::Writes {
-            wants: Vec::new(),
+            ranges: Vec::new(),
             full: false,
         },
     };
     let wall = replica.wall_time(5_000, 0);
     vec![
-        wire::encode(&replica.heartbeat(Status::Serving, wall)),
+        wire::encode(&replica.heartbeat(ServingStatus::Serving, wall)),
         wire::encode(&batch),
         wire::encode(&request),
     ]
@@ -106,14 +106,14 @@ fn passes_on<M: DeserializeOwned + Serialize + PartialEq>(
 
 fn is_read_or_refused(bytes: &[u8]) -> Result<(), TestCaseError> {
     passes_on::<Heartbeat>(bytes)?;
-    passes_on::<HeartbeatAnswer>(bytes)?;
-    passes_on::<PushAnswer>(bytes)?;
-    passes_on::<JoinRequest>(bytes)?;
-    passes_on::<JoinAnswer>(bytes)?;
-    let _ = wire::decode::<Forward>(bytes);
-    let _ = wire::decode::<ForwardAnswer>(bytes);
-    if let Ok(batch) = wire::decode::<Batch>(bytes) {
-        let _ = batch.check();
+    passes_on::<HeartbeatResponse>(bytes)?;
+    passes_on::<PushResponse>(bytes)?;
+    passes_on::<RepairRequest>(bytes)?;
+    passes_on::<RepairResponse>(bytes)?;
+    let _ = wire::decode::<ForwardRequest>(bytes);
+    let _ = wire::decode::<ForwardResponse>(bytes);
+    if let Ok(batch) = wire::decode::<WriteBatch>(bytes) {
+        let _ = batch.validate();
     }
     Ok(())
 }
@@ -133,20 +133,20 @@ proptest! {
     /// Whatever numbers a peer sends, a replica goes on.
     #[test]
     fn no_message_breaks_a_replica(which in 0..2_usize, damage in any_damage()) {
-        let (own, generation) = (member(1), Generation::starting(1_000, 9));
-        let cluster = Cluster::new(own, generation, &[own, member(0)], ShardMap::implicit());
+        let (own, generation) = (member(1), Generation::new(1_000, 9));
+        let cluster = ClusterState::new(own, generation, &[own, member(0)], ShardMap::unsharded());
         let mut replica = Replica::new(own, generation, Arc::new(cluster), RULES, 0);
         let bytes = damaged(messages().swap_remove(which), &damage);
         if let Ok(heartbeat) = wire::decode::<Heartbeat>(&bytes) {
-            replica.hear(Arc::new(heartbeat), 10);
+            replica.receive_heartbeat(Arc::new(heartbeat), 10);
         }
-        if let Some(batch) = wire::decode::<Batch>(&bytes).ok().and_then(|it| it.check().ok()) {
+        if let Some(batch) = wire::decode::<WriteBatch>(&bytes).ok().and_then(|it| it.validate().ok()) {
             replica.deliver(batch);
         }
         for now in [300, 600, 5_000] {
-            replica.next_join(now);
+            replica.next_repair(now);
             let wall = replica.wall_time(5_000 + now, now);
-            replica.progress(now, wall);
+            replica.tick(now, wall);
         }
         let write = replica.write(Key::new("k").unwrap(), Content::Tombstone, &Metadata::default(), 9_000);
         prop_assert!(write.is_some());
@@ -170,8 +170,8 @@ proptest! {
     fn damaged_metadata_is_metadata_or_refused(entries in vec((0..9_u8, 1..99_u64), 1..5), damage in any_damage()) {
         let mut metadata = Metadata::default();
         for (n, ms) in entries {
-            let name = Name { timestamp: Timestamp::at(ms), stream: stream(n) };
-            metadata.observe(&Version { name, past: Arc::default(), content: Content::Tombstone });
+            let name = WriteId { timestamp: Timestamp::from_ms(ms), writer: stream(n) };
+            metadata.observe(&Version { id: name, deps: Arc::default(), content: Content::Tombstone });
         }
         let text = damaged(metadata.to_json().into_bytes(), &damage);
         if let Ok(read) = Metadata::from_json(&String::from_utf8_lossy(&text)) {

@@ -20,7 +20,7 @@ impl Causality {
         if has_merged {
             log::info!("the merge is complete");
             metrics.merges.inc();
-            self.save();
+            self.schedule_persist();
         }
     }
 
@@ -28,16 +28,16 @@ impl Causality {
     pub(super) fn report_differences(&mut self) {
         let (metrics, differing) = (&self.parts.metrics, self.replica.differing_peers());
         let gauge = &metrics.replica_differs;
-        for peer in differing.difference(&self.differing) {
+        for peer in differing.difference(&self.differing_peers) {
             log::error!("{peer} has applied the same writes but holds other values; repairing");
             metrics.digest_mismatches.inc();
             gauge.with_label_values(&[&peer.to_string()]).set(1);
         }
-        for peer in self.differing.difference(differing) {
+        for peer in self.differing_peers.difference(differing) {
             // The series is gone already if the peer has left the cluster.
             let _ = gauge.remove_label_values(&[&peer.to_string()]);
         }
-        self.differing.clone_from(differing);
+        self.differing_peers.clone_from(differing);
     }
 }
 

@@ -4,7 +4,7 @@ use actix::{Context, Handler};
 
 use super::Causality;
 use crate::core::Millis;
-use crate::messages::causality::{Await, Everywhere, ReadStanding};
+use crate::messages::causality::{AwaitCondition, ClusterCondition, ReadMemberProgress};
 use crate::messages::mailbox::{Mail, Reply};
 use crate::metrics::as_gauge;
 
@@ -13,17 +13,19 @@ const WAITERS_MAX: usize = 64;
 
 /// What is waited for, and since when.
 #[derive(Debug, Default)]
-pub(super) struct Waiters(Vec<(Everywhere, Millis, Reply<()>)>);
+pub(super) struct Waiters(Vec<(ClusterCondition, Millis, Reply<()>)>);
 
 impl Causality {
     /// Tells those who wait for what is so by now.
-    pub(super) fn mind_waiters(&mut self) {
+    pub(super) fn answer_waiters(&mut self) {
         let waiting = std::mem::take(&mut self.waiters.0);
         for (what, since, reply) in waiting {
             let is_so = match what {
-                Everywhere::Alive => self.replica.all_up(|heard| heard.at >= since),
-                Everywhere::InForce(map) => self.replica.is_in_force(map),
-                Everywhere::Written => self.replica.is_written_everywhere(),
+                ClusterCondition::AllHeardFrom => {
+                    self.replica.all_up(|heard| heard.received_at >= since)
+                }
+                ClusterCondition::MapActive(map) => self.replica.is_map_active_everywhere(map),
+                ClusterCondition::WritesReplicated => self.replica.is_replicated_everywhere(),
             };
             if is_so {
                 let _ = reply.send(());
@@ -33,10 +35,10 @@ impl Causality {
         }
     }
 
-    pub(super) fn note_map(&self) {
-        let (map, metrics) = (self.replica.cluster().map(), &self.parts.metrics);
+    pub(super) fn update_map_gauges(&self) {
+        let (map, metrics) = (self.replica.cluster().active_map(), &self.parts.metrics);
         metrics.map_epoch.set(as_gauge(map.id().epoch()));
-        metrics.shards.set(i64::from(map.count()));
+        metrics.shards.set(i64::from(map.shard_count()));
         metrics.shard.reset();
         if let Some(shard) = self.replica.shard() {
             let gauge = metrics.shard.with_label_values(&[&shard.to_string()]);
@@ -45,23 +47,26 @@ impl Causality {
     }
 }
 
-impl Handler<Mail<Await>> for Causality {
+impl Handler<Mail<AwaitCondition>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<Await>, _: &mut Context<Self>) {
-        let Await { what, reply } = mail.open();
+    fn handle(&mut self, mail: Mail<AwaitCondition>, _: &mut Context<Self>) {
+        let AwaitCondition {
+            condition: what,
+            reply,
+        } = mail.open();
         self.waiters.0.retain(|(.., reply)| !reply.is_closed());
         if self.waiters.0.len() < WAITERS_MAX {
             self.waiters.0.push((what, self.now(), reply));
         }
-        self.mind_waiters();
+        self.answer_waiters();
     }
 }
 
-impl Handler<Mail<ReadStanding>> for Causality {
+impl Handler<Mail<ReadMemberProgress>> for Causality {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ReadStanding>, _: &mut Context<Self>) {
-        let _ = mail.open().reply.send(self.replica.standing());
+    fn handle(&mut self, mail: Mail<ReadMemberProgress>, _: &mut Context<Self>) {
+        let _ = mail.open().reply.send(self.replica.member_progress());
     }
 }

@@ -2,9 +2,9 @@
 
 use super::Causality;
 use crate::core::causality::metadata::Metadata;
-use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
-use crate::messages::causality::{ClientRequest, Refusal};
+use crate::messages::causality::{ClientRefusal, ClientRequest};
 
 impl Causality {
     pub(super) fn wall_time(&mut self) -> WallTime {
@@ -14,35 +14,35 @@ impl Causality {
     /// Returns the time by which values count as expired for a reader without metadata.
     pub(super) fn expiry_time(&mut self) -> Timestamp {
         match self.wall_time() {
-            wall if wall.support == Support::Pending => Timestamp::ZERO,
+            wall if wall.support == TimeSupport::Pending => Timestamp::ZERO,
             wall => self.replica.time_for(&Metadata::default(), wall),
         }
     }
 
     /// Holds a request back until the wall time is known, which takes at most 500 ms.
     pub(super) fn await_time(&mut self, request: ClientRequest) {
-        if self.awaiting_time.len() >= self.parts.rules.parked_max {
-            return self.refuse(request.reply, Refusal::Overloaded);
+        if self.awaiting_time.len() >= self.parts.config.parked_max {
+            return self.refuse(request.reply, ClientRefusal::Overloaded);
         }
         self.awaiting_time.push(request);
-        self.gauge_parked();
+        self.update_parked_gauge();
     }
 
     pub(super) fn release_awaiting_time(&mut self) {
-        if self.awaiting_time.is_empty() || self.wall_time().support == Support::Pending {
+        if self.awaiting_time.is_empty() || self.wall_time().support == TimeSupport::Pending {
             return;
         }
         for request in std::mem::take(&mut self.awaiting_time) {
             // A client that has disconnected may have written again since.
             if !request.reply.is_closed() {
-                self.take_request(request);
+                self.handle_request(request);
             }
         }
-        self.gauge_parked();
+        self.update_parked_gauge();
     }
 
     /// Shows whether a majority overrules this node's clock.
-    pub(super) fn report_overruling(&self, wall: WallTime) {
+    pub(super) fn report_clock_overruled(&self, wall: WallTime) {
         let ahead_ms = wall.overruled_by_ms();
         let seconds = ahead_ms.signum() * (ahead_ms.abs() / 1_000).max(1);
         let was_overruled = self.parts.metrics.clock_overruled.get() != 0;

@@ -1,33 +1,36 @@
 //! What has happened to the view, for the log.
 
 use crate::core::id::Address;
-use crate::core::membership::view::{Event, ForgetReason, NoRoom};
+use crate::core::membership::view::{ForgetBlocker, ForgetReason, MembershipEvent};
 
-pub(super) fn log(event: Event) {
+pub(super) fn log(event: MembershipEvent) {
     match event {
-        Event::Joined(peer) => log::info!("{peer} joined"),
-        Event::Back(peer) => log::info!("{peer} is back"),
-        Event::Restarted(peer) => log::info!("{peer} is back: it was restarted"),
-        Event::Lost(peer) => log::info!("{peer} lost"),
-        Event::Unanswered(peer) => log::info!("{peer} lost: it never answered"),
-        Event::Added(peer) => log::info!("{peer} added by an operator, awaited"),
-        Event::Removed(peer) => log::info!("{peer} removed by an operator"),
-        Event::Readmitted(peer) => log::info!("{peer} re-admitted"),
-        Event::Forgets(peer, reason) => log_forgets(peer, reason),
-        Event::Forgotten { address, by } => {
+        MembershipEvent::Joined(peer) => log::info!("{peer} joined"),
+        MembershipEvent::Returned(peer) => log::info!("{peer} is back"),
+        MembershipEvent::Restarted(peer) => log::info!("{peer} is back: it was restarted"),
+        MembershipEvent::Lost(peer) => log::info!("{peer} lost"),
+        MembershipEvent::GraceEnded(peer) => log::info!("{peer} lost: it never answered"),
+        MembershipEvent::Added(peer) => log::info!("{peer} added by an operator, awaited"),
+        MembershipEvent::Removed(peer) => log::info!("{peer} removed by an operator"),
+        MembershipEvent::Readmitted(peer) => log::info!("{peer} re-admitted"),
+        MembershipEvent::ForgottenLocally(peer, reason) => log_forgets(peer, reason),
+        MembershipEvent::ForgottenByPeer {
+            address,
+            decided_by: by,
+        } => {
             log::info!("{address} is forgotten: {by} decided so");
         }
-        Event::Renewed => {
+        MembershipEvent::GenerationRenewed => {
             log::warn!(
                 "this node was forgotten or superseded: it takes a later generation and merges its data"
             );
         }
-        Event::NoRoom(why) => log_no_room(why),
-        Event::MapInForce {
+        MembershipEvent::ForgetBlocked(why) => log_no_room(why),
+        MembershipEvent::MapActivated {
             id,
             shards,
-            own,
-            contradicts,
+            own_shard: own,
+            settings_conflict: contradicts,
         } => {
             if contradicts {
                 log::error!(
@@ -42,13 +45,13 @@ pub(super) fn log(event: Event) {
     }
 }
 
-fn log_no_room(why: NoRoom) {
+fn log_no_room(why: ForgetBlocker) {
     let why = match why {
-        NoRoom::NobodyDown => "no member is down; one that is up holds them back",
-        NoRoom::NeverMet(address) => &format!(
+        ForgetBlocker::NoMemberDown => "no member is down; one that is up holds them back",
+        ForgetBlocker::NeverSeen(address) => &format!(
             "{address} belongs to the cluster, but nobody was ever met there; if nobody will come, `causet forget {address}`"
         ),
-        NoRoom::SmallerSide => {
+        ForgetBlocker::Minority => {
             "it may be this side that is cut off: not more than half are up; \
              an operator can decide, by `causet forget`"
         }
@@ -60,7 +63,7 @@ fn log_forgets(address: Address, reason: ForgetReason) {
     let why = match reason {
         ForgetReason::Operator => "an operator decided so",
         ForgetReason::Age => "it has been down for too long",
-        ForgetReason::Room => "too many deletes waited for it",
+        ForgetReason::TombstoneLimit => "too many deletes waited for it",
     };
     log::warn!(
         "{address} is forgotten: {why}; writes that only it has are missing until it returns"

@@ -4,9 +4,9 @@ use std::fmt::Write;
 
 use super::plan::Plan;
 use crate::cli::ask::Standing;
-use crate::core::id::writer::Group;
+use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, ShardId};
-use crate::core::sharding::placement::slot_of_text;
+use crate::core::sharding::placement::slot_of_str;
 
 /// What the conversation is about.
 const KEY: &str = "lunch";
@@ -16,8 +16,8 @@ pub(super) fn text(plan: &Plan, standing: &Standing, pids: &[u32]) -> String {
     let mut text = String::from("\nA causet cluster on this machine:\n");
     let mut owners = Vec::new();
     let count = standing.shard_count;
-    let mut groups = (0..count).filter_map(|shard| Group::new(ShardId(shard), count));
-    let group = groups.find(|group| group.has(slot_of_text(KEY)));
+    let mut groups = (0..count).filter_map(|shard| ShardRange::new(ShardId(shard), count));
+    let group = groups.find(|group| group.contains(slot_of_str(KEY)));
     let shard = group.map(|group| group.shard().to_string());
     for (address, pid) in plan.addresses.iter().zip(pids) {
         let node = standing

@@ -127,7 +127,7 @@ fn command(plan: &Plan, address: Address) -> std::io::Result<Command> {
         }
     }
     if plan.map.is_sharded() {
-        command.args(["--shard-count", &plan.map.count().to_string()]);
+        command.args(["--shard-count", &plan.map.shard_count().to_string()]);
     }
     if let Some(all) = &plan.data_dir {
         let place = plan.addresses.iter().position(|it| *it == address);

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::settings::Text;
 use crate::cli::variables::Variables;
-use crate::config::{Given, Settings, SettingsError, Source, Unit};
+use crate::config::{RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
-use crate::core::sharding::map::{NODES_MIN, ShardMap};
+use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
 /// Settings of replicas that this command has its own options for, or chooses itself.
 const GIVEN: [&str; 6] = [
@@ -34,15 +34,15 @@ const PORTS_TRIED: u16 = 300;
 )]
 pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "NUMBER", value_parser = Text("nodes"), help = "How many replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
-    nodes: Option<Given>,
+    nodes: Option<RawSetting>,
     #[arg(long, value_name = "NUMBER", value_parser = Text("shards"), help = "Into how many shards the keys are divided, each kept by at least two replicas [env: SHARD_COUNT] [default: not sharded]")]
-    shards: Option<Given>,
+    shards: Option<RawSetting>,
     #[arg(long, value_name = "PORT", value_parser = Text("base-port"), help = "Port of the first replica, TCP and UDP; the others have the ports after it [env: CAUSET_BASE_PORT] [default: 8090]")]
-    base_port: Option<Given>,
+    base_port: Option<RawSetting>,
     #[arg(long, value_name = "DIR", value_parser = Text("data-dir"), help = "Directory in which the replicas keep what they have, until this command runs again [env: CAUSET_DATA_DIR] [default: none, all is in memory]")]
-    data_dir: Option<Given>,
+    data_dir: Option<RawSetting>,
     #[arg(long, value_name = "FILTER", value_parser = Text("log"), help = "What the replicas log; see `causet replica --help` [env: CAUSET_LOG]")]
-    log: Option<Given>,
+    log: Option<RawSetting>,
 }
 
 impl ClusterArgs {
@@ -85,19 +85,19 @@ impl ClusterArgs {
     }
 
     /// What the replicas are told of shards, if they can keep so many.
-    fn shard_count(&self, nodes: usize) -> Result<Option<Given>, SettingsError> {
+    fn shard_count(&self, nodes: usize) -> Result<Option<RawSetting>, SettingsError> {
         let Some(given) = &self.shards else {
             return Ok(None);
         };
-        let bounds = 1..=NODES_MAX / NODES_MIN as u64;
+        let bounds = 1..=NODES_MAX / REPLICAS_MIN as u64;
         let shards = given.number(Unit::Count("shards"), &bounds)?;
-        let needed = shards * NODES_MIN as u64;
+        let needed = shards * REPLICAS_MIN as u64;
         if needed > nodes as u64 {
             let problem = format!("shards need two replicas each, and there are {nodes}");
             let expected = format!("--nodes {needed} or more");
-            return Err(given.bad(&given.text, problem, expected));
+            return Err(given.invalid(&given.text, problem, expected));
         }
-        Ok(Some(Given {
+        Ok(Some(RawSetting {
             flag: "shard-count",
             ..given.clone()
         }))
@@ -136,14 +136,14 @@ pub(super) fn directory_name(place: usize) -> String {
 const REPLICA: &str = "replica-";
 
 /// Another directory that somebody has named by mistake stays as it is.
-fn check_data_dir(given: &Given) -> Result<(), SettingsError> {
+fn check_data_dir(given: &RawSetting) -> Result<(), SettingsError> {
     let entries = fs::read_dir(&given.text).into_iter().flatten().flatten();
     let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
     let is_foreign = |name: &String| !name.starts_with(REPLICA) && name != "lost+found";
     names.find(is_foreign).map_or(Ok(()), |found| {
         let problem = format!("has {found:?} in it");
         let expected = "an empty directory, a new one, or one that this command has made";
-        Err(given.bad(&given.text, problem, expected))
+        Err(given.invalid(&given.text, problem, expected))
     })
 }
 
@@ -165,7 +165,7 @@ impl Plan {
             addresses,
             data_dir: None,
             log: args.log.as_ref().map(|given| given.text.clone()),
-            map: ShardMap::implicit(),
+            map: ShardMap::unsharded(),
             is_demo: false,
         };
         let shards = args.shard_count(plan.addresses.len())?;
@@ -195,7 +195,7 @@ impl Plan {
                     .collect(),
                 data_dir: None,
                 log: Some("error".to_owned()),
-                map: ShardMap::implicit(),
+                map: ShardMap::unsharded(),
                 is_demo: true,
             };
             match plan.check_ports() {
@@ -210,10 +210,10 @@ impl Plan {
     fn given_to_replicas(
         &self,
         args: &ClusterArgs,
-        shards: Option<Given>,
+        shards: Option<RawSetting>,
         variables: &Variables,
-    ) -> Vec<Given> {
-        let own = |flag, text: &str| Given::new(flag, Source::Flag(flag), text);
+    ) -> Vec<RawSetting> {
+        let own = |flag, text: &str| RawSetting::new(flag, SettingSource::Flag(flag), text);
         let mut given = vec![
             own("socket-address", &self.addresses[0].to_string()),
             own("view", &self.view()),

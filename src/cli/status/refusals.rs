@@ -14,7 +14,7 @@ fn refusals(metrics: &Metrics, reason: RejectionReason) -> impl Iterator<Item = 
     let series = metrics.raised("causet_peer_refused");
     series.filter_map(move |mut labels| {
         let pair = (labels.remove("peer")?, labels.remove("found")?);
-        (labels.get("reason")? == reason.name()).then_some(pair)
+        (labels.get("reason")? == reason.label()).then_some(pair)
     })
 }
 

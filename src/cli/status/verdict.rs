@@ -9,7 +9,7 @@ use super::found::{Found, Replica, State};
 use super::refusals::{foreign_clusters, misdirected};
 use crate::cli::output::{list, span};
 use crate::core::id::Address;
-use crate::core::sharding::map::NODES_MIN;
+use crate::core::sharding::map::REPLICAS_MIN;
 
 /// Below that PUTs are refused.
 const ROOM_BYTES: u64 = 64 << 20;
@@ -70,7 +70,7 @@ pub(super) fn problems(found: &Found) -> Vec<Problem> {
     {
         let keeps = |replica: &&Replica| replica.shard.as_ref() == Some(&shard);
         // A shard without any owner is already reported as unserved.
-        if (1..NODES_MIN).contains(&found.replicas.iter().filter(keeps).count()) {
+        if (1..REPLICAS_MIN).contains(&found.replicas.iter().filter(keeps).count()) {
             let next = format!("causet add-member {shard} HOST:PORT, or causet reshard");
             add(format!("{shard} has fewer than two replicas"), next);
         }

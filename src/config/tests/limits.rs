@@ -5,7 +5,7 @@ use super::*;
 const MEBIBYTE: u64 = 1 << 20;
 
 /// A replica among so many others, as it is told.
-fn among(peers: usize) -> Vec<Given> {
+fn among(peers: usize) -> Vec<RawSetting> {
     let peers = (0..peers).map(|peer| format!("10.10.1.{}:8090", peer + 1));
     given(&[
         ADDRESS,
@@ -21,9 +21,9 @@ fn where_there_is_memory_for_all_limits_every_default_stays() {
     for peers in [0, 2, 11] {
         let settings = Settings::validated(&among(peers)).unwrap();
         let mut fitted = settings.clone();
-        assert_eq!(fitted.fit_into(16_384 * MEBIBYTE, &[]), []);
+        assert_eq!(fitted.fit_to_memory(16_384 * MEBIBYTE, &[]), []);
         assert_eq!(fitted, settings);
-        assert_eq!(settings.too_large_for(16_384 * MEBIBYTE, &[]), None);
+        assert_eq!(settings.memory_warning(16_384 * MEBIBYTE, &[]), None);
     }
 }
 
@@ -40,9 +40,9 @@ fn in_little_memory_the_default_limits_fit_together() {
         let memory = memory * MEBIBYTE;
         let given = among(peers);
         let mut settings = Settings::validated(&given).unwrap();
-        let lowered = settings.fit_into(memory, &given);
+        let lowered = settings.fit_to_memory(memory, &given);
         assert!(lowered.iter().any(|(flag, _)| *flag == "store-max-bytes"));
-        assert_eq!(settings.too_large_for(memory, &given), None);
+        assert_eq!(settings.memory_warning(memory, &given), None);
         // What was lowered could as well have been given: it holds together.
         let lowered = lowered
             .iter()
@@ -62,9 +62,9 @@ fn a_limit_that_is_given_stays_and_is_named_where_it_does_not_fit() {
     let memory = 256 * MEBIBYTE;
     let given = given(&[ADDRESS, ("CAUSET_STORE_MAX_BYTES", "1073741824")]);
     let mut settings = Settings::validated(&given).unwrap();
-    settings.fit_into(memory, &given);
+    settings.fit_to_memory(memory, &given);
     assert_eq!(settings.limits.store_max_bytes, 1 << 30);
-    let said = settings.too_large_for(memory, &given).unwrap();
+    let said = settings.memory_warning(memory, &given).unwrap();
     assert!(
         said.starts_with("CAUSET_STORE_MAX_BYTES = 1073741824: all limits together may take 28"),
         "{said}"

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Name, Stream};
+use crate::core::id::writer::{WriteId, Writer};
 
 /// How much may wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,20 +20,20 @@ pub struct BufferLimits {
 
 /// A write that has come by a push.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pushed {
+pub struct PushedWrite {
     /// It.
     pub write: Write,
     /// The stamp of the one before it in its stream; zero if there is none.
-    pub after: Timestamp,
+    pub previous_timestamp: Timestamp,
 }
 
-impl Pushed {
+impl PushedWrite {
     /// The write before it.
-    pub fn previous(&self) -> Option<Name> {
-        let stream = self.write.name().stream;
-        (self.after > Timestamp::ZERO).then_some(Name {
-            timestamp: self.after,
-            stream,
+    pub fn previous(&self) -> Option<WriteId> {
+        let stream = self.write.id().writer;
+        (self.previous_timestamp > Timestamp::ZERO).then_some(WriteId {
+            timestamp: self.previous_timestamp,
+            writer: stream,
         })
     }
 }
@@ -41,7 +41,7 @@ impl Pushed {
 /// Writes that wait, by stream.
 #[derive(Debug)]
 pub struct CausalBuffer {
-    waiting: BTreeMap<Stream, VecDeque<Pushed>>,
+    waiting: BTreeMap<Writer, VecDeque<PushedWrite>>,
     writes: usize,
     bytes: usize,
     limits: BufferLimits,
@@ -59,20 +59,20 @@ impl CausalBuffer {
     }
 
     /// Has a write wait. False if there is no room: it is dropped, and a join will bring it.
-    pub fn add(&mut self, pushed: Pushed) -> bool {
+    pub fn add(&mut self, pushed: PushedWrite) -> bool {
         let weight = pushed.write.weight();
         let fits = self.writes < self.limits.writes && self.bytes + weight <= self.limits.bytes;
         if fits {
             self.writes += 1;
             self.bytes += weight;
-            let stream = pushed.write.name().stream;
+            let stream = pushed.write.id().writer;
             self.waiting.entry(stream).or_default().push_back(pushed);
         }
         fits
     }
 
     /// Takes out, of each stream, one write after the other for as long as `is_taken`, and begins anew while any was.
-    pub fn release(&mut self, mut is_taken: impl FnMut(&Pushed) -> bool) {
+    pub fn release(&mut self, mut is_taken: impl FnMut(&PushedWrite) -> bool) {
         let mut before = usize::MAX;
         while self.writes < before && self.writes > 0 {
             before = self.writes;
@@ -87,10 +87,10 @@ impl CausalBuffer {
     }
 
     /// Drops those stamped up to there: they are not taken any more. Returns how many those were.
-    pub fn drop_upto(&mut self, promise: Timestamp) -> usize {
+    pub fn discard_upto(&mut self, promise: Timestamp) -> usize {
         let before = self.writes;
         for waiting in self.waiting.values_mut() {
-            let is_late = |pushed: &Pushed| pushed.write.name().timestamp <= promise;
+            let is_late = |pushed: &PushedWrite| pushed.write.id().timestamp <= promise;
             while waiting.front().is_some_and(is_late) {
                 self.writes -= 1;
                 self.bytes -= weight_of(waiting.pop_front());
@@ -111,7 +111,7 @@ impl CausalBuffer {
     }
 }
 
-fn weight_of(pushed: Option<Pushed>) -> usize {
+fn weight_of(pushed: Option<PushedWrite>) -> usize {
     pushed.map_or(0, |pushed| pushed.write.weight())
 }
 
@@ -120,10 +120,10 @@ mod tests {
     use super::*;
     use crate::core::testing::write_after;
 
-    fn pushed(n: u16, ms: u64, after: u64) -> Pushed {
-        Pushed {
+    fn pushed(n: u16, ms: u64, after: u64) -> PushedWrite {
+        PushedWrite {
             write: write_after(n, ms, &[]),
-            after: Timestamp::at(after),
+            previous_timestamp: Timestamp::from_ms(after),
         }
     }
 
@@ -143,7 +143,7 @@ mod tests {
         let mut taken = Vec::new();
         buffer.release(|pushed| {
             // The first stream waits for the second one.
-            let timestamp = pushed.write.name().timestamp.ms();
+            let timestamp = pushed.write.id().timestamp.ms();
             let is_due = timestamp == 4 || taken.contains(&4);
             taken.extend(is_due.then_some(timestamp));
             is_due
@@ -157,7 +157,7 @@ mod tests {
         let mut buffer = buffer(2);
         assert!(buffer.add(pushed(1, 2, 1)) && buffer.add(pushed(1, 5, 2)));
         assert!(!buffer.add(pushed(1, 6, 5)));
-        assert_eq!(buffer.drop_upto(Timestamp::at(4)), 1);
+        assert_eq!(buffer.discard_upto(Timestamp::from_ms(4)), 1);
         assert_eq!(buffer.writes(), 1);
     }
 }

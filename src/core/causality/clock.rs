@@ -6,46 +6,46 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Member, Stream};
+use crate::core::id::writer::{Member, Writer};
 
 /// Of each stream the stamp up to which all of it is covered.
-pub type Clock = UpTo<Stream>;
+pub type Clock = TimestampMap<Writer>;
 
 /// A watermark: for each member, the timestamp up to which none of its writes is awaited.
-pub type Watermark = UpTo<Member>;
+pub type Watermark = TimestampMap<Member>;
 
 /// A stamp for each of some. None is zero; who is not named is at zero.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<(K, Timestamp)>")]
 #[serde(bound(deserialize = "K: Ord + Deserialize<'de>"))]
-pub struct UpTo<K>(Vec<(K, Timestamp)>);
+pub struct TimestampMap<K>(Vec<(K, Timestamp)>);
 
 /// Entries on the wire that are not sorted, or are zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a clock is not sorted, or has an entry at zero")]
-pub struct NotCanonical;
+pub struct NonCanonicalClock;
 
-impl<K: Ord> TryFrom<Vec<(K, Timestamp)>> for UpTo<K> {
-    type Error = NotCanonical;
+impl<K: Ord> TryFrom<Vec<(K, Timestamp)>> for TimestampMap<K> {
+    type Error = NonCanonicalClock;
 
-    fn try_from(entries: Vec<(K, Timestamp)>) -> Result<Self, NotCanonical> {
+    fn try_from(entries: Vec<(K, Timestamp)>) -> Result<Self, NonCanonicalClock> {
         let sorted = entries.is_sorted_by(|a, b| a.0 < b.0);
         let counted = entries
             .iter()
             .all(|(_, timestamp)| *timestamp > Timestamp::ZERO);
         (sorted && counted)
             .then_some(Self(entries))
-            .ok_or(NotCanonical)
+            .ok_or(NonCanonicalClock)
     }
 }
 
-impl<K> Default for UpTo<K> {
+impl<K> Default for TimestampMap<K> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<K: Copy + Ord> UpTo<K> {
+impl<K: Copy + Ord> TimestampMap<K> {
     /// The stamp of this one.
     pub fn get(&self, key: &K) -> Timestamp {
         self.position(key)
@@ -65,22 +65,22 @@ impl<K: Copy + Ord> UpTo<K> {
 
     /// The higher stamp of each.
     pub fn merge(&mut self, other: &Self) {
-        if !self.reaches(other) {
-            *self = self.zipped(other, Timestamp::max);
+        if !self.dominates(other) {
+            *self = self.combine(other, Timestamp::max);
         }
     }
 
     /// The lower stamp of each.
     #[must_use]
-    pub fn common(&self, other: &Self) -> Self {
+    pub fn meet(&self, other: &Self) -> Self {
         if self == other {
             return self.clone();
         }
-        self.zipped(other, Timestamp::min)
+        self.combine(other, Timestamp::min)
     }
 
     /// In one pass over both.
-    fn zipped(&self, other: &Self, choose: fn(Timestamp, Timestamp) -> Timestamp) -> Self {
+    fn combine(&self, other: &Self, choose: fn(Timestamp, Timestamp) -> Timestamp) -> Self {
         let mut zipped = Vec::with_capacity(self.0.len().max(other.0.len()));
         let (mut ours, mut theirs) = (self.0.iter().peekable(), other.0.iter().peekable());
         loop {
@@ -100,7 +100,7 @@ impl<K: Copy + Ord> UpTo<K> {
     }
 
     /// Whether each is as high here as there.
-    pub fn reaches(&self, other: &Self) -> bool {
+    pub fn dominates(&self, other: &Self) -> bool {
         self.0 == other.0
             || other
                 .0
@@ -145,7 +145,7 @@ impl<K: Copy + Ord> UpTo<K> {
     }
 }
 
-impl<K: Copy + Ord> FromIterator<(K, Timestamp)> for UpTo<K> {
+impl<K: Copy + Ord> FromIterator<(K, Timestamp)> for TimestampMap<K> {
     fn from_iter<I: IntoIterator<Item = (K, Timestamp)>>(entries: I) -> Self {
         let mut up_to = Self::default();
         for (key, timestamp) in entries {

@@ -11,28 +11,28 @@ use serde::{Deserialize, Deserializer};
 
 /// A number from 0 on; one beyond the largest `u64` counts as that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Whole(pub u64);
+pub struct JsonInteger(pub u64);
 
-impl<'de> Deserialize<'de> for Whole {
+impl<'de> Deserialize<'de> for JsonInteger {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(WholeVisitor)
+        deserializer.deserialize_any(IntegerVisitor)
     }
 }
 
-struct WholeVisitor;
+struct IntegerVisitor;
 
-impl Visitor<'_> for WholeVisitor {
-    type Value = Whole;
+impl Visitor<'_> for IntegerVisitor {
+    type Value = JsonInteger;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a whole number from 0 on")
     }
 
-    fn visit_u64<E>(self, number: u64) -> Result<Whole, E> {
-        Ok(Whole(number))
+    fn visit_u64<E>(self, number: u64) -> Result<JsonInteger, E> {
+        Ok(JsonInteger(number))
     }
 
-    fn visit_f64<E: Error>(self, number: f64) -> Result<Whole, E> {
+    fn visit_f64<E: Error>(self, number: f64) -> Result<JsonInteger, E> {
         if number < 0.0 || number.fract() != 0.0 {
             return Err(E::invalid_value(Unexpected::Float(number), &self));
         }
@@ -41,11 +41,11 @@ impl Visitor<'_> for WholeVisitor {
             clippy::cast_sign_loss,
             reason = "it is whole and not negative; what is too large becomes the largest"
         )]
-        Ok(Whole(number as u64))
+        Ok(JsonInteger(number as u64))
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<Whole, E> {
-        let number = text.parse().map(Whole);
+    fn visit_str<E: Error>(self, text: &str) -> Result<JsonInteger, E> {
+        let number = text.parse().map(JsonInteger);
         number.map_err(|_| E::invalid_value(Unexpected::Str(text), &self))
     }
 }
@@ -56,7 +56,7 @@ mod tests {
 
     fn read(json: &str) -> Option<u64> {
         let read = serde_json::from_str(json);
-        read.ok().map(|Whole(number)| number)
+        read.ok().map(|JsonInteger(number)| number)
     }
 
     #[test]

@@ -9,18 +9,18 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Stream;
+use crate::core::id::writer::Writer;
 
 /// Writes that are lost, by writer: after which timestamp, up to which.
-pub type Lost = BTreeMap<Stream, (Timestamp, Timestamp)>;
+pub type LostWrites = BTreeMap<Writer, (Timestamp, Timestamp)>;
 
 /// The JSON form, as in `"lost"`: by writer the first and the last timestamp that is lost. `*`
 /// stands for all writers up to `base`.
-pub fn lost_to_json(lost: &Lost, base: Option<Timestamp>) -> String {
+pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
     let base = base.map(|base| format!(r#""*":[0,{base}]"#));
     let lost = lost.iter().map(|(stream, (after, upto))| {
         let first = after.next();
-        format!(r#""{}":[{first},{upto}]"#, stream.writer())
+        format!(r#""{}":[{first},{upto}]"#, stream.label())
     });
     format!(
         "{{{}}}",
@@ -40,7 +40,7 @@ pub struct HistoryBounds {
 
 impl HistoryBounds {
     /// True if a client's `base` was issued before the slots started empty.
-    pub fn has_lost(self, base: Timestamp) -> bool {
+    pub fn is_base_lost(self, base: Timestamp) -> bool {
         base > Timestamp::ZERO && base <= self.origin
     }
 
@@ -66,25 +66,25 @@ mod tests {
 
     fn since(ms: u64) -> HistoryBounds {
         HistoryBounds {
-            origin: Timestamp::at(ms),
+            origin: Timestamp::from_ms(ms),
             ..HistoryBounds::default()
         }
     }
 
     #[test]
     fn a_base_from_before_an_empty_start_is_lost_until_older_data_returns() {
-        let (mut history, base) = (since(900), Timestamp::at(500));
-        assert!(history.has_lost(base) && !history.has_lost(Timestamp::ZERO));
+        let (mut history, base) = (since(900), Timestamp::from_ms(500));
+        assert!(history.is_base_lost(base) && !history.is_base_lost(Timestamp::ZERO));
         history.merge(HistoryBounds::default());
-        assert!(history.has_lost(base), "an empty replica adds nothing");
+        assert!(history.is_base_lost(base), "an empty replica adds nothing");
         history.merge(since(100));
-        assert!(!history.has_lost(base));
+        assert!(!history.is_base_lost(base));
     }
 
     #[test]
     fn the_history_of_other_slots_does_not_hide_a_loss() {
         let mut history = since(100);
         history.unite(since(900));
-        assert!(history.has_lost(Timestamp::at(500)));
+        assert!(history.is_base_lost(Timestamp::from_ms(500)));
     }
 }

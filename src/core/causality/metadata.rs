@@ -23,11 +23,11 @@ use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::core::causality::clock::{Clock, Watermark};
-use crate::core::causality::json_integer::Whole;
-use crate::core::causality::write::{Past, Version, fingerprint};
+use crate::core::causality::json_integer::JsonInteger;
+use crate::core::causality::write::{Dependencies, Version, fingerprint};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Group, Name, Stream};
+use crate::core::id::writer::{ShardRange, WriteId, Writer};
 
 /// What a client has observed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,20 +35,20 @@ pub struct Metadata {
     /// The largest stamp of all that was observed.
     pub timestamp: Timestamp,
     /// The writes observed. Shared with the versions written with it.
-    pub past: Arc<Past>,
+    pub deps: Arc<Dependencies>,
     /// Which write of which key it came with, by [`reading`]; 0 if it was none.
-    pub read: u64,
+    pub read_token: u64,
 }
 
 /// Stands for what a key had: a write that made it, or nothing. Of 53 bits, and not 0.
-pub fn reading(key: &Key, found: Option<Name>) -> u64 {
+pub fn read_token(key: &Key, found: Option<WriteId>) -> u64 {
     (fingerprint(key, found) >> 11).max(1)
 }
 
 /// Metadata that is not of the form above; the request that brought it changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Malformed(String);
+pub struct MalformedMetadata(String);
 
 impl Metadata {
     /// Entries that metadata may have: far more than there are lives to name, and few enough to be merged at once.
@@ -58,12 +58,12 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Malformed`] says what is wrong with it.
-    pub fn from_json(text: &str) -> Result<Self, Malformed> {
+    pub fn from_json(text: &str) -> Result<Self, MalformedMetadata> {
         match text.trim_matches([' ', '\t', '\n', '\r']) {
             "null" | "\"null\"" | "\"\"" | "" => Ok(Self::default()),
             json => {
                 let form: Form =
-                    serde_json::from_str(json).map_err(|e| Malformed(e.to_string()))?;
+                    serde_json::from_str(json).map_err(|e| MalformedMetadata(e.to_string()))?;
                 form.check()
             }
         }
@@ -72,14 +72,14 @@ impl Metadata {
     /// The JSON form, on one line.
     pub fn to_json(&self) -> String {
         let (mut json, mut digits) = (String::with_capacity(160), itoa::Buffer::new());
-        json.extend([r#"{"stamp":"#, digits.format(self.timestamp.number())]);
-        for (name, number) in [("base", self.past.base.number()), ("read", self.read)] {
+        json.extend([r#"{"stamp":"#, digits.format(self.timestamp.as_u64())]);
+        for (name, number) in [("base", self.deps.base.as_u64()), ("read", self.read_token)] {
             if number != 0 {
                 json.extend([",\"", name, "\":", digits.format(number)]);
             }
         }
         json.push_str(r#","clocks":"#);
-        push_clock(&mut json, &self.past.clock);
+        push_clock(&mut json, &self.deps.clock);
         json.push('}');
         json
     }
@@ -87,30 +87,29 @@ impl Metadata {
     /// Takes over all that `other` has observed.
     pub fn merge(&mut self, other: &Self) {
         self.timestamp = self.timestamp.max(other.timestamp);
-        Arc::make_mut(&mut self.past).merge(&other.past);
+        Arc::make_mut(&mut self.deps).merge(&other.deps);
     }
 
     /// Takes note that `version` was read or written: of it and of all that it depends on.
     pub fn observe(&mut self, version: &Version) {
-        self.timestamp = self.timestamp.max(version.name.timestamp);
-        let past = Arc::make_mut(&mut self.past);
-        past.merge(&version.past);
-        past.clock
-            .raise(version.name.stream, version.name.timestamp);
+        self.timestamp = self.timestamp.max(version.id.timestamp);
+        let past = Arc::make_mut(&mut self.deps);
+        past.merge(&version.deps);
+        past.clock.raise(version.id.writer, version.id.timestamp);
     }
 
     /// Leaves out what every node has: everything up to `stable`, and what is `lost`.
-    pub fn settle(&mut self, stable: &Watermark, lost: impl Fn(&Stream, Timestamp) -> bool) {
-        let leaves = |stream: &Stream, timestamp| {
+    pub fn prune(&mut self, stable: &Watermark, lost: impl Fn(&Writer, Timestamp) -> bool) {
+        let leaves = |stream: &Writer, timestamp| {
             timestamp <= stable.get(&stream.member) || lost(stream, timestamp)
         };
         if self
-            .past
+            .deps
             .clock
             .iter()
             .any(|(stream, timestamp)| leaves(&stream, timestamp))
         {
-            let past = Arc::make_mut(&mut self.past);
+            let past = Arc::make_mut(&mut self.deps);
             past.clock
                 .retain(|stream, timestamp| !leaves(stream, timestamp));
             past.base = past.base.max(stable.highest());
@@ -119,7 +118,7 @@ impl Metadata {
 }
 
 /// The JSON form of what is missing: a clock as in metadata, and `*` for all who had written up to the base.
-pub fn past_to_json(past: &Past) -> String {
+pub fn deps_to_json(past: &Dependencies) -> String {
     if past.base > Timestamp::ZERO {
         return format!(r#"{{"*":{{"*":{}}}}}"#, past.base);
     }
@@ -135,14 +134,14 @@ fn push_clock(json: &mut String, clock: &Clock) {
     let mut group = None;
     json.push('{');
     for (stream, timestamp) in clock.iter() {
-        if group == Some(stream.group) {
+        if group == Some(stream.range) {
             json.push(',');
         } else {
             let end = if group.is_none() { "" } else { "}," };
-            write!(json, r#"{end}"{}":{{"#, stream.group).expect(infallible);
-            group = Some(stream.group);
+            write!(json, r#"{end}"{}":{{"#, stream.range).expect(infallible);
+            group = Some(stream.range);
         }
-        write!(json, r#""{}":{timestamp}"#, stream.writer()).expect(infallible);
+        write!(json, r#""{}":{timestamp}"#, stream.label()).expect(infallible);
     }
     json.push_str(if group.is_none() { "}" } else { "}}" });
 }
@@ -151,15 +150,15 @@ fn push_clock(json: &mut String, clock: &Clock) {
 #[derive(Default)]
 struct Form {
     timestamp: Option<Observed>,
-    base: Option<Whole>,
-    clocks: Option<Pairs<Pairs<Whole>>>,
-    read: Option<Whole>,
+    base: Option<JsonInteger>,
+    clocks: Option<Pairs<Pairs<JsonInteger>>>,
+    read: Option<JsonInteger>,
 }
 
 /// The largest stamp: a number, or milliseconds and a count.
 enum Observed {
-    Timestamp(Whole),
-    Older(Whole, Whole),
+    Timestamp(JsonInteger),
+    Older(JsonInteger, JsonInteger),
 }
 
 /// The name of one of the members.
@@ -183,34 +182,36 @@ impl<V> Default for Pairs<V> {
 }
 
 impl Form {
-    fn check(self) -> Result<Metadata, Malformed> {
+    fn check(self) -> Result<Metadata, MalformedMetadata> {
         let mut groups = self.clocks.unwrap_or_default().0;
         // Of these nothing was observed.
         groups.retain(|(_, clock)| !clock.0.is_empty());
         let entries: usize = groups.iter().map(|(_, clock)| clock.0.len()).sum();
         if entries > Metadata::ENTRIES_MAX {
-            return Err(Malformed(format!("{entries} entries are too many")));
+            return Err(MalformedMetadata(format!("{entries} entries are too many")));
         }
         let timestamp = match self.timestamp {
             None => Timestamp::ZERO,
-            Some(Observed::Timestamp(Whole(number))) => timestamp_of(number)?,
-            Some(Observed::Older(Whole(ms), Whole(count))) => {
-                let timestamp = Timestamp::at(ms).number() + count.min(1_023);
+            Some(Observed::Timestamp(JsonInteger(number))) => timestamp_of(number)?,
+            Some(Observed::Older(JsonInteger(ms), JsonInteger(count))) => {
+                let timestamp = Timestamp::from_ms(ms).as_u64() + count.min(1_023);
                 return Ok(from_before(timestamp_of(timestamp)?, groups.is_empty()));
             }
         };
         if timestamp == Timestamp::ZERO && !groups.is_empty() {
-            return Err(Malformed("clocks without a stamp".to_owned()));
+            return Err(MalformedMetadata("clocks without a stamp".to_owned()));
         }
         let base = self
             .base
-            .map_or(Ok(Timestamp::ZERO), |Whole(number)| timestamp_of(number))?;
+            .map_or(Ok(Timestamp::ZERO), |JsonInteger(number)| {
+                timestamp_of(number)
+            })?;
         // Not collected, which would leave room for more: a version that is written with it keeps it for as long as it lasts.
         let mut clock = Vec::with_capacity(entries);
         for (group, streams) in groups {
-            let group: Group = group.parse().map_err(malformed)?;
-            for (writer, Whole(number)) in streams.0 {
-                let stream = Stream::parse(group, &writer).map_err(malformed)?;
+            let group: ShardRange = group.parse().map_err(malformed)?;
+            for (writer, JsonInteger(number)) in streams.0 {
+                let stream = Writer::parse(group, &writer).map_err(malformed)?;
                 clock.push((stream, timestamp_of(number)?));
             }
         }
@@ -218,12 +219,12 @@ impl Form {
         let clock = Clock::try_from(clock).map_err(malformed)?;
         // A write is checked for skew by this stamp, which so stands for the entries of other shards too.
         let timestamp = timestamp.max(clock.highest());
-        let past = Arc::new(Past { base, clock });
-        let read = self.read.map_or(0, |Whole(number)| number);
+        let past = Arc::new(Dependencies { base, clock });
+        let read = self.read.map_or(0, |JsonInteger(number)| number);
         Ok(Metadata {
             timestamp,
-            past,
-            read,
+            deps: past,
+            read_token: read,
         })
     }
 }
@@ -232,20 +233,20 @@ impl Form {
 fn from_before(timestamp: Timestamp, nothing: bool) -> Metadata {
     let base = if nothing { Timestamp::ZERO } else { timestamp };
     let clock = Clock::default();
-    let past = Arc::new(Past { base, clock });
+    let past = Arc::new(Dependencies { base, clock });
     Metadata {
         timestamp,
-        past,
-        read: 0,
+        deps: past,
+        read_token: 0,
     }
 }
 
-fn timestamp_of(number: u64) -> Result<Timestamp, Malformed> {
+fn timestamp_of(number: u64) -> Result<Timestamp, MalformedMetadata> {
     Timestamp::try_from(number).map_err(malformed)
 }
 
-fn malformed(error: impl fmt::Display) -> Malformed {
-    Malformed(error.to_string())
+fn malformed(error: impl fmt::Display) -> MalformedMetadata {
+    MalformedMetadata(error.to_string())
 }
 
 impl<'de> Deserialize<'de> for Form {
@@ -330,8 +331,8 @@ impl<'de> Deserialize<'de> for Observed {
         #[derive(Deserialize)]
         #[serde(untagged)]
         enum Either {
-            Timestamp(Whole),
-            Older(Whole, Whole),
+            Timestamp(JsonInteger),
+            Older(JsonInteger, JsonInteger),
         }
         Ok(match Either::deserialize(deserializer)? {
             Either::Timestamp(number) => Self::Timestamp(number),
@@ -343,13 +344,13 @@ impl<'de> Deserialize<'de> for Observed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{name, write_after};
+    use crate::core::testing::{write_after, write_id};
 
     fn observed() -> Metadata {
         let mut metadata = Metadata::default();
-        metadata.observe(&write_after(10, 3, &[name(9, 1)]).version);
-        Arc::make_mut(&mut metadata.past).base = Timestamp::at(1);
-        metadata.read = 7;
+        metadata.observe(&write_after(10, 3, &[write_id(9, 1)]).version);
+        Arc::make_mut(&mut metadata.deps).base = Timestamp::from_ms(1);
+        metadata.read_token = 7;
         metadata
     }
 
@@ -383,8 +384,8 @@ mod tests {
         let json = r#"{"stamp":[1790000000000,2],"clocks":{"0/s0":{"10.10.0.2:8090@1a2b3c":7}}}"#;
         let metadata = Metadata::from_json(json).unwrap();
         assert_eq!(metadata.timestamp.ms(), 1_790_000_000_000);
-        assert_eq!(metadata.past.base, metadata.timestamp);
-        assert!(metadata.past.clock.is_empty());
+        assert_eq!(metadata.deps.base, metadata.timestamp);
+        assert!(metadata.deps.clock.is_empty());
     }
 
     #[test]

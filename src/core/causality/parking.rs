@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Stream;
+use crate::core::id::writer::Writer;
 
 /// What a request waits for: that a stream is covered up to there, or, without one, everything.
-pub type Awaited = (Option<Stream>, Timestamp);
+pub type AwaitedWrite = (Option<Writer>, Timestamp);
 
 /// Parked requests of type `T`.
 #[derive(Debug)]
 pub struct ParkingLot<T> {
     parked: BTreeMap<u64, Parked<T>>,
-    by_awaited: BTreeSet<(Awaited, u64)>,
+    by_awaited: BTreeSet<(AwaitedWrite, u64)>,
     by_deadline: BTreeSet<(Millis, u64)>,
     next_ticket: u64,
     limit: usize,
@@ -24,7 +24,7 @@ pub struct ParkingLot<T> {
 
 #[derive(Debug)]
 struct Parked<T> {
-    awaited: Awaited,
+    awaited: AwaitedWrite,
     deadline: Millis,
     request: T,
 }
@@ -45,7 +45,7 @@ impl<T> ParkingLot<T> {
     ///
     /// # Errors
     /// Gives the request back when the lot is full.
-    pub fn park(&mut self, request: T, awaited: Awaited, deadline: Millis) -> Result<(), T> {
+    pub fn park(&mut self, request: T, awaited: AwaitedWrite, deadline: Millis) -> Result<(), T> {
         if self.is_full() {
             return Err(request);
         }
@@ -64,7 +64,7 @@ impl<T> ParkingLot<T> {
 
     /// Takes out the requests whose awaited write has come, in the order they were parked. Of those that wait for one stream, the later ones
     /// are not looked at while the first one has to wait.
-    pub fn release(&mut self, has_come: impl Fn(&T, &Awaited) -> bool) -> Vec<T> {
+    pub fn release(&mut self, has_come: impl Fn(&T, &AwaitedWrite) -> bool) -> Vec<T> {
         let mut released = Vec::new();
         let mut next = self.by_awaited.first().copied();
         while let Some((awaited, ticket)) = next {
@@ -137,20 +137,20 @@ impl<T> ParkingLot<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::stream;
+    use crate::core::testing::writer;
 
     fn lot(awaited: &[(u16, u64)]) -> ParkingLot<usize> {
         let mut lot = ParkingLot::new(awaited.len());
         for (request, (of, ms)) in awaited.iter().enumerate() {
-            let awaited = (Some(stream(*of)), Timestamp::at(*ms));
+            let awaited = (Some(writer(*of)), Timestamp::from_ms(*ms));
             lot.park(request, awaited, 100 + request as u64).unwrap();
         }
         lot
     }
 
-    fn upto(of: u16, ms: u64) -> impl Fn(&usize, &Awaited) -> bool {
+    fn upto(of: u16, ms: u64) -> impl Fn(&usize, &AwaitedWrite) -> bool {
         move |_, (stream_of, timestamp)| {
-            *stream_of == Some(stream(of)) && *timestamp <= Timestamp::at(ms)
+            *stream_of == Some(writer(of)) && *timestamp <= Timestamp::from_ms(ms)
         }
     }
 
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn a_full_lot_gives_the_request_back_and_who_has_gone_makes_room() {
         let mut lot = lot(&[(1, 1), (1, 1)]);
-        let awaited = (None, Timestamp::at(1));
+        let awaited = (None, Timestamp::from_ms(1));
         assert_eq!(lot.park(7, awaited, 100), Err(7));
         lot.retain(|request| *request != 0);
         assert_eq!(lot.park(7, awaited, 100), Ok(()));

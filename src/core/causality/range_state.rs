@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 use crate::core::causality::clock::Watermark;
 use crate::core::causality::losses::HistoryBounds;
 use crate::core::causality::vector_clock::VectorClock;
-use crate::core::id::writer::Name;
+use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
-use crate::core::sharding::slots::Slots;
+use crate::core::sharding::slots::SlotSet;
 
 /// The vector clock and the watermark of a range state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Covered {
+pub struct Coverage {
     /// The watermark. It does not prove that a write was applied: it also passes writes that are
     /// on a forgotten node or on a disk that is not mounted.
     pub watermark: Watermark,
@@ -22,10 +22,10 @@ pub struct Covered {
     pub clock: VectorClock,
 }
 
-impl Covered {
+impl Coverage {
     /// True if the write was not applied and the watermark has not passed it.
-    pub fn awaits(&self, write: &Name) -> bool {
-        !self.clock.covers(write) && self.watermark.get(&write.stream.member) < write.timestamp
+    pub fn awaits(&self, write: &WriteId) -> bool {
+        !self.clock.covers(write) && self.watermark.get(&write.writer.member) < write.timestamp
     }
 }
 
@@ -33,19 +33,19 @@ impl Covered {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RangeState {
     /// The slots.
-    pub slots: Slots,
+    pub slots: SlotSet,
     /// Their vector clock and watermark.
-    pub covered: Covered,
+    pub coverage: Coverage,
     /// The GC horizon: tombstones at or below it may have been collected.
-    pub cut: Watermark,
+    pub gc_horizon: Watermark,
     /// True once the slots are bootstrapped, or no peer was found that has them.
-    pub joined: bool,
+    pub bootstrapped: bool,
     /// How far back their history reaches.
     pub history: HistoryBounds,
 }
 
 impl RangeState {
-    fn new(slots: Slots) -> Self {
+    fn new(slots: SlotSet) -> Self {
         Self {
             slots,
             ..Self::default()
@@ -53,30 +53,36 @@ impl RangeState {
     }
 
     /// True if a repair from `other` would bring nothing to the slots that the two have in common.
-    pub fn has_all_of(&self, other: &Self) -> bool {
-        let Covered { watermark, clock } = &self.covered;
-        !self.slots.meets(&other.slots)
-            || watermark.reaches(&other.cut)
-                && clock.covers_clock(&other.covered.clock, &self.slots.and(&other.slots))
+    pub fn includes(&self, other: &Self) -> bool {
+        let Coverage { watermark, clock } = &self.coverage;
+        !self.slots.intersects(&other.slots)
+            || watermark.dominates(&other.gc_horizon)
+                && clock.covers_clock(
+                    &other.coverage.clock,
+                    &self.slots.intersection(&other.slots),
+                )
     }
 
     /// Returns the last write of each writer that is still above the GC horizon.
-    pub fn unstable_writes(&self) -> impl Iterator<Item = Name> + '_ {
-        let entries = self.covered.clock.recent().iter();
-        let writes = entries.map(|(stream, timestamp)| Name { timestamp, stream });
-        writes.filter(|write| write.timestamp > self.cut.get(&write.stream.member))
+    pub fn unstable_writes(&self) -> impl Iterator<Item = WriteId> + '_ {
+        let entries = self.coverage.clock.recent().iter();
+        let writes = entries.map(|(stream, timestamp)| WriteId {
+            timestamp,
+            writer: stream,
+        });
+        writes.filter(|write| write.timestamp > self.gc_horizon.get(&write.writer.member))
     }
 
     /// Merges a peer's state of the same slots, together with the writes that were missing.
     fn merge(&mut self, other: &Self) {
-        self.covered.watermark.merge(&other.covered.watermark);
-        self.covered.clock.merge(&other.covered.clock);
-        self.cut.merge(&other.cut);
-        self.joined |= other.joined;
+        self.coverage.watermark.merge(&other.coverage.watermark);
+        self.coverage.clock.merge(&other.coverage.clock);
+        self.gc_horizon.merge(&other.gc_horizon);
+        self.bootstrapped |= other.bootstrapped;
         self.history.merge(other.history);
     }
 
-    fn part(&self, slots: Slots) -> Self {
+    fn restricted_to(&self, slots: SlotSet) -> Self {
         Self {
             slots,
             ..self.clone()
@@ -85,16 +91,17 @@ impl RangeState {
 
     /// True if one range state can describe both: each clock may be ahead only for writers that
     /// cannot have written to the other's slots.
-    fn is_like(&self, other: &Self) -> bool {
-        let (ours, theirs) = (&self.covered, &other.covered);
-        (&ours.watermark, &self.cut, self.joined) == (&theirs.watermark, &other.cut, other.joined)
+    fn can_unite_with(&self, other: &Self) -> bool {
+        let (ours, theirs) = (&self.coverage, &other.coverage);
+        (&ours.watermark, &self.gc_horizon, self.bootstrapped)
+            == (&theirs.watermark, &other.gc_horizon, other.bootstrapped)
             && ours.clock.covers_clock(&theirs.clock, &self.slots)
             && theirs.clock.covers_clock(&ours.clock, &other.slots)
     }
 
     fn unite(&mut self, other: &Self) {
-        self.slots = self.slots.or(&other.slots);
-        self.covered.clock.merge(&other.covered.clock);
+        self.slots = self.slots.union(&other.slots);
+        self.coverage.clock.merge(&other.coverage.clock);
         self.history.unite(other.history);
     }
 }
@@ -111,10 +118,10 @@ impl From<Vec<RangeState>> for RangeStates {
 
 impl RangeStates {
     /// What there is of this slot, if it is held.
-    pub fn of(&self, slot: Slot) -> Option<&RangeState> {
+    pub fn get(&self, slot: Slot) -> Option<&RangeState> {
         self.0
             .iter()
-            .find(|range_state| range_state.slots.has(slot))
+            .find(|range_state| range_state.slots.contains(slot))
     }
 
     /// All of them.
@@ -128,63 +135,63 @@ impl RangeStates {
     }
 
     /// The slots that are held.
-    pub fn slots(&self) -> Slots {
+    pub fn slots(&self) -> SlotSet {
         self.slots_where(|_| true)
     }
 
     /// Those of which this is so.
-    pub fn slots_where(&self, is_so: impl Fn(&RangeState) -> bool) -> Slots {
+    pub fn slots_where(&self, is_so: impl Fn(&RangeState) -> bool) -> SlotSet {
         let range_states = self.0.iter().filter(|range_state| is_so(range_state));
-        range_states.fold(Slots::none(), |slots, range_state| {
-            slots.or(&range_state.slots)
+        range_states.fold(SlotSet::empty(), |slots, range_state| {
+            slots.union(&range_state.slots)
         })
     }
 
     /// What there is of these slots.
-    pub fn within(&self, slots: &Slots) -> impl Iterator<Item = RangeState> {
+    pub fn within(&self, slots: &SlotSet) -> impl Iterator<Item = RangeState> {
         let parts = self
             .0
             .iter()
-            .map(move |range_state| (range_state, range_state.slots.and(slots)));
+            .map(move |range_state| (range_state, range_state.slots.intersection(slots)));
         let parts = parts.filter(|(_, slots)| !slots.is_empty());
-        parts.map(|(range_state, slots)| range_state.part(slots))
+        parts.map(|(range_state, slots)| range_state.restricted_to(slots))
     }
 
     /// Holds these slots from now on, as far as it does not yet, with nothing in them.
-    pub fn gain(&mut self, slots: &Slots) {
-        let gained = slots.without(&self.slots());
+    pub fn add_slots(&mut self, slots: &SlotSet) {
+        let gained = slots.difference(&self.slots());
         if !gained.is_empty() {
             self.0.push(RangeState::new(gained));
         }
     }
 
     /// Takes over what another one holds of these slots.
-    pub fn take(&mut self, from: &mut Self, slots: &Slots) {
+    pub fn take_from(&mut self, from: &mut Self, slots: &SlotSet) {
         self.0.extend(from.within(slots));
-        from.release(slots);
+        from.remove_slots(slots);
     }
 
     /// Holds these slots no longer.
-    pub fn release(&mut self, slots: &Slots) {
+    pub fn remove_slots(&mut self, slots: &SlotSet) {
         for range_state in &mut self.0 {
-            range_state.slots = range_state.slots.without(slots);
+            range_state.slots = range_state.slots.difference(slots);
         }
         self.0.retain(|range_state| !range_state.slots.is_empty());
     }
 
     /// Takes over what another node has of its slots, after the writes that were lacking have come.
     pub fn merge(&mut self, other: &RangeState) {
-        self.change(&other.slots, |range_state| range_state.merge(other));
+        self.update(&other.slots, |range_state| range_state.merge(other));
     }
 
     /// There is nothing of these slots that others have.
-    pub fn be_joined(&mut self, slots: &Slots) {
-        self.change(slots, |range_state| range_state.joined = true);
+    pub fn mark_bootstrapped(&mut self, slots: &SlotSet) {
+        self.update(slots, |range_state| range_state.bootstrapped = true);
     }
 
-    fn change(&mut self, slots: &Slots, change: impl Fn(&mut RangeState)) {
+    fn update(&mut self, slots: &SlotSet, change: impl Fn(&mut RangeState)) {
         let mut changed: Vec<RangeState> = self.within(slots).collect();
-        self.release(slots);
+        self.remove_slots(slots);
         changed.iter_mut().for_each(change);
         self.0.append(&mut changed);
         self.unite();
@@ -194,7 +201,10 @@ impl RangeStates {
     pub fn unite(&mut self) {
         let mut united: Vec<RangeState> = Vec::with_capacity(self.0.len());
         for range_state in self.0.drain(..) {
-            match united.iter_mut().find(|known| known.is_like(&range_state)) {
+            match united
+                .iter_mut()
+                .find(|known| known.can_unite_with(&range_state))
+            {
                 Some(known) => known.unite(&range_state),
                 None => united.push(range_state),
             }
@@ -206,31 +216,31 @@ impl RangeStates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::testing::{member, name};
+    use crate::core::testing::{member, write_id};
 
-    fn slots(slots: &[Slot]) -> Slots {
+    fn slots(slots: &[Slot]) -> SlotSet {
         slots.iter().copied().collect()
     }
 
     #[test]
     fn what_a_node_takes_over_of_some_slots_changes_no_other_ones() {
         let mut range_states = RangeStates::default();
-        range_states.gain(&slots(&[1, 2, 3]));
+        range_states.add_slots(&slots(&[1, 2, 3]));
         let mut other = RangeState::new(slots(&[2, 3, 4]));
-        other.joined = true;
+        other.bootstrapped = true;
         other
-            .covered
+            .coverage
             .clock
-            .raise(name(1, 7).stream, name(1, 7).timestamp);
+            .raise(write_id(1, 7).writer, write_id(1, 7).timestamp);
         range_states.merge(&other);
-        assert!(!range_states.of(1).unwrap().joined && range_states.of(4).is_none());
+        assert!(!range_states.get(1).unwrap().bootstrapped && range_states.get(4).is_none());
         assert!(
             range_states
-                .of(3)
+                .get(3)
                 .unwrap()
-                .covered
+                .coverage
                 .clock
-                .covers(&name(1, 7))
+                .covers(&write_id(1, 7))
         );
         let rest = RangeState {
             slots: slots(&[1]),
@@ -243,40 +253,42 @@ mod tests {
     #[test]
     fn a_watermark_does_not_prove_that_a_write_was_applied() {
         let (mut one, mut other) = (RangeState::new(slots(&[1])), RangeState::new(slots(&[1])));
-        let write = name(1, 7);
-        other.cut.raise(member(1), write.timestamp);
-        assert!(!one.has_all_of(&other));
-        one.covered.watermark.raise(member(1), write.timestamp);
-        assert!(one.has_all_of(&other));
-        other.covered.clock.raise(write.stream, write.timestamp);
-        assert!(!one.covered.awaits(&write) && !one.has_all_of(&other));
+        let write = write_id(1, 7);
+        other.gc_horizon.raise(member(1), write.timestamp);
+        assert!(!one.includes(&other));
+        one.coverage.watermark.raise(member(1), write.timestamp);
+        assert!(one.includes(&other));
+        other.coverage.clock.raise(write.writer, write.timestamp);
+        assert!(!one.coverage.awaits(&write) && !one.includes(&other));
     }
 
     #[test]
     fn slots_from_different_shards_unite_unless_one_lacks_a_writer_of_its_own() {
         let of_shard = |shard: u16| {
             let range = format!("{shard}/2").parse().unwrap();
-            let (mut range_state, mut write) =
-                (RangeState::new(Slots::of(range)), name(shard + 1, 7));
-            write.stream.group = range;
+            let (mut range_state, mut write) = (
+                RangeState::new(SlotSet::of_range(range)),
+                write_id(shard + 1, 7),
+            );
+            write.writer.range = range;
             range_state
-                .covered
+                .coverage
                 .clock
-                .raise(write.stream, write.timestamp);
+                .raise(write.writer, write.timestamp);
             range_state
         };
         let united = |range_states: Vec<RangeState>| {
             let mut range_states = RangeStates::from(range_states);
             range_states.unite();
-            let clocks = range_states.iter().map(|it| it.covered.clock.len());
+            let clocks = range_states.iter().map(|it| it.coverage.clock.len());
             clocks.collect::<Vec<_>>()
         };
         assert_eq!(united(vec![of_shard(0), of_shard(1)]), [2]);
-        let (mut older, unsharded) = (of_shard(0), name(3, 5));
+        let (mut older, unsharded) = (of_shard(0), write_id(3, 5));
         older
-            .covered
+            .coverage
             .clock
-            .raise(unsharded.stream, unsharded.timestamp);
+            .raise(unsharded.writer, unsharded.timestamp);
         assert_eq!(united(vec![older, of_shard(1)]), [2, 1]);
     }
 }

@@ -19,8 +19,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::causality::clock::Clock;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Group, Name, Stream};
-use crate::core::sharding::slots::Slots;
+use crate::core::id::writer::{ShardRange, WriteId, Writer};
+use crate::core::sharding::slots::SlotSet;
 
 /// Identifies a stable part by its contents. The default identifies the empty one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
@@ -73,10 +73,10 @@ impl StableClock {
     }
 
     fn merge(&mut self, other: &Self) {
-        if self == other || self.entries.reaches(&other.entries) {
+        if self == other || self.entries.dominates(&other.entries) {
             return;
         }
-        *self = if other.entries.reaches(&self.entries) {
+        *self = if other.entries.dominates(&self.entries) {
             other.clone()
         } else {
             let mut entries = Clock::clone(&self.entries);
@@ -130,7 +130,7 @@ impl From<Clock> for VectorClock {
 
 impl VectorClock {
     /// Returns the writer's entry, or zero if it has none.
-    pub fn get(&self, writer: &Stream) -> Timestamp {
+    pub fn get(&self, writer: &Writer) -> Timestamp {
         match self.recent.get(writer) {
             Timestamp::ZERO => self.stable.entries.get(writer),
             recent => recent,
@@ -138,12 +138,12 @@ impl VectorClock {
     }
 
     /// True if the write was applied, although it may have been overwritten or deleted since.
-    pub fn covers(&self, write: &Name) -> bool {
-        self.get(&write.stream) >= write.timestamp
+    pub fn covers(&self, write: &WriteId) -> bool {
+        self.get(&write.writer) >= write.timestamp
     }
 
     /// Raises the writer's entry, unless it is higher already.
-    pub fn raise(&mut self, writer: Stream, to: Timestamp) {
+    pub fn raise(&mut self, writer: Writer, to: Timestamp) {
         if to > self.get(&writer) {
             self.recent.raise(writer, to);
         }
@@ -174,27 +174,27 @@ impl VectorClock {
     pub fn behind_on<'a>(
         &'a self,
         entries: &'a Clock,
-        slots: &'a Slots,
-    ) -> impl Iterator<Item = Stream> + 'a {
-        let mut writes_here = remembering(|range| slots.meets_range(range));
+        slots: &'a SlotSet,
+    ) -> impl Iterator<Item = Writer> + 'a {
+        let mut writes_here = remembering(|range| slots.intersects_range(range));
         let ahead = entries.iter().filter(|(writer, to)| self.get(writer) < *to);
         let writers = ahead.map(|(writer, _)| writer);
-        writers.filter(move |writer| writes_here(writer.group))
+        writers.filter(move |writer| writes_here(writer.range))
     }
 
     /// True if this clock covers every write in `slots` that `entries` covers.
-    pub fn covers_entries(&self, entries: &Clock, slots: &Slots) -> bool {
+    pub fn covers_entries(&self, entries: &Clock, slots: &SlotSet) -> bool {
         self.behind_on(entries, slots).next().is_none()
     }
 
     /// True if this clock covers every write in `slots` that a stable part covers.
-    pub fn covers_stable(&self, stable: &StableClock, slots: &Slots) -> bool {
+    pub fn covers_stable(&self, stable: &StableClock, slots: &SlotSet) -> bool {
         self.stable == *stable
             || stable.is_resolved() && self.covers_entries(&stable.entries, slots)
     }
 
     /// True if this clock covers every write in `slots` that `other` covers.
-    pub fn covers_clock(&self, other: &Self, slots: &Slots) -> bool {
+    pub fn covers_clock(&self, other: &Self, slots: &SlotSet) -> bool {
         self.covers_entries(&other.recent, slots) && self.covers_stable(&other.stable, slots)
     }
 
@@ -208,7 +208,7 @@ impl VectorClock {
     }
 
     /// Moves the recent entries that `is_stable` selects into the stable part.
-    pub fn stabilize(&mut self, is_stable: impl Fn(&Stream, Timestamp) -> bool) {
+    pub fn stabilize(&mut self, is_stable: impl Fn(&Writer, Timestamp) -> bool) {
         let moved = self.recent.iter();
         let moved: Clock = moved.filter(|(it, to)| is_stable(it, *to)).collect();
         if !moved.is_empty() {
@@ -221,11 +221,11 @@ impl VectorClock {
 
     /// Drops the writers whose shard range contains none of `slots`, so that owners with different
     /// reshard histories arrive at the same stable part.
-    pub fn restrict_to(&mut self, slots: &Slots) {
-        let mut writes_here = remembering(|range| slots.meets_range(range));
-        self.recent.retain(|writer, _| writes_here(writer.group));
+    pub fn restrict_to(&mut self, slots: &SlotSet) {
+        let mut writes_here = remembering(|range| slots.intersects_range(range));
+        self.recent.retain(|writer, _| writes_here(writer.range));
         let mut entries = Clock::clone(&self.stable.entries);
-        entries.retain(|writer, _| writes_here(writer.group));
+        entries.retain(|writer, _| writes_here(writer.range));
         if entries.len() < self.stable.id.len {
             self.stable = StableClock::new(entries);
         }
@@ -234,7 +234,7 @@ impl VectorClock {
     /// Returns a lower bound of this clock for `slots` that the owner of `peer` can resolve: its
     /// stable part is the peer's, or empty if this clock does not cover the peer's.
     #[must_use]
-    pub fn relative_to(&self, peer: &Self, slots: &Slots) -> Self {
+    pub fn relative_to(&self, peer: &Self, slots: &SlotSet) -> Self {
         let mut relative = Self::default();
         if self.covers_stable(&peer.stable, slots) {
             relative.stable = peer.stable.clone();
@@ -269,8 +269,8 @@ impl VectorClock {
 }
 
 /// Caches the last result of `test`. Entries are sorted by shard range, so it runs once for each.
-fn remembering(test: impl Fn(Group) -> bool) -> impl FnMut(Group) -> bool {
-    let mut last: Option<(Group, bool)> = None;
+fn remembering(test: impl Fn(ShardRange) -> bool) -> impl FnMut(ShardRange) -> bool {
+    let mut last: Option<(ShardRange, bool)> = None;
     move |range| {
         let known = last.filter(|(known, _)| *known == range);
         last.insert(known.unwrap_or_else(|| (range, test(range)))).1

@@ -25,7 +25,7 @@ const SAMPLE_MAX_AGE_MS: Millis = 3_600_000;
 
 /// How well a [`WallTime`] is supported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Support {
+pub enum TimeSupport {
     /// The node has just started or its clock has jumped. Nothing irreversible may be based on it.
     Pending,
     /// No majority agrees on any time, so the node's own clock is believed.
@@ -42,15 +42,15 @@ pub struct WallTime {
     /// What the node's own clock shows; differs from `ms` while it is overruled or has just jumped.
     pub raw_ms: u64,
     /// How well `ms` is supported.
-    pub support: Support,
+    pub support: TimeSupport,
 }
 
 impl WallTime {
     /// Milliseconds by which the own clock is ahead of a majority that overrules it; otherwise 0.
     pub fn overruled_by_ms(self) -> i64 {
         match self.support {
-            Support::Majority => offset(self.raw_ms, self.ms),
-            Support::Pending | Support::OwnClock => 0,
+            TimeSupport::Majority => offset(self.raw_ms, self.ms),
+            TimeSupport::Pending | TimeSupport::OwnClock => 0,
         }
     }
 }
@@ -102,7 +102,7 @@ impl ClockVote {
     }
 
     /// Records the raw wall clock from a peer's heartbeat.
-    pub fn hear(&mut self, peer: Member, raw_ms: u64, now: Millis) {
+    pub fn record(&mut self, peer: Member, raw_ms: u64, now: Millis) {
         let fresh = Sample {
             offset: offset(raw_ms, now),
             heard_at: now,
@@ -138,12 +138,14 @@ impl ClockVote {
         let awaits_peers = self.samples.len() + 1 < self.members;
         let is_pending = awaits_peers && self.pending_until.is_some_and(|until| now < until);
         let (in_use, support) = match verdict {
-            Verdict::Confirmed => (own, Support::Majority),
-            Verdict::Overruled(median) => (median, Support::Majority),
-            Verdict::NoMajority if is_pending => (in_use_before, Support::Pending),
-            Verdict::NoMajority => (own, Support::OwnClock),
+            Verdict::Confirmed => (own, TimeSupport::Majority),
+            Verdict::Overruled(median) => (median, TimeSupport::Majority),
+            Verdict::NoMajority if is_pending => (in_use_before, TimeSupport::Pending),
+            Verdict::NoMajority => (own, TimeSupport::OwnClock),
         };
-        self.pending_until = self.pending_until.filter(|_| support == Support::Pending);
+        self.pending_until = self
+            .pending_until
+            .filter(|_| support == TimeSupport::Pending);
         (self.verdict, self.last) = (Some(verdict), Some((own, in_use)));
         WallTime {
             ms: now.saturating_add_signed(in_use),

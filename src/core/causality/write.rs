@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::core::causality::clock::Clock;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Name;
+use crate::core::id::writer::WriteId;
 
 /// A JSON value as the text it arrived in; never re-parsed. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Serialize)]
@@ -28,7 +28,7 @@ impl Value {
     }
 
     /// One that this replica has saved.
-    pub(crate) fn saved(text: &str) -> Self {
+    pub(crate) fn from_trusted(text: &str) -> Self {
         Self(text.into())
     }
 
@@ -108,14 +108,14 @@ impl Content {
 
 /// What a client has observed, or what a write depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-pub struct Past {
+pub struct Dependencies {
     /// Everything up to there was at every node.
     pub base: Timestamp,
     /// Of each stream the last write that was observed.
     pub clock: Clock,
 }
 
-impl Past {
+impl Dependencies {
     /// Takes over all that the other one has.
     pub fn merge(&mut self, other: &Self) {
         self.base = self.base.max(other.base);
@@ -133,26 +133,26 @@ impl Past {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     /// Which write. Its stamp is above everything that it depends on; of two versions of a key the larger name wins.
-    pub name: Name,
+    pub id: WriteId,
     /// What it depends on: what its client had observed, of all shards.
-    pub past: Arc<Past>,
+    pub deps: Arc<Dependencies>,
     /// What it put there.
     pub content: Content,
 }
 
 impl Version {
     /// From when on the key is absent, if it is or will be.
-    pub fn gone(&self) -> Option<Timestamp> {
+    pub fn absent_from(&self) -> Option<Timestamp> {
         match self.content {
             Content::Value(_) => None,
-            Content::Tombstone => Some(self.name.timestamp),
+            Content::Tombstone => Some(self.id.timestamp),
             Content::Expiring(_, end) | Content::Expired(end) => Some(end),
         }
     }
 
     /// What a key with this version has at that time.
     pub fn value_at(&self, now: Timestamp) -> Option<&Value> {
-        let is_there = self.gone().is_none_or(|gone| now < gone);
+        let is_there = self.absent_from().is_none_or(|gone| now < gone);
         self.content.value().filter(|_| is_there)
     }
 }
@@ -168,8 +168,8 @@ pub struct Write {
 
 impl Write {
     /// Which write.
-    pub fn name(&self) -> Name {
-        self.version.name
+    pub fn id(&self) -> WriteId {
+        self.version.id
     }
 
     /// An estimate of its bytes in memory and on the wire: key, value, an entry of 56 bytes for each
@@ -179,18 +179,18 @@ impl Write {
         const ENTRY: usize = 56;
         let value = self.version.content.value();
         let value = value.map_or(0, |value| value.json().len());
-        FIXED + self.key.as_str().len() + value + ENTRY * self.version.past.clock.len()
+        FIXED + self.key.as_str().len() + value + ENTRY * self.version.deps.clock.len()
     }
 }
 
 /// Hash of a key and the write that it has, if it exists; the same on every replica and in every build.
-pub fn fingerprint(key: &Key, name: Option<Name>) -> u64 {
+pub fn fingerprint(key: &Key, name: Option<WriteId>) -> u64 {
     let mut hash = Xxh3::new();
     hash.update(key.as_str().as_bytes());
     hash.update(&[0xff]);
     if let Some(name) = name {
-        hash.update(&name.timestamp.number().to_le_bytes());
-        hash.update(&name.stream.since.number().to_le_bytes());
+        hash.update(&name.timestamp.as_u64().to_le_bytes());
+        hash.update(&name.writer.generation.as_u64().to_le_bytes());
     }
     hash.digest()
 }

@@ -13,15 +13,15 @@ const NAMES_MAX: usize = 10_000;
 /// The longest name, and the longest part between dots (RFC 1035).
 const LENGTHS: (usize, usize) = (253, 63);
 
-static NAMES: RwLock<BTreeMap<Host, Arc<str>>> = RwLock::new(BTreeMap::new());
+static NAMES: RwLock<BTreeMap<HostId, Arc<str>>> = RwLock::new(BTreeMap::new());
 
 /// What stands for a host name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Host(pub(super) u64, pub(super) u64, pub(super) u32);
+pub(super) struct HostId(pub(super) u64, pub(super) u64, pub(super) u32);
 
-impl Host {
+impl HostId {
     /// That of a name; `None` if it can be none, or an IP address that went wrong.
-    pub(super) fn of(name: &str) -> Option<Self> {
+    pub(super) fn from_name(name: &str) -> Option<Self> {
         let parts = || name.split('.');
         let is_letter = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         let is_part =
@@ -46,8 +46,8 @@ impl Host {
     }
 
     /// The same, and it is remembered from now on. `None` also if too many are.
-    pub(super) fn remember(name: &str) -> Option<Self> {
-        let host = Self::of(name)?;
+    pub(super) fn intern(name: &str) -> Option<Self> {
+        let host = Self::from_name(name)?;
         if host.name().is_none() {
             let mut names = NAMES.write().unwrap_or_else(PoisonError::into_inner);
             if names.len() >= NAMES_MAX {
@@ -72,12 +72,12 @@ mod tests {
     #[test]
     fn names_are_in_their_order_and_letter_case_makes_no_difference() {
         let names = ["alice", "bob", "causet-0.causet", "causet-1.causet", "db_2"];
-        let hosts = names.map(|name| Host::of(name).unwrap());
+        let hosts = names.map(|name| HostId::from_name(name).unwrap());
         assert!(hosts.is_sorted());
-        assert_eq!(Host::of("Alice"), Host::of("alice"));
+        assert_eq!(HostId::from_name("Alice"), HostId::from_name("alice"));
         let unheard = "never-heard-of";
-        assert_eq!(Host::of(unheard).unwrap().name(), None);
-        let told = Host::remember("Never-Heard-Of").unwrap().name();
+        assert_eq!(HostId::from_name(unheard).unwrap().name(), None);
+        let told = HostId::intern("Never-Heard-Of").unwrap().name();
         assert_eq!(told.as_deref(), Some(unheard));
     }
 
@@ -94,8 +94,8 @@ mod tests {
             ".a",
             "ä",
         ] {
-            assert_eq!(Host::of(text), None, "{text:?}");
+            assert_eq!(HostId::from_name(text), None, "{text:?}");
         }
-        assert!(Host::of(&format!("{}.a", "a".repeat(64))).is_none());
+        assert!(HostId::from_name(&format!("{}.a", "a".repeat(64))).is_none());
     }
 }

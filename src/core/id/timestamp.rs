@@ -17,16 +17,16 @@ pub struct Timestamp(u64);
 /// A number that no replica ever gave out as a stamp; what it came with changed nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is no stamp")]
-pub struct NoTimestamp(u64);
+pub struct InvalidTimestamp(u64);
 
 impl TryFrom<u64> for Timestamp {
-    type Error = NoTimestamp;
+    type Error = InvalidTimestamp;
 
-    fn try_from(number: u64) -> Result<Self, NoTimestamp> {
+    fn try_from(number: u64) -> Result<Self, InvalidTimestamp> {
         if number <= Self::MAX.0 {
             Ok(Self(number))
         } else {
-            Err(NoTimestamp(number))
+            Err(InvalidTimestamp(number))
         }
     }
 }
@@ -39,7 +39,7 @@ impl Timestamp {
     const COUNT_BITS: u32 = 10;
 
     /// The first one of this millisecond.
-    pub fn at(ms: u64) -> Self {
+    pub fn from_ms(ms: u64) -> Self {
         Self(ms.saturating_mul(1 << Self::COUNT_BITS)).min(Self::MAX)
     }
 
@@ -49,7 +49,7 @@ impl Timestamp {
     }
 
     /// The number that stands for it in JSON.
-    pub fn number(self) -> u64 {
+    pub fn as_u64(self) -> u64 {
         self.0
     }
 
@@ -62,7 +62,7 @@ impl Timestamp {
     /// The reading for an event now: above `self` and `seen`, and not below the wall clock.
     #[must_use]
     pub fn tick(self, seen: Self, wall_ms: u64) -> Self {
-        Self::at(wall_ms).max(self.max(seen).next())
+        Self::from_ms(wall_ms).max(self.max(seen).next())
     }
 }
 
@@ -78,16 +78,16 @@ mod tests {
 
     #[test]
     fn a_reading_is_above_all_that_was_seen_and_not_below_the_wall_clock() {
-        let (early, late) = (Timestamp::at(5), Timestamp::at(9));
+        let (early, late) = (Timestamp::from_ms(5), Timestamp::from_ms(9));
         assert_eq!(early.tick(late, 7), late.next());
         assert_eq!(late.tick(early, 7), late.next());
-        assert_eq!(early.tick(Timestamp::ZERO, 7), Timestamp::at(7));
+        assert_eq!(early.tick(Timestamp::ZERO, 7), Timestamp::from_ms(7));
     }
 
     #[test]
     fn every_json_library_can_hold_a_stamp() {
         assert!(Timestamp::try_from(1 << 53).is_err());
-        assert_eq!(Timestamp::at(u64::MAX), Timestamp::MAX);
+        assert_eq!(Timestamp::from_ms(u64::MAX), Timestamp::MAX);
         assert_eq!(Timestamp::MAX.next(), Timestamp::MAX);
     }
 }

@@ -18,13 +18,13 @@ pub struct Member(Address);
 impl Serialize for Member {
     /// As numbers: every write has one.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.numbers().serialize(serializer)
+        self.0.to_parts().serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Member {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let address = Address::of_numbers(Deserialize::deserialize(deserializer)?);
+        let address = Address::from_parts(Deserialize::deserialize(deserializer)?);
         let address = address.ok_or_else(|| serde::de::Error::custom("no address"))?;
         Ok(Self(address))
     }
@@ -32,7 +32,7 @@ impl<'de> Deserialize<'de> for Member {
 
 impl Member {
     /// The node that is reached there.
-    pub fn at(address: Address) -> Self {
+    pub fn new(address: Address) -> Self {
         Self(address)
     }
 
@@ -85,7 +85,7 @@ impl Generation {
     const WALL_MS_END: u64 = 1 << 51;
 
     /// The life that starts now: `wall_ms` since the Unix epoch (below 2^51) and any `random` bits.
-    pub fn starting(wall_ms: u64, random: u64) -> Self {
+    pub fn new(wall_ms: u64, random: u64) -> Self {
         let low = random & ((1 << Self::RANDOM_BITS) - 1);
         Self((wall_ms << Self::RANDOM_BITS | low).max(1))
     }
@@ -96,7 +96,7 @@ impl Generation {
     }
 
     /// The number that stands for it.
-    pub const fn number(self) -> u64 {
+    pub const fn as_u64(self) -> u64 {
         self.0
     }
 
@@ -108,8 +108,8 @@ impl Generation {
 
     /// A life that starts not before `wall_ms`, and is later than `self` and all that comes after it by [`next`](Self::next).
     #[must_use]
-    pub fn succeeding(self, wall_ms: u64, random: u64) -> Self {
-        Self::starting(wall_ms.max(self.wall_ms() + 2), random)
+    pub fn successor(self, wall_ms: u64, random: u64) -> Self {
+        Self::new(wall_ms.max(self.wall_ms() + 2), random)
     }
 }
 
@@ -136,23 +136,29 @@ impl FromStr for Generation {
 /// The keys of one shard among so many: `0/1` is all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "(u32, u32)", into = "(u32, u32)")]
-pub struct Group {
-    of: u32,
+pub struct ShardRange {
+    shard_count: u32,
     shard: u32,
 }
 
 const GROUP: &str = "a shard of so many, such as 0/2";
 
-impl Group {
+impl ShardRange {
     /// All keys.
-    pub const ALL: Self = Self { of: 1, shard: 0 };
+    pub const ALL: Self = Self {
+        shard_count: 1,
+        shard: 0,
+    };
     /// Shards that there can be at most.
     pub const SHARDS_MAX: u32 = 1_024;
 
     /// Shard `shard` of `of`; `None` if there can be no such one.
     pub fn new(shard: ShardId, of: u32) -> Option<Self> {
         let shard = shard.0;
-        (shard < of && of <= Self::SHARDS_MAX).then_some(Self { of, shard })
+        (shard < of && of <= Self::SHARDS_MAX).then_some(Self {
+            shard_count: of,
+            shard,
+        })
     }
 
     /// Which shard.
@@ -161,17 +167,17 @@ impl Group {
     }
 
     /// Among how many.
-    pub fn of(self) -> u32 {
-        self.of
+    pub fn shard_count(self) -> u32 {
+        self.shard_count
     }
 
     /// Whether the two are different ones of as many, so that they have no key in common.
-    pub fn is_beside(self, other: Self) -> bool {
-        self.of == other.of && self != other
+    pub fn is_sibling_of(self, other: Self) -> bool {
+        self.shard_count == other.shard_count && self != other
     }
 }
 
-impl TryFrom<(u32, u32)> for Group {
+impl TryFrom<(u32, u32)> for ShardRange {
     type Error = ParseIdError;
 
     fn try_from((shard, of): (u32, u32)) -> Result<Self, ParseIdError> {
@@ -180,19 +186,19 @@ impl TryFrom<(u32, u32)> for Group {
     }
 }
 
-impl From<Group> for (u32, u32) {
-    fn from(group: Group) -> Self {
-        (group.shard, group.of)
+impl From<ShardRange> for (u32, u32) {
+    fn from(group: ShardRange) -> Self {
+        (group.shard, group.shard_count)
     }
 }
 
-impl fmt::Display for Group {
+impl fmt::Display for ShardRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.shard, self.of)
+        write!(f, "{}/{}", self.shard, self.shard_count)
     }
 }
 
-impl FromStr for Group {
+impl FromStr for ShardRange {
     type Err = ParseIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
@@ -207,60 +213,60 @@ impl FromStr for Group {
 
 /// What one life writes while it keeps one group. Another group, another stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Stream {
+pub struct Writer {
     /// Which keys.
-    pub group: Group,
+    pub range: ShardRange,
     /// Who.
     pub member: Member,
     /// The life, or what came after it if its node has kept other groups before in that life.
-    pub since: Generation,
+    pub generation: Generation,
 }
 
-impl Stream {
+impl Writer {
     /// The writer as it stands in metadata, below the group: `ADDRESS@LIFE`.
-    pub fn writer(&self) -> impl fmt::Display {
-        struct Writer(Stream);
-        impl fmt::Display for Writer {
+    pub fn label(&self) -> impl fmt::Display {
+        struct Label(Writer);
+        impl fmt::Display for Label {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "{}@{}", self.0.member, self.0.since)
+                write!(f, "{}@{}", self.0.member, self.0.generation)
             }
         }
-        Writer(*self)
+        Label(*self)
     }
 
     /// The stream of this group by that writer.
     ///
     /// # Errors
     /// When the text is no writer.
-    pub fn parse(group: Group, writer: &str) -> Result<Self, ParseIdError> {
+    pub fn parse(group: ShardRange, writer: &str) -> Result<Self, ParseIdError> {
         let error = || ParseIdError::new(writer, "a replica ADDRESS@LIFE");
         let (address, generation) = writer.rsplit_once('@').ok_or_else(error)?;
         Ok(Self {
-            group,
-            member: Member::at(Address::written(address)?),
-            since: generation.parse()?,
+            range: group,
+            member: Member::new(Address::parse_canonical(address)?),
+            generation: generation.parse()?,
         })
     }
 }
 
-impl fmt::Display for Stream {
+impl fmt::Display for Writer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.group, self.writer())
+        write!(f, "{} {}", self.range, self.label())
     }
 }
 
 /// One write. Names are in the order of the writes: by stamp, ties by stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Name {
+pub struct WriteId {
     /// When.
     pub timestamp: Timestamp,
     /// Whose.
-    pub stream: Stream,
+    pub writer: Writer,
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for WriteId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}#{}", self.stream, self.timestamp)
+        write!(f, "{}#{}", self.writer, self.timestamp)
     }
 }
 
@@ -271,14 +277,14 @@ mod tests {
     #[test]
     fn what_does_not_print_back_to_the_same_text_is_no_name() {
         for text in ["0/1", "2/3"] {
-            assert_eq!(text.parse::<Group>().unwrap().to_string(), text);
+            assert_eq!(text.parse::<ShardRange>().unwrap().to_string(), text);
         }
         for text in ["1/1", "0/0", "00/1", "0/1 ", "+0/1", "0/1025", "s0", ""] {
-            assert!(text.parse::<Group>().is_err(), "{text}");
+            assert!(text.parse::<ShardRange>().is_err(), "{text}");
         }
-        let parse = |writer| Stream::parse(Group::ALL, writer);
+        let parse = |writer| Writer::parse(ShardRange::ALL, writer);
         let stream = parse("10.0.0.1:80@1a").unwrap();
-        assert_eq!(stream.writer().to_string(), "10.0.0.1:80@1a");
+        assert_eq!(stream.label().to_string(), "10.0.0.1:80@1a");
         for text in [
             "10.0.0.1:080@1a",
             "10.0.0.1:80@01a",
@@ -292,11 +298,11 @@ mod tests {
 
     #[test]
     fn a_later_life_is_larger_even_if_the_clock_was_set_back() {
-        let generation = Generation::starting(1_000, 7);
+        let generation = Generation::new(1_000, 7);
         // It may have kept other groups meanwhile, and named streams after what comes next.
         let streams = (0..4_096).fold(generation, |stream, _| stream.next());
-        assert!(generation.succeeding(500, 0) > streams);
-        assert!(generation.succeeding(2_000, 0) > generation);
+        assert!(generation.successor(500, 0) > streams);
+        assert!(generation.successor(2_000, 0) > generation);
         assert_eq!(generation.wall_ms(), 1_000);
     }
 }

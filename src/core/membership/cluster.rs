@@ -16,47 +16,47 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::forgetting::{Decision, Stranger};
-pub use self::removals::Removal;
+pub use self::forgetting::{ForgetDecision, NodeIdentity};
+pub use self::removals::RemovalMark;
 use crate::core::id::writer::{Generation, Member};
-use crate::core::sharding::map::{Made, MapId, ShardMap};
-use crate::core::sharding::slots::Slots;
+use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
+use crate::core::sharding::slots::SlotSet;
 
 /// Forgotten members that are remembered; beyond, those that were forgotten first are not.
 const FORGOTTEN_MAX: usize = 256;
 
 /// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cluster {
+pub struct ClusterState {
     #[serde(with = "addressed")]
-    standings: BTreeMap<Member, Standing>,
+    records: BTreeMap<Member, MemberRecord>,
     /// Of each member the last decision to forget it.
-    decisions: BTreeMap<Member, Decision>,
-    removals: BTreeMap<Member, Removal>,
-    map: ShardMap,
-    next: ShardMap,
+    forget_decisions: BTreeMap<Member, ForgetDecision>,
+    removals: BTreeMap<Member, RemovalMark>,
+    active_map: ShardMap,
+    newest_map: ShardMap,
 }
 
 /// The latest life of a member that anybody has heard of. A life that began after a decision to forget is larger than what that forgets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
-struct Standing {
+struct MemberRecord {
     generation: Generation,
     /// Whether this life is forgotten, and all before it.
     forgotten: bool,
 }
 
-impl Cluster {
+impl ClusterState {
     /// What a node knows that starts this life, and was told of these members and this map.
     pub fn new(own: Member, generation: Generation, view: &[Member], map: ShardMap) -> Self {
         let members = view.iter().copied().chain(map.nodes());
         let mut cluster = Self {
-            standings: members.map(|m| (m, Standing::default())).collect(),
-            decisions: BTreeMap::new(),
+            records: members.map(|m| (m, MemberRecord::default())).collect(),
+            forget_decisions: BTreeMap::new(),
             removals: BTreeMap::new(),
-            next: map.clone(),
-            map,
+            newest_map: map.clone(),
+            active_map: map,
         };
-        cluster.meet(own, generation);
+        cluster.record_generation(own, generation);
         cluster
     }
 
@@ -64,25 +64,25 @@ impl Cluster {
     /// decisions, the removal marks, and the active and the newest shard map.
     pub fn from_parts(
         generations: impl Iterator<Item = (Member, (Generation, bool))>,
-        decisions: BTreeMap<Member, Decision>,
-        removals: BTreeMap<Member, Removal>,
+        decisions: BTreeMap<Member, ForgetDecision>,
+        removals: BTreeMap<Member, RemovalMark>,
         (map, next): (ShardMap, ShardMap),
     ) -> Self {
         let standing = |(member, (generation, forgotten))| {
             (
                 member,
-                Standing {
+                MemberRecord {
                     generation,
                     forgotten,
                 },
             )
         };
         Self {
-            standings: generations.map(standing).collect(),
-            decisions,
+            records: generations.map(standing).collect(),
+            forget_decisions: decisions,
             removals,
-            map,
-            next,
+            active_map: map,
+            newest_map: next,
         }
     }
 
@@ -90,50 +90,50 @@ impl Cluster {
     #[must_use]
     pub fn resumed(mut self, own: Member, generation: Generation, view: &[Member]) -> Self {
         for member in view {
-            self.standings.entry(*member).or_default();
+            self.records.entry(*member).or_default();
         }
-        self.meet(own, generation);
+        self.record_generation(own, generation);
         self
     }
 
     /// This node was another member until it ended that life, and is reached elsewhere now, with all that it had. Nobody waits for the old one,
     /// unless somebody else is there.
-    pub fn move_from(&mut self, old: Member, generation: Generation, made: Made) {
+    pub fn record_address_change(&mut self, old: Member, generation: Generation, made: MapOrigin) {
         let forgotten = true;
-        self.stand(
+        self.merge_record(
             old,
-            Standing {
+            MemberRecord {
                 generation,
                 forgotten,
             },
         );
-        if !self.has(old)
-            && let Some(map) = self.next.with_moved(old, made.by, made)
+        if !self.is_member(old)
+            && let Some(map) = self.newest_map.with_replaced_member(old, made.author, made)
         {
-            self.take_map(&map);
+            self.merge_map(&map);
         }
     }
 
     /// The members that are waited for, up or down, sorted.
     pub fn members(&self) -> impl Iterator<Item = Member> + '_ {
-        let members = self.standings.iter().filter(|(_, it)| !it.forgotten);
+        let members = self.records.iter().filter(|(_, it)| !it.forgotten);
         members.map(|(member, _)| *member)
     }
 
     /// The same, and those who are forgotten.
-    pub fn known(&self) -> impl Iterator<Item = Member> + '_ {
-        self.standings.keys().copied()
+    pub fn known_members(&self) -> impl Iterator<Item = Member> + '_ {
+        self.records.keys().copied()
     }
 
     /// Whether it is waited for.
-    pub fn has(&self, member: Member) -> bool {
-        let standing = self.standings.get(&member);
+    pub fn is_member(&self, member: Member) -> bool {
+        let standing = self.records.get(&member);
         standing.is_some_and(|standing| !standing.forgotten)
     }
 
     /// The latest life of a member that was heard of, or up to which it is forgotten.
     pub fn generation(&self, member: Member) -> Generation {
-        self.standings
+        self.records
             .get(&member)
             .copied()
             .unwrap_or_default()
@@ -141,102 +141,112 @@ impl Cluster {
     }
 
     /// Whether this life is forgotten.
-    pub fn forgets(&self, member: Member, generation: Generation) -> bool {
-        let standing = self.standings.get(&member);
+    pub fn is_forgotten(&self, member: Member, generation: Generation) -> bool {
+        let standing = self.records.get(&member);
         standing.is_some_and(|standing| standing.forgotten && generation <= standing.generation)
     }
 
     /// Takes note that somebody lives, or has lived, this life.
-    pub fn meet(&mut self, member: Member, generation: Generation) {
+    pub fn record_generation(&mut self, member: Member, generation: Generation) {
         let forgotten = false;
-        self.stand(
+        self.merge_record(
             member,
-            Standing {
+            MemberRecord {
                 generation,
                 forgotten,
             },
         );
     }
 
-    fn stand(&mut self, member: Member, standing: Standing) {
-        let known = self.standings.entry(member).or_default();
+    fn merge_record(&mut self, member: Member, standing: MemberRecord) {
+        let known = self.records.entry(member).or_default();
         *known = standing.max(*known);
     }
 
     /// The map that holds.
-    pub fn map(&self) -> &ShardMap {
-        &self.map
+    pub fn active_map(&self) -> &ShardMap {
+        &self.active_map
     }
 
     /// The newest map; another one than that if not all have what is theirs by it.
-    pub fn next(&self) -> &ShardMap {
-        &self.next
+    pub fn newest_map(&self) -> &ShardMap {
+        &self.newest_map
     }
 
     /// The slots that a node keeps, or is to keep.
-    pub fn slots_of(&self, node: Member) -> Slots {
-        let kept = self.map.slots_of(node);
-        if self.map == self.next {
+    pub fn slots_of(&self, node: Member) -> SlotSet {
+        let kept = self.active_map.slots_of(node);
+        if self.active_map == self.newest_map {
             return kept;
         }
-        kept.or(&self.next.slots_of(node))
+        kept.union(&self.newest_map.slots_of(node))
     }
 
     /// Who gets the writes of a node: all who keep, or are to keep, a key of its group.
     pub fn shard_peers(&self, own: Member) -> BTreeSet<Member> {
-        let slots = self.map.slots_of(own);
+        let slots = self.active_map.slots_of(own);
         let others = self.members().filter(|member| *member != own);
         others
-            .filter(|other| self.slots_of(*other).meets(&slots))
+            .filter(|other| self.slots_of(*other).intersects(&slots))
             .collect()
     }
 
     /// A map was made. The nodes that it names are members, up or not: one of them may have what nobody else has.
-    pub fn take_map(&mut self, map: &ShardMap) {
-        if map.id() > self.next.id() {
-            self.next = map.clone();
+    pub fn merge_map(&mut self, map: &ShardMap) {
+        if map.id() > self.newest_map.id() {
+            self.newest_map = map.clone();
             for node in map.nodes() {
-                self.standings.entry(node).or_default();
+                self.records.entry(node).or_default();
             }
         }
     }
 
     /// This map holds from now on, unless a later one does.
-    pub fn put_in_force(&mut self, map: MapId) {
-        if self.next.id() == map {
-            self.map = self.next.clone();
+    pub fn activate_map(&mut self, map: MapId) {
+        if self.newest_map.id() == map {
+            self.active_map = self.newest_map.clone();
         }
     }
 
     /// Whether the other one knows the same lives, decisions and newest map.
     pub fn agrees_with(&self, other: &Self) -> bool {
-        let known = |it: &Self| (it.next.id(), it.standings.len(), it.decisions.len());
+        let known = |it: &Self| {
+            (
+                it.newest_map.id(),
+                it.records.len(),
+                it.forget_decisions.len(),
+            )
+        };
         known(self) == known(other)
-            && self.standings == other.standings
-            && self.decisions == other.decisions
+            && self.records == other.records
+            && self.forget_decisions == other.forget_decisions
     }
 
     /// Takes over what the other one knows.
-    pub fn learn(&mut self, other: &Self) {
-        for (member, standing) in &other.standings {
-            self.stand(*member, *standing);
+    pub fn merge(&mut self, other: &Self) {
+        for (member, standing) in &other.records {
+            self.merge_record(*member, *standing);
         }
-        for (member, decision) in &other.decisions {
-            let known = self.decisions.entry(*member).or_insert(*decision);
+        for (member, decision) in &other.forget_decisions {
+            let known = self.forget_decisions.entry(*member).or_insert(*decision);
             *known = (*known).max(*decision);
         }
-        self.learn_removals(other);
-        self.take_map(&other.next);
-        if other.map.id() > self.map.id() {
-            self.take_map(&other.map);
-            self.map = other.map.clone();
+        self.merge_removals(other);
+        self.merge_map(&other.newest_map);
+        if other.active_map.id() > self.active_map.id() {
+            self.merge_map(&other.active_map);
+            self.active_map = other.active_map.clone();
         }
-        self.limit_forgotten();
+        self.prune_forgotten();
     }
 
-    fn limit_forgotten(&mut self) {
-        let forgotten = self.standings.iter().filter(|(_, it)| it.forgotten);
-        let decided = |member| self.decisions.get(member).map(|decision| decision.at);
+    fn prune_forgotten(&mut self) {
+        let forgotten = self.records.iter().filter(|(_, it)| it.forgotten);
+        let decided = |member| {
+            self.forget_decisions
+                .get(member)
+                .map(|decision| decision.decided_at)
+        };
         let mut forgotten: Vec<_> = forgotten
             .map(|(member, it)| (decided(member), it.generation, *member))
             .collect();
@@ -244,8 +254,8 @@ impl Cluster {
         if excess > 0 {
             forgotten.sort_unstable();
             for (.., member) in &forgotten[..excess] {
-                self.standings.remove(member);
-                self.decisions.remove(member);
+                self.records.remove(member);
+                self.forget_decisions.remove(member);
             }
         }
     }

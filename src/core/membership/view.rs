@@ -23,14 +23,16 @@ use std::sync::Arc;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
-pub use self::effect::{Effect, Event, ForgetReason, Known, NoRoom};
+pub use self::effect::{
+    ForgetBlocker, ForgetReason, MembershipEffect, MembershipEvent, MembershipSnapshot,
+};
 pub use self::hearing::SenderState;
 pub use self::maps::{MapChange, MapOutcome};
-use self::peer::{Peer, Standing};
+use self::peer::{PeerRecord, PeerStatus};
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, Member};
-use crate::core::membership::cluster::{Cluster, Stranger};
+use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::swim::{Datagram, DatagramError, Identity, Swim, Timing};
 use crate::core::sharding::map::MapId;
 
@@ -50,7 +52,7 @@ pub enum AddOutcome {
     /// It was in the view before.
     AlreadyPresent,
     /// The limit of members is reached; nothing was changed.
-    TooMany,
+    TooManyMembers,
 }
 
 /// What became of a request to take a replica out of the view.
@@ -63,12 +65,12 @@ pub enum RemoveOutcome {
     /// It was not in the view, or, to be forgotten, not known; nothing was changed.
     NotInView,
     /// This node was itself forgotten, so its word does not count; nothing was changed.
-    NoSay,
+    SelfForgotten,
 }
 
 /// Settings of the membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Parameters {
+pub struct MembershipConfig {
     /// When a member is probed, suspected, and given up.
     pub timing: Timing,
     /// How long a member not seen yet stays in the view, in milliseconds.
@@ -82,30 +84,30 @@ pub struct Parameters {
 /// One node's membership. Its methods that return effects have acted on all that was told so far.
 #[derive(Debug)]
 pub struct Membership {
-    own: Address,
-    parameters: Parameters,
+    own_address: Address,
+    config: MembershipConfig,
     swim: Swim,
     /// The others: those who belong, and those who may.
-    peers: BTreeMap<Address, Peer>,
-    cluster: Cluster,
+    peers: BTreeMap<Address, PeerRecord>,
+    cluster: ClusterState,
     /// Who this node was when it made the memory that it began with, if any, and in which life.
-    before: Option<(Member, Generation)>,
+    previous_identity: Option<(Member, Generation)>,
     /// Whether this life has what there is to have.
-    joined: bool,
-    events: Vec<Event>,
+    bootstrapped: bool,
+    events: Vec<MembershipEvent>,
     /// When it last forgot somebody, or saw too few to decide that.
-    patient_since: Millis,
+    forget_delay_start: Millis,
     /// Who of the forgotten was announced to last, in this turn through them.
-    announced_last: Option<Member>,
+    last_announced_forgotten: Option<Member>,
     /// This node's removal when events were last derived.
-    own_removed: bool,
+    reported_removed: bool,
     /// The map in force when events were last derived.
-    told_map: MapId,
+    reported_map: MapId,
     announce_due: Millis,
     /// Rounds of announcements since a datagram last arrived.
     silent_rounds: u32,
     /// As last given out.
-    told: Option<Known>,
+    published: Option<MembershipSnapshot>,
     rng: ChaCha8Rng,
     left: bool,
 }
@@ -114,34 +116,36 @@ impl Membership {
     /// A node that starts the life `identity` among `view` (itself counts or not, alike) at `now`, and knows this of the cluster, and who it was when it
     /// made the memory that it begins with.
     pub fn new(
-        parameters: Parameters,
+        parameters: MembershipConfig,
         identity: Identity,
         view: &[Address],
-        (cluster, before): (Cluster, Option<(Member, Generation)>),
+        (cluster, before): (ClusterState, Option<(Member, Generation)>),
         mut rng: ChaCha8Rng,
         now: Millis,
     ) -> Self {
         let own = identity.address;
         let grace_end = now + parameters.grace_ms;
         let is_called =
-            |address: Address| address != own && !cluster.is_retired(Member::at(address));
+            |address: Address| address != own && !cluster.is_retired(Member::new(address));
         let named = view.iter().filter(|address| is_called(**address));
         Self {
-            own,
-            parameters,
+            own_address: own,
+            config: parameters,
             swim: Swim::new(identity, parameters.timing, ChaCha8Rng::from_rng(&mut rng)),
-            peers: named.map(|a| (*a, Peer::named(grace_end))).collect(),
-            told_map: cluster.map().id(),
+            peers: named
+                .map(|a| (*a, PeerRecord::configured(grace_end)))
+                .collect(),
+            reported_map: cluster.active_map().id(),
             cluster,
-            before,
-            joined: false,
+            previous_identity: before,
+            bootstrapped: false,
             events: Vec::new(),
-            patient_since: now,
-            announced_last: None,
-            own_removed: false,
+            forget_delay_start: now,
+            last_announced_forgotten: None,
+            reported_removed: false,
             announce_due: now,
             silent_rounds: 0,
-            told: None,
+            published: None,
             rng,
             left: false,
         }
@@ -150,20 +154,20 @@ impl Membership {
     /// The replicas believed up, this one included unless removed, sorted.
     pub fn view(&self) -> Vec<Address> {
         let others = self.peers.keys().copied().filter(|a| self.is_in_view(*a));
-        let own = (!self.is_removed()).then_some(self.own);
+        let own = (!self.is_removed()).then_some(self.own_address);
         let mut view: Vec<Address> = others.chain(own).collect();
         view.sort_unstable();
         view
     }
 
     /// The cluster as this node knows it.
-    pub fn cluster(&self) -> &Cluster {
+    pub fn cluster(&self) -> &ClusterState {
         &self.cluster
     }
 
     /// When [`Membership::tick`] next has something to do; `None` once this node has left.
     pub fn next_due(&self) -> Option<Millis> {
-        let graces = self.peers.values().filter_map(Peer::awaited_until);
+        let graces = self.peers.values().filter_map(PeerRecord::awaited_until);
         let due = graces
             .chain(self.swim.next_due())
             .fold(self.announce_due, Millis::min);
@@ -171,71 +175,82 @@ impl Membership {
     }
 
     /// Does all that is due by `now`. The first call also gives out the state at the start.
-    pub fn tick(&mut self, now: Millis) -> Vec<Effect> {
+    pub fn tick(&mut self, now: Millis) -> Vec<MembershipEffect> {
         if self.left {
             return Vec::new();
         }
         self.swim.advance(now);
         if self.announce_due <= now {
             self.announce_due = now + ANNOUNCE_MS;
-            self.count_silence(now);
+            self.count_silent_round(now);
             self.announce(now);
             self.announce_to_forgotten(now);
         }
-        self.settle(now)
+        self.reconcile(now)
     }
 
     /// Takes in a datagram of a peer.
     ///
     /// # Errors
     /// Refuses what is malformed, misdirected or too much. Nothing was changed then.
-    pub fn receive(&mut self, bytes: &[u8], now: Millis) -> Result<Vec<Effect>, DatagramError> {
+    pub fn receive(
+        &mut self,
+        bytes: &[u8],
+        now: Millis,
+    ) -> Result<Vec<MembershipEffect>, DatagramError> {
         if self.left {
             return Ok(Vec::new());
         }
         let mut datagram = Datagram::parse(bytes)?;
         // Keeps others from bringing the forgotten back as members that are down.
         datagram.retain_news_of_down(|identity| !self.is_stale(identity));
-        self.limit(&mut datagram)?;
+        self.enforce_member_limit(&mut datagram)?;
         self.swim.receive(&datagram, now)?;
         self.silent_rounds = 0;
         if datagram.is_announcement() {
             self.swim.report_down(datagram.sender());
         }
-        Ok(self.settle(now))
+        Ok(self.reconcile(now))
     }
 
     /// Whether this life has what there is to have, from now on.
-    pub fn set_joined(&mut self, joined: bool) {
-        self.joined = joined;
+    pub fn set_bootstrapped(&mut self, joined: bool) {
+        self.bootstrapped = joined;
     }
 
     /// Takes `address` into the view: back, if it was removed; awaited for the grace, if it is not up.
-    pub fn add(&mut self, address: Address, now: Millis, wall: u64) -> (AddOutcome, Vec<Effect>) {
-        let (member, generation) = (Member::at(address), self.generation_of(address));
+    pub fn add(
+        &mut self,
+        address: Address,
+        now: Millis,
+        wall: u64,
+    ) -> (AddOutcome, Vec<MembershipEffect>) {
+        let (member, generation) = (Member::new(address), self.generation_of(address));
         if self.is_in_view(address) {
             // Somebody else may have removed it, and that has not got here yet.
-            self.cluster.decide_removal(member, generation, false, wall);
-            return (AddOutcome::AlreadyPresent, self.settle(now));
+            self.cluster
+                .set_removal_mark(member, generation, false, wall);
+            return (AddOutcome::AlreadyPresent, self.reconcile(now));
         }
-        let is_known = address == self.own || self.peers.contains_key(&address);
+        let is_known = address == self.own_address || self.peers.contains_key(&address);
         if !is_known && !self.has_room() {
-            return (AddOutcome::TooMany, Vec::new());
+            return (AddOutcome::TooManyMembers, Vec::new());
         }
-        if self.cluster.removes(member, generation) || self.cluster.is_retired(member) {
-            self.cluster.decide_removal(member, generation, false, wall);
+        if self.cluster.is_removed(member, generation) || self.cluster.is_retired(member) {
+            self.cluster
+                .set_removal_mark(member, generation, false, wall);
             self.renew_if_ended(now, wall);
         }
-        if address != self.own {
-            let newcomer = self.newcomer(address);
+        if address != self.own_address {
+            let newcomer = self.new_peer_record(address);
             let peer = self.peers.entry(address).or_insert(newcomer);
             if !peer.up {
-                peer.await_until(now + self.parameters.grace_ms);
+                peer.await_until(now + self.config.grace_ms);
                 self.announce_to(address, now);
             }
         }
         debug_assert!(self.is_in_view(address), "an added member is in the view");
-        (AddOutcome::Added, self.settle(now))
+        (AddOutcome::Added, self.reconcile(now))
     }
 
     /// Takes the present life of `address` out of the view, here and, as the mark spreads, everywhere.
@@ -244,34 +259,34 @@ impl Membership {
         address: Address,
         now: Millis,
         wall: u64,
-    ) -> (RemoveOutcome, Vec<Effect>) {
+    ) -> (RemoveOutcome, Vec<MembershipEffect>) {
         if !self.is_in_view(address) {
             return (RemoveOutcome::NotInView, Vec::new());
         }
         let generation = self.generation_of(address);
         self.cluster
-            .decide_removal(Member::at(address), generation, true, wall);
+            .set_removal_mark(Member::new(address), generation, true, wall);
         debug_assert!(
             !self.is_in_view(address),
             "a removed member is out of the view"
         );
-        (RemoveOutcome::Removed, self.settle(now))
+        (RemoveOutcome::Removed, self.reconcile(now))
     }
 
     /// Says goodbye to every member that is up. Afterwards nothing has any effect on the view but
     /// an operator's word, and nothing is sent.
-    pub fn leave(&mut self, now: Millis) -> Vec<Effect> {
+    pub fn leave(&mut self, now: Millis) -> Vec<MembershipEffect> {
         self.swim.leave(now);
         self.left = true;
-        self.send()
+        self.take_datagrams()
     }
 
     /// One to be awaited, although SWIM may remember that it is down.
-    fn newcomer(&self, address: Address) -> Peer {
-        let mut peer = Peer::stranger();
+    fn new_peer_record(&self, address: Address) -> PeerRecord {
+        let mut peer = PeerRecord::discovered();
         for (identity, up) in self.swim.members() {
             if identity.address == address && !up {
-                peer.knows_down(identity);
+                peer.ignore_down_report(identity);
             }
         }
         peer
@@ -279,22 +294,24 @@ impl Membership {
 
     /// Whether one more member may be taken in.
     fn has_room(&self) -> bool {
-        self.peers.len() + 1 < self.parameters.members_max
+        self.peers.len() + 1 < self.config.members_max
     }
 
     fn is_in_view(&self, address: Address) -> bool {
-        if address == self.own {
+        if address == self.own_address {
             return !self.is_removed();
         }
         self.peers.get(&address).is_some_and(|peer| {
-            let removed = self.cluster.removes(Member::at(address), peer.generation);
-            matches!(peer.standing(removed), Standing::Up | Standing::Awaited)
+            let removed = self
+                .cluster
+                .is_removed(Member::new(address), peer.generation);
+            matches!(peer.status(removed), PeerStatus::Up | PeerStatus::Awaited)
         })
     }
 
     fn is_removed(&self) -> bool {
         self.cluster
-            .removes(Member::at(self.own), self.generation())
+            .is_removed(Member::new(self.own_address), self.generation())
     }
 
     /// The life that this node lives.
@@ -306,7 +323,7 @@ impl Membership {
     fn generation_of(&self, address: Address) -> Generation {
         let peer = self.peers.get(&address);
         let met = peer.map_or(Generation::UNKNOWN, |peer| peer.generation);
-        if address == self.own {
+        if address == self.own_address {
             self.generation()
         } else {
             met
@@ -314,20 +331,20 @@ impl Membership {
     }
 
     /// Who this node is.
-    pub fn stranger(&self) -> Stranger {
-        Stranger {
-            member: Member::at(self.own),
+    pub fn identity(&self) -> NodeIdentity {
+        NodeIdentity {
+            member: Member::new(self.own_address),
             generation: self.generation(),
         }
     }
 
     /// Keeps members beyond the limit out: news of them are dropped, what they send is refused.
-    fn limit(&self, datagram: &mut Datagram) -> Result<(), DatagramError> {
+    fn enforce_member_limit(&self, datagram: &mut Datagram) -> Result<(), DatagramError> {
         let sender = datagram.sender().address;
-        let max = self.parameters.members_max;
+        let max = self.config.members_max;
         let mut room = max.saturating_sub(self.peers.len() + 1);
         let mut admit = |address| {
-            let known = address == self.own || self.peers.contains_key(&address);
+            let known = address == self.own_address || self.peers.contains_key(&address);
             let admitted = known || room > 0;
             room -= usize::from(!known && admitted);
             admitted
@@ -339,7 +356,7 @@ impl Membership {
         Ok(())
     }
 
-    fn count_silence(&mut self, now: Millis) {
+    fn count_silent_round(&mut self, now: Millis) {
         self.silent_rounds = self.silent_rounds.saturating_add(1);
         if self.silent_rounds == SILENT_ROUNDS_MAX {
             self.swim.presume_all_down(now);
@@ -347,8 +364,10 @@ impl Membership {
     }
 
     fn announce(&mut self, now: Millis) {
-        let missing = |(address, peer): (&Address, &Peer)| {
-            let removed = self.cluster.removes(Member::at(*address), peer.generation);
+        let missing = |(address, peer): (&Address, &PeerRecord)| {
+            let removed = self
+                .cluster
+                .is_removed(Member::new(*address), peer.generation);
             (!peer.up && !removed).then_some(*address)
         };
         let missing: Vec<Address> = self.peers.iter().filter_map(missing).collect();
@@ -363,73 +382,79 @@ impl Membership {
     }
 
     /// Takes over what SWIM believes, ends graces, and gathers what there is to do.
-    fn settle(&mut self, now: Millis) -> Vec<Effect> {
+    fn reconcile(&mut self, now: Millis) -> Vec<MembershipEffect> {
         for (identity, up) in self.swim.members() {
             if !up && self.is_stale(identity) {
                 continue;
             }
             let peer = self.peers.entry(identity.address);
-            peer.or_insert_with(Peer::stranger).observe(identity, up);
+            peer.or_insert_with(PeerRecord::discovered)
+                .observe(identity, up);
         }
         let members: Vec<Member> = self.cluster.members().collect();
-        for member in members.iter().filter(|it| it.address() != self.own) {
+        for member in members.iter().filter(|it| it.address() != self.own_address) {
             let peer = self.peers.entry(member.address());
-            peer.or_insert_with(Peer::stranger)
-                .learn(self.cluster.generation(*member));
+            peer.or_insert_with(PeerRecord::discovered)
+                .record_generation(self.cluster.generation(*member));
         }
         for (address, peer) in &mut self.peers {
-            if self.cluster.is_retired(Member::at(*address)) {
-                peer.stop_waiting();
+            if self.cluster.is_retired(Member::new(*address)) {
+                peer.end_grace();
             }
-            peer.pass(now);
+            peer.advance(now);
         }
-        let mut effects = self.send();
-        effects.extend(self.news().into_iter().map(Effect::Log));
-        self.let_go();
-        let known = self.known();
-        if self.told.as_ref() != Some(&known) {
-            self.told = Some(known.clone());
-            effects.push(Effect::Changed(known));
+        let mut effects = self.take_datagrams();
+        effects.extend(self.take_events().into_iter().map(MembershipEffect::Log));
+        self.prune_peers();
+        let known = self.snapshot();
+        if self.published.as_ref() != Some(&known) {
+            self.published = Some(known.clone());
+            effects.push(MembershipEffect::Changed(known));
         }
         effects
     }
 
-    fn send(&mut self) -> Vec<Effect> {
+    fn take_datagrams(&mut self) -> Vec<MembershipEffect> {
         let datagrams = self.swim.take_datagrams().into_iter();
         datagrams
-            .map(|(to, bytes)| Effect::Send { to, bytes })
+            .map(|(to, bytes)| MembershipEffect::Send { to, bytes })
             .collect()
     }
 
     /// What has happened since this was last asked.
-    fn news(&mut self) -> Vec<Event> {
+    fn take_events(&mut self) -> Vec<MembershipEvent> {
         let removed = self.is_removed();
-        let own = match (std::mem::replace(&mut self.own_removed, removed), removed) {
-            (false, true) => Some(Event::Removed(self.own)),
-            (true, false) => Some(Event::Readmitted(self.own)),
+        let own = match (
+            std::mem::replace(&mut self.reported_removed, removed),
+            removed,
+        ) {
+            (false, true) => Some(MembershipEvent::Removed(self.own_address)),
+            (true, false) => Some(MembershipEvent::Readmitted(self.own_address)),
             (true, true) | (false, false) => None,
         };
         let cluster = &self.cluster;
         let peers = self.peers.iter_mut().filter_map(|(address, peer)| {
-            let removed = cluster.removes(Member::at(*address), peer.generation);
-            peer.news(*address, removed)
+            let removed = cluster.is_removed(Member::new(*address), peer.generation);
+            peer.take_event(*address, removed)
         });
-        let mut events: Vec<Event> = peers.chain(own).collect();
+        let mut events: Vec<MembershipEvent> = peers.chain(own).collect();
         events.append(&mut self.events);
-        events.extend(self.map_news());
+        events.extend(self.take_map_event());
         events
     }
 
-    fn known(&self) -> Known {
-        let own = Member::at(self.own);
+    fn snapshot(&self) -> MembershipSnapshot {
+        let own = Member::new(self.own_address);
         let links = self.peers.iter().map(|(address, peer)| {
-            let removed = self.cluster.removes(Member::at(*address), peer.generation);
+            let removed = self
+                .cluster
+                .is_removed(Member::new(*address), peer.generation);
             (*address, removed)
         });
         let shard_peers = self.cluster.shard_peers(own);
-        Known {
+        MembershipSnapshot {
             generation: self.generation(),
-            cluster: match &self.told {
+            cluster: match &self.published {
                 Some(told) if *told.cluster == self.cluster => told.cluster.clone(),
                 _ => Arc::new(self.cluster.clone()),
             },

@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 
-use crate::core::causality::buffer::Pushed;
-use crate::core::wire::Batch;
+use crate::core::causality::buffer::PushedWrite;
+use crate::core::wire::WriteBatch;
 
 /// How much may wait, and how much goes in one batch. A single write larger than `batch_bytes`
 /// travels alone.
@@ -24,13 +24,13 @@ pub struct OutboxLimits {
 
 /// The outbox was full and is empty now; the peer must be repaired by a join.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Overflow;
+pub struct OutboxOverflow;
 
 /// The queue of one peer.
 #[derive(Debug)]
 pub struct Outbox {
     limits: OutboxLimits,
-    waiting: VecDeque<Pushed>,
+    waiting: VecDeque<PushedWrite>,
     waiting_bytes: usize,
     in_flight: usize,
 }
@@ -51,12 +51,12 @@ impl Outbox {
     /// # Errors
     /// [`Overflow`]: everything that waited is dropped, this write included. A batch in flight is
     /// still awaited.
-    pub fn push(&mut self, pushed: Pushed) -> Result<(), Overflow> {
+    pub fn push(&mut self, pushed: PushedWrite) -> Result<(), OutboxOverflow> {
         let bytes = self.waiting_bytes + pushed.write.weight();
         if self.waiting.len() >= self.limits.writes || bytes > self.limits.bytes {
             self.waiting.clear();
             self.waiting_bytes = 0;
-            return Err(Overflow);
+            return Err(OutboxOverflow);
         }
         self.waiting_bytes = bytes;
         self.waiting.push_back(pushed);
@@ -64,23 +64,23 @@ impl Outbox {
     }
 
     /// The next batch, in order and of one stream, if none is in flight and any write waits.
-    pub fn next_batch(&mut self) -> Option<Batch> {
+    pub fn next_batch(&mut self) -> Option<WriteBatch> {
         if self.in_flight > 0 {
             return None;
         }
         let first = self.waiting.front()?;
-        let mut batch = Batch {
-            stream: first.write.name().stream,
-            after: first.after,
+        let mut batch = WriteBatch {
+            writer: first.write.id().writer,
+            after: first.previous_timestamp,
             writes: Vec::new(),
         };
-        let (mut bytes, mut last) = (0, first.after);
+        let (mut bytes, mut last) = (0, first.previous_timestamp);
         while let Some(pushed) = self.waiting.front() {
-            let (name, weight) = (pushed.write.name(), pushed.write.weight());
+            let (name, weight) = (pushed.write.id(), pushed.write.weight());
             bytes += weight;
             let full =
                 batch.writes.len() >= self.limits.batch_writes || bytes > self.limits.batch_bytes;
-            let follows = name.stream == batch.stream && pushed.after == last;
+            let follows = name.writer == batch.writer && pushed.previous_timestamp == last;
             if !follows || full && !batch.writes.is_empty() {
                 break;
             }
@@ -95,7 +95,7 @@ impl Outbox {
     }
 
     /// The batch in flight was answered.
-    pub fn answered(&mut self) {
+    pub fn acknowledge(&mut self) {
         self.in_flight = 0;
     }
 
@@ -132,18 +132,18 @@ mod tests {
         })
     }
 
-    fn pushed(n: u16, ms: u64, after: u64) -> Pushed {
-        Pushed {
+    fn pushed(n: u16, ms: u64, after: u64) -> PushedWrite {
+        PushedWrite {
             write: write_after(n, ms, &[]),
-            after: Timestamp::at(after),
+            previous_timestamp: Timestamp::from_ms(after),
         }
     }
 
-    fn timestamps(batch: Option<Batch>) -> Vec<u64> {
+    fn timestamps(batch: Option<WriteBatch>) -> Vec<u64> {
         let writes = batch
             .into_iter()
-            .flat_map(|batch| batch.check().unwrap().writes);
-        writes.map(|write| write.name().timestamp.ms()).collect()
+            .flat_map(|batch| batch.validate().unwrap().writes);
+        writes.map(|write| write.id().timestamp.ms()).collect()
     }
 
     #[test]
@@ -155,7 +155,7 @@ mod tests {
             outbox.push(pushed(1, ms, ms - 1)).unwrap();
         }
         assert_eq!(outbox.next_batch(), None);
-        outbox.answered();
+        outbox.acknowledge();
         assert_eq!(timestamps(outbox.next_batch()), [3, 4, 5]);
         assert_eq!(outbox.len(), 4);
     }
@@ -168,7 +168,7 @@ mod tests {
         }
         for expected in [2, 4, 5] {
             assert_eq!(timestamps(outbox.next_batch()), [expected]);
-            outbox.answered();
+            outbox.acknowledge();
         }
         assert!(outbox.is_empty());
     }
@@ -179,7 +179,7 @@ mod tests {
         for ms in 1..=4 {
             outbox.push(pushed(1, ms, 0)).unwrap();
         }
-        assert_eq!(outbox.push(pushed(1, 5, 0)), Err(Overflow));
+        assert_eq!(outbox.push(pushed(1, 5, 0)), Err(OutboxOverflow));
         assert!(outbox.is_empty() && outbox.next_batch().is_none());
     }
 }

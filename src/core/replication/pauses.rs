@@ -7,35 +7,35 @@ const PAUSE_MS: Millis = 1_000;
 
 /// What can be told by heartbeats that come late.
 #[derive(Debug)]
-pub struct Pauses {
+pub struct PauseDetector {
     period: Millis,
-    beaten: Millis,
+    last_tick: Millis,
     /// When there was one that came late, and how long after the one before.
-    last: Option<(Millis, Millis)>,
+    last_pause: Option<(Millis, Millis)>,
 }
 
-impl Pauses {
+impl PauseDetector {
     /// Heartbeats come every `period`.
     pub fn new(period: Millis, now: Millis) -> Self {
         Self {
             period,
-            beaten: now,
-            last: None,
+            last_tick: now,
+            last_pause: None,
         }
     }
 
     /// There is a heartbeat.
-    pub fn beat(&mut self, now: Millis) {
-        let before = std::mem::replace(&mut self.beaten, now);
+    pub fn tick(&mut self, now: Millis) {
+        let before = std::mem::replace(&mut self.last_tick, now);
         if now - before > PAUSE_MS {
-            self.last = Some((now, now - before));
+            self.last_pause = Some((now, now - before));
         }
     }
 
     /// Whether it stood still for longer than that.
-    pub fn stood_still(&self, ms: Millis, now: Millis) -> bool {
-        let still = self.last.filter(|(end, _)| now - end < PAUSE_MS);
+    pub fn was_paused(&self, ms: Millis, now: Millis) -> bool {
+        let still = self.last_pause.filter(|(end, _)| now - end < PAUSE_MS);
         let still = still.map_or(0, |(_, still)| still);
-        still.max(now - self.beaten) > ms.max(PAUSE_MS) + self.period
+        still.max(now - self.last_tick) > ms.max(PAUSE_MS) + self.period
     }
 }

@@ -9,45 +9,45 @@
 //! Absent on purpose: retries, which joins make needless; the calls themselves, which the actor makes.
 
 use crate::core::Millis;
-use crate::core::causality::buffer::Pushed;
+use crate::core::causality::buffer::PushedWrite;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
-use crate::core::replication::link::{Change, Link, LinkRules, Standing};
+use crate::core::replication::link::{Link, LinkChange, LinkRules, LinkState};
 use crate::core::replication::outbox::{Outbox, OutboxLimits};
-use crate::core::wire::{Batch, PushAnswer, PushRefusal};
+use crate::core::wire::{PushRefusal, PushResponse, WriteBatch};
 
 /// One peer, as seen over the link to it.
 #[derive(Debug)]
-pub struct Peer {
+pub struct PeerChannel {
     address: Address,
     link: Link,
     outbox: Outbox,
     removed: bool,
-    flight: Flight,
+    push_epoch: PushEpoch,
     /// What the link was when it was last looked at.
-    was: Standing,
+    last_state: LinkState,
 }
 
 /// Tells a batch in flight from those that were given up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Flight(u64);
+pub struct PushEpoch(u64);
 
 /// How the link has turned since it was last looked at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Turn {
+pub enum LinkTransition {
     /// In no way that matters.
     None,
     /// It broke; what waited was given up. Connections are to be closed.
     Broke,
     /// It has settled.
-    Steadied,
+    Settled,
 }
 
 /// What became of a write that was to be pushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Published {
+pub enum PublishOutcome {
     /// It waits.
-    Waiting,
+    Queued,
     /// It was not kept: the peer cannot be pushed to and will need a join anyway.
     Skipped,
     /// The outbox was full; all that waited is dropped, this write included.
@@ -56,16 +56,16 @@ pub enum Published {
 
 /// What the end of a push means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ended {
+pub enum PushOutcome {
     /// The batch was given up before; nothing has changed.
-    Late,
+    Stale,
     /// The peer has it. Its answer kept the link alive.
-    Admitted(Change),
+    Admitted(LinkChange),
     /// It failed, and all that waited was given up.
-    GivenUp,
+    Failed,
 }
 
-impl Peer {
+impl PeerChannel {
     /// A peer that has not answered yet.
     pub fn new(address: Address, link: LinkRules, outbox: OutboxLimits) -> Self {
         Self {
@@ -73,8 +73,8 @@ impl Peer {
             link: Link::new(link),
             outbox: Outbox::new(outbox),
             removed: false,
-            flight: Flight(0),
-            was: Standing::Broken,
+            push_epoch: PushEpoch(0),
+            last_state: LinkState::Broken,
         }
     }
 
@@ -84,64 +84,68 @@ impl Peer {
     }
 
     /// Writes waiting for it or in flight.
-    pub fn waiting(&self) -> usize {
+    pub fn backlog(&self) -> usize {
         self.outbox.len()
     }
 
     // --- link ---
 
     /// See [`Link::answers`].
-    pub fn answers(&self, now: Millis) -> bool {
-        self.link.answers(now)
+    pub fn is_reachable(&self, now: Millis) -> bool {
+        self.link.is_reachable(now)
     }
 
     /// What the link to it may be used for.
-    pub fn standing(&self, now: Millis) -> Standing {
-        self.link.standing(now)
+    pub fn link_state(&self, now: Millis) -> LinkState {
+        self.link.state(now)
     }
 
     /// Whether a join may be asked for over the link.
-    pub fn may_join(&self, now: Millis) -> bool {
-        self.link.may_join(now)
+    pub fn may_repair(&self, now: Millis) -> bool {
+        self.link.may_repair(now)
     }
 
     /// Whether the answer to a join that was asked for then may be used now.
-    pub fn may_use(&self, asked: Millis, now: Millis) -> bool {
-        !self.link.was_out_since(asked, now)
+    pub fn may_use_response(&self, asked: Millis, now: Millis) -> bool {
+        !self.link.had_long_outage_since(asked, now)
     }
 
     /// Acts on a link that has turned since this was last called.
-    pub fn look(&mut self, now: Millis) -> Turn {
-        let standing = self.standing(now);
-        match (std::mem::replace(&mut self.was, standing), standing) {
-            (Standing::Steady | Standing::Settling, Standing::Broken) => {
-                self.give_up();
-                Turn::Broke
+    pub fn poll_transition(&mut self, now: Millis) -> LinkTransition {
+        let standing = self.link_state(now);
+        match (std::mem::replace(&mut self.last_state, standing), standing) {
+            (LinkState::Steady | LinkState::Settling, LinkState::Broken) => {
+                self.drop_backlog();
+                LinkTransition::Broke
             }
-            (Standing::Settling, Standing::Steady) => Turn::Steadied,
-            _ => Turn::None,
+            (LinkState::Settling, LinkState::Steady) => LinkTransition::Settled,
+            _ => LinkTransition::None,
         }
     }
 
     /// The peer has answered a heartbeat in this life; `None` if that is over.
-    pub fn answered(&mut self, generation: Generation, now: Millis) -> Option<Change> {
-        (generation >= self.link.peer_generation()).then(|| self.heard(generation, now))
+    pub fn record_heartbeat_response(
+        &mut self,
+        generation: Generation,
+        now: Millis,
+    ) -> Option<LinkChange> {
+        (generation >= self.link.peer_generation()).then(|| self.record_response(generation, now))
     }
 
-    fn heard(&mut self, generation: Generation, now: Millis) -> Change {
-        let change = self.link.answered(now, generation);
-        if matches!(change, Change::Answering(_)) {
-            self.give_up();
+    fn record_response(&mut self, generation: Generation, now: Millis) -> LinkChange {
+        let change = self.link.record_response(now, generation);
+        if matches!(change, LinkChange::Recovered(_)) {
+            self.drop_backlog();
         }
         change
     }
 
     /// A heartbeat of the peer itself came in, which proves nothing about the way to it. True if its life was not met before: what waited was for
     /// the one before it. It should be called back, since only its answers make the link steady.
-    pub fn called(&mut self, generation: Generation) -> bool {
-        let is_new = self.link.met(generation);
+    pub fn record_inbound_heartbeat(&mut self, generation: Generation) -> bool {
+        let is_new = self.link.record_generation(generation);
         if is_new {
-            self.give_up();
+            self.drop_backlog();
         }
         is_new
     }
@@ -150,64 +154,64 @@ impl Peer {
     pub fn set_removed(&mut self, removed: bool) {
         self.removed = removed;
         if removed {
-            self.give_up();
+            self.drop_backlog();
         }
     }
 
     // --- pushes ---
 
     /// A write was made here.
-    pub fn publish(&mut self, pushed: Pushed, now: Millis) -> Published {
-        if self.removed || self.standing(now) != Standing::Steady {
-            Published::Skipped
+    pub fn publish(&mut self, pushed: PushedWrite, now: Millis) -> PublishOutcome {
+        if self.removed || self.link_state(now) != LinkState::Steady {
+            PublishOutcome::Skipped
         } else if self.outbox.push(pushed).is_ok() {
-            Published::Waiting
+            PublishOutcome::Queued
         } else {
-            Published::Overflow
+            PublishOutcome::Overflow
         }
     }
 
     /// What is to be sent now, if anything waits, may be sent, and no other batch is in flight.
-    pub fn next_push(&mut self, now: Millis) -> Option<(Flight, Batch)> {
-        let may_push = !self.removed && self.standing(now) == Standing::Steady;
+    pub fn next_push(&mut self, now: Millis) -> Option<(PushEpoch, WriteBatch)> {
+        let may_push = !self.removed && self.link_state(now) == LinkState::Steady;
         let batch = may_push.then(|| self.outbox.next_batch())??;
-        Some((self.flight, batch))
+        Some((self.push_epoch, batch))
     }
 
     /// A push was answered, or failed (`None`).
-    pub fn push_answered(
+    pub fn finish_push(
         &mut self,
-        flight: Flight,
-        answer: Option<PushAnswer>,
+        flight: PushEpoch,
+        answer: Option<PushResponse>,
         now: Millis,
-    ) -> Ended {
-        if flight != self.flight {
-            return Ended::Late;
+    ) -> PushOutcome {
+        if flight != self.push_epoch {
+            return PushOutcome::Stale;
         }
         match answer {
-            Some(PushAnswer::Admitted(_)) => {
-                self.outbox.answered();
-                Ended::Admitted(self.heard(self.link.peer_generation(), now))
+            Some(PushResponse::Admitted(_)) => {
+                self.outbox.acknowledge();
+                PushOutcome::Admitted(self.record_response(self.link.peer_generation(), now))
             }
-            Some(PushAnswer::Refused(_)) | None => {
-                self.give_up();
-                Ended::GivenUp
+            Some(PushResponse::Refused(_)) | None => {
+                self.drop_backlog();
+                PushOutcome::Failed
             }
         }
     }
 
     /// Why a batch of the peer is not taken now, if so. It may have lain in the kernel's queues during a cut.
-    pub fn refuses_batch(&self, now: Millis) -> Option<PushRefusal> {
+    pub fn batch_refusal(&self, now: Millis) -> Option<PushRefusal> {
         if self.removed {
             Some(PushRefusal::NotServing)
         } else {
-            (self.standing(now) != Standing::Steady).then_some(PushRefusal::Unsteady)
+            (self.link_state(now) != LinkState::Steady).then_some(PushRefusal::Unsteady)
         }
     }
 
     /// Gives up what waits and what is in flight: from here on the peer needs a join.
-    fn give_up(&mut self) {
-        self.flight.0 += 1;
+    fn drop_backlog(&mut self) {
+        self.push_epoch.0 += 1;
         self.outbox.clear();
     }
 }

@@ -6,7 +6,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::core::id::writer::Group;
+use crate::core::id::writer::ShardRange;
 use crate::core::id::{Key, ShardId};
 
 /// A fixed part of the keys.
@@ -18,11 +18,11 @@ const SLOT_BITS: u32 = 14;
 
 /// The slot of a key.
 pub fn slot_of(key: &Key) -> Slot {
-    slot_of_text(key.as_str())
+    slot_of_str(key.as_str())
 }
 
 /// The same of its text.
-pub fn slot_of_text(key: &str) -> Slot {
+pub fn slot_of_str(key: &str) -> Slot {
     let hash = xxh3_64(key.as_bytes());
     u16::try_from(hash >> (u64::BITS - SLOT_BITS)).unwrap_or(0)
 }
@@ -34,9 +34,10 @@ pub fn slot_of_text(key: &str) -> Slot {
 pub fn shard_of(slot: Slot, shards: u32) -> ShardId {
     let (mut shard, mut place) = (0, u32::from(slot));
     for new in 1..shards {
-        let kept = size(new + 1, shard);
+        let kept = shard_size(new + 1, shard);
         if place >= kept {
-            let given_before = size_of_first(new, shard) - size_of_first(new + 1, shard);
+            let given_before =
+                total_size_of_first(new, shard) - total_size_of_first(new + 1, shard);
             (shard, place) = (new, given_before + place - kept);
         }
     }
@@ -44,21 +45,21 @@ pub fn shard_of(slot: Slot, shards: u32) -> ShardId {
 }
 
 /// Slots of one of so many shards.
-fn size(shards: u32, shard: u32) -> u32 {
+fn shard_size(shards: u32, shard: u32) -> u32 {
     let slots = u32::from(SLOTS);
     slots / shards + u32::from(shard < slots % shards)
 }
 
 /// Slots of the first `first` of so many shards.
-fn size_of_first(shards: u32, first: u32) -> u32 {
+fn total_size_of_first(shards: u32, first: u32) -> u32 {
     let slots = u32::from(SLOTS);
     first * (slots / shards) + first.min(slots % shards)
 }
 
-impl Group {
+impl ShardRange {
     /// Whether the keys of this slot are among them.
-    pub fn has(self, slot: Slot) -> bool {
-        shard_of(slot, self.of()) == self.shard()
+    pub fn contains(self, slot: Slot) -> bool {
+        shard_of(slot, self.shard_count()) == self.shard()
     }
 }
 

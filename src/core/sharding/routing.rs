@@ -10,13 +10,13 @@ use super::map::ShardMap;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topology {
     /// This node.
-    pub own: Address,
+    pub own_address: Address,
     /// Who keeps what.
     pub map: ShardMap,
     /// The replicas believed up, this one included unless removed, sorted.
     pub view: Vec<Address>,
     /// Those of them that do not answer now, sorted: they are not asked.
-    pub silent: Vec<Address>,
+    pub unreachable: Vec<Address>,
 }
 
 /// How a forwarded request chooses among the owners of its shard.
@@ -41,24 +41,24 @@ impl Topology {
     /// The members of a shard that are in the view, sorted; `None` if there is no such shard.
     pub fn members(&self, shard: ShardId) -> Option<Vec<Address>> {
         let members = self.view.iter().copied();
-        let members = members.filter(|node| self.map.keeps(Member::at(*node), shard));
-        self.map.has(shard).then(|| members.collect())
+        let members = members.filter(|node| self.map.is_owner(Member::new(*node), shard));
+        self.map.has_shard(shard).then(|| members.collect())
     }
 
     /// Whether this node was taken out of the view.
     pub fn is_removed(&self) -> bool {
-        self.view.binary_search(&self.own).is_err()
+        self.view.binary_search(&self.own_address).is_err()
     }
 
     /// Whether this node keeps the shard itself.
-    pub fn is_own(&self, shard: ShardId) -> bool {
-        self.map.keeps(Member::at(self.own), shard)
+    pub fn owns(&self, shard: ShardId) -> bool {
+        self.map.is_owner(Member::new(self.own_address), shard)
     }
 
     /// The reachable owners of a shard other than this node, in the order in which to try them.
     pub fn candidates(&self, shard: ShardId, choice: OwnerChoice) -> Vec<Address> {
         let members = self.members(shard).unwrap_or_default().into_iter();
-        let others = members.filter(|node| *node != self.own && self.answers(*node));
+        let others = members.filter(|node| *node != self.own_address && self.is_reachable(*node));
         let mut candidates: Vec<Address> = others.collect();
         if let OwnerChoice::Rotating(turn) = choice
             && !candidates.is_empty()
@@ -70,8 +70,8 @@ impl Topology {
     }
 
     /// Whether a node may be asked now with hope for an answer.
-    pub fn answers(&self, node: Address) -> bool {
-        self.view.binary_search(&node).is_ok() && self.silent.binary_search(&node).is_err()
+    pub fn is_reachable(&self, node: Address) -> bool {
+        self.view.binary_search(&node).is_ok() && self.unreachable.binary_search(&node).is_err()
     }
 }
 
@@ -87,10 +87,10 @@ mod tests {
     /// Nodes 1, 3, 5 and 7 keep `s0`, nodes 2, 4, 6 `s1`; this one is node 1.
     fn topology(view: &[u16], silent: &[u16]) -> Topology {
         Topology {
-            own: member(1).address(),
-            map: ShardMap::first((1..=7).map(member), 2).unwrap(),
+            own_address: member(1).address(),
+            map: ShardMap::initial((1..=7).map(member), 2).unwrap(),
             view: addresses(view),
-            silent: addresses(silent),
+            unreachable: addresses(silent),
         }
     }
 
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(topology.members(S0), Some(addresses(&[1, 3])));
         assert_eq!(topology.members(S1), Some(addresses(&[2, 6])));
         assert_eq!(topology.members(ShardId(2)), None);
-        assert!(topology.is_own(S0) && !topology.is_own(S1));
+        assert!(topology.owns(S0) && !topology.owns(S1));
     }
 
     #[test]
@@ -117,7 +117,10 @@ mod tests {
             topology.candidates(S0, OwnerChoice::Rotating(0)),
             addresses(&[3, 5, 7])
         );
-        assert!(topology.answers(member(2).address()) && !topology.answers(member(4).address()));
+        assert!(
+            topology.is_reachable(member(2).address())
+                && !topology.is_reachable(member(4).address())
+        );
     }
 
     #[test]
@@ -132,6 +135,6 @@ mod tests {
     fn a_shard_that_nobody_in_the_view_keeps_has_nobody_to_ask() {
         let topology = topology(&[1, 3], &[]);
         assert!(topology.candidates(S1, OwnerChoice::Rotating(7)).is_empty());
-        assert!(!topology.answers(member(2).address()));
+        assert!(!topology.is_reachable(member(2).address()));
     }
 }

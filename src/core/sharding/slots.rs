@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::core::id::writer::Group;
+use crate::core::id::writer::ShardRange;
 use crate::core::sharding::placement::{SLOTS, Slot};
 
 const WORDS: usize = SLOTS as usize / 64;
@@ -15,11 +15,11 @@ const _: () = assert!(WORDS.is_multiple_of(CHUNK));
 /// A set of slots. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<(Slot, Slot)>")]
-pub struct Slots(Arc<[u64; WORDS]>);
+pub struct SlotSet(Arc<[u64; WORDS]>);
 
-impl Slots {
+impl SlotSet {
     /// No slot.
-    pub fn none() -> Self {
+    pub fn empty() -> Self {
         Self(Arc::new([0; WORDS]))
     }
 
@@ -29,15 +29,15 @@ impl Slots {
     }
 
     /// Those of a group.
-    pub fn of(group: Group) -> Self {
-        if group == Group::ALL {
+    pub fn of_range(group: ShardRange) -> Self {
+        if group == ShardRange::ALL {
             return Self::all();
         }
-        (0..SLOTS).filter(|slot| group.has(*slot)).collect()
+        (0..SLOTS).filter(|slot| group.contains(*slot)).collect()
     }
 
     /// Whether the slot is one of them.
-    pub fn has(&self, slot: Slot) -> bool {
+    pub fn contains(&self, slot: Slot) -> bool {
         self.0[usize::from(slot / 64)] >> (slot % 64) & 1 == 1
     }
 
@@ -48,23 +48,23 @@ impl Slots {
 
     /// Those that are in both.
     #[must_use]
-    pub fn and(&self, other: &Self) -> Self {
-        self.combined(other, |a, b| a & b)
+    pub fn intersection(&self, other: &Self) -> Self {
+        self.combine(other, |a, b| a & b)
     }
 
     /// Those that are in either.
     #[must_use]
-    pub fn or(&self, other: &Self) -> Self {
-        self.combined(other, |a, b| a | b)
+    pub fn union(&self, other: &Self) -> Self {
+        self.combine(other, |a, b| a | b)
     }
 
     /// Those that are not in the other one.
     #[must_use]
-    pub fn without(&self, other: &Self) -> Self {
-        self.combined(other, |a, b| a & !b)
+    pub fn difference(&self, other: &Self) -> Self {
+        self.combine(other, |a, b| a & !b)
     }
 
-    fn combined(&self, other: &Self, each: impl Fn(u64, u64) -> u64) -> Self {
+    fn combine(&self, other: &Self, each: impl Fn(u64, u64) -> u64) -> Self {
         let mut words = *self.0;
         for (word, other) in words.iter_mut().zip(other.0.iter()) {
             *word = each(*word, *other);
@@ -73,7 +73,7 @@ impl Slots {
     }
 
     /// Whether the two have a slot in common.
-    pub fn meets(&self, other: &Self) -> bool {
+    pub fn intersects(&self, other: &Self) -> bool {
         // Each chunk is compared without a branch, which lets the compiler vectorize it.
         let (ours, theirs) = (
             self.0.as_chunks::<CHUNK>().0,
@@ -86,18 +86,18 @@ impl Slots {
     }
 
     /// True if any of the slots lies in the shard range.
-    pub fn meets_range(&self, range: Group) -> bool {
-        self.iter().any(|slot| range.has(slot))
+    pub fn intersects_range(&self, range: ShardRange) -> bool {
+        self.iter().any(|slot| range.contains(slot))
     }
 
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        !self.meets(self)
+        !self.intersects(self)
     }
 
     /// Returns the slots from `first` to `last`, both included.
     pub fn between(first: Slot, last: Slot) -> Self {
-        let mut slots = Self::none();
+        let mut slots = Self::empty();
         slots.insert_run(first, last);
         slots
     }
@@ -108,23 +108,23 @@ impl Slots {
         words.flat_map(|(at, word)| {
             let bits = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
             let bits = bits.take_while(|rest| *rest != 0);
-            bits.map(move |rest| at * 64 + lowest(rest))
+            bits.map(move |rest| at * 64 + lowest_bit(rest))
         })
     }
 
     /// The first one from `from` on.
-    pub fn next(&self, from: Slot) -> Option<Slot> {
-        self.first(from, |word| word)
+    pub fn first_from(&self, from: Slot) -> Option<Slot> {
+        self.find_bit(from, |word| word)
     }
 
     /// The first slot from `from` on whose bit is set when its word was changed so.
-    fn first(&self, from: Slot, change: impl Fn(u64) -> u64) -> Option<Slot> {
+    fn find_bit(&self, from: Slot, change: impl Fn(u64) -> u64) -> Option<Slot> {
         let mut mask = u64::MAX << (from % 64);
         let words = self.0.get(usize::from(from / 64)..).unwrap_or_default();
         for (at, word) in (from / 64..).zip(words) {
             let found = change(*word) & mask;
             if found != 0 {
-                return Some(at * 64 + lowest(found));
+                return Some(at * 64 + lowest_bit(found));
             }
             mask = u64::MAX;
         }
@@ -135,8 +135,8 @@ impl Slots {
     fn runs(&self) -> Vec<(Slot, Slot)> {
         let mut runs = Vec::new();
         let mut from = 0;
-        while let Some(first) = self.next(from) {
-            from = self.first(first, |word| !word).unwrap_or(SLOTS);
+        while let Some(first) = self.first_from(from) {
+            from = self.find_bit(first, |word| !word).unwrap_or(SLOTS);
             runs.push((first, from - 1));
         }
         runs
@@ -153,17 +153,17 @@ impl Slots {
 }
 
 /// The place of the lowest bit that is set.
-fn lowest(word: u64) -> Slot {
+fn lowest_bit(word: u64) -> Slot {
     Slot::try_from(word.trailing_zeros()).unwrap_or(Slot::MAX)
 }
 
-impl Default for Slots {
+impl Default for SlotSet {
     fn default() -> Self {
-        Self::none()
+        Self::empty()
     }
 }
 
-impl FromIterator<Slot> for Slots {
+impl FromIterator<Slot> for SlotSet {
     fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> Self {
         let mut words = [0; WORDS];
         for slot in slots {
@@ -176,16 +176,16 @@ impl FromIterator<Slot> for Slots {
 /// Runs on the wire that are no slots; what they came with changed nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("slots from {0} to {1}")]
-pub struct NoSlots(Slot, Slot);
+pub struct InvalidSlotRun(Slot, Slot);
 
-impl TryFrom<Vec<(Slot, Slot)>> for Slots {
-    type Error = NoSlots;
+impl TryFrom<Vec<(Slot, Slot)>> for SlotSet {
+    type Error = InvalidSlotRun;
 
-    fn try_from(runs: Vec<(Slot, Slot)>) -> Result<Self, NoSlots> {
-        let mut set = Self::none();
+    fn try_from(runs: Vec<(Slot, Slot)>) -> Result<Self, InvalidSlotRun> {
+        let mut set = Self::empty();
         for (first, last) in runs {
             if first > last || last >= SLOTS {
-                return Err(NoSlots(first, last));
+                return Err(InvalidSlotRun(first, last));
             }
             set.insert_run(first, last);
         }
@@ -193,13 +193,13 @@ impl TryFrom<Vec<(Slot, Slot)>> for Slots {
     }
 }
 
-impl Serialize for Slots {
+impl Serialize for SlotSet {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.runs().serialize(serializer)
     }
 }
 
-impl fmt::Debug for Slots {
+impl fmt::Debug for SlotSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.runs()).finish()
     }
@@ -212,22 +212,23 @@ mod tests {
 
     #[test]
     fn the_groups_of_one_number_are_all_slots_once() {
-        let groups = (0..5).map(|shard| Slots::of(Group::new(ShardId(shard), 5).unwrap()));
-        let mut rest = Slots::all();
+        let groups =
+            (0..5).map(|shard| SlotSet::of_range(ShardRange::new(ShardId(shard), 5).unwrap()));
+        let mut rest = SlotSet::all();
         for group in groups {
-            assert!(group.without(&rest).is_empty());
-            rest = rest.without(&group);
+            assert!(group.difference(&rest).is_empty());
+            rest = rest.difference(&group);
         }
         assert!(rest.is_empty());
     }
 
     #[test]
     fn slots_survive_the_way_over_the_wire() {
-        let slots: Slots = [0, 1, 2, 63, 64, 700, SLOTS - 1].into_iter().collect();
+        let slots: SlotSet = [0, 1, 2, 63, 64, 700, SLOTS - 1].into_iter().collect();
         let runs = slots.runs();
         assert_eq!(runs, [(0, 2), (63, 64), (700, 700), (SLOTS - 1, SLOTS - 1)]);
-        assert_eq!(Slots::try_from(runs), Ok(slots));
-        assert!(Slots::try_from(vec![(0, SLOTS)]).is_err());
-        assert!(Slots::try_from(vec![(2, 1)]).is_err());
+        assert_eq!(SlotSet::try_from(runs), Ok(slots));
+        assert!(SlotSet::try_from(vec![(0, SLOTS)]).is_err());
+        assert!(SlotSet::try_from(vec![(2, 1)]).is_err());
     }
 }

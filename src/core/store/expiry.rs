@@ -11,16 +11,16 @@ use crate::core::causality::write::{Content, Version, Write, fingerprint};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::slot_of;
-use crate::core::sharding::slots::Slots;
+use crate::core::sharding::slots::SlotSet;
 
 /// The most values that are removed in one step, while the thread's other actors wait.
-const EXPIRING_AT_ONCE: usize = 10_000;
+const EXPIRE_BATCH_MAX: usize = 10_000;
 
 impl Store {
     /// Replaces the values whose deadline is at most `upto` by tombstones, or the first of them if
     /// there are many.
     pub fn expire(&mut self, upto: Timestamp) {
-        for _ in 0..EXPIRING_AT_ONCE {
+        for _ in 0..EXPIRE_BATCH_MAX {
             let due = self.expiring.pop_first();
             let Some((end, key)) = due else {
                 return;
@@ -30,9 +30,9 @@ impl Store {
                 return;
             }
             let slot = slot_of(&key);
-            let kept = Arc::make_mut(&mut self.shelves[usize::from(slot)]);
-            let winner = kept.winners.get_mut(&key);
-            let Some(winner) = winner.filter(|it| it.expires() == Some(end)) else {
+            let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+            let winner = kept.versions.get_mut(&key);
+            let Some(winner) = winner.filter(|it| it.pending_deadline() == Some(end)) else {
                 continue;
             };
             let expired = Arc::new(Version {
@@ -44,34 +44,36 @@ impl Store {
                 key: key.clone(),
                 version,
             });
-            self.discount(slot, &before);
-            self.count(slot, &after);
+            self.untrack(slot, &before);
+            self.track(slot, &after);
         }
     }
 
     /// Returns the number of values in `slots` that are hidden at `now` but not removed yet.
-    pub fn hidden(&self, slots: &Slots, now: Timestamp) -> u64 {
+    pub fn hidden_count(&self, slots: &SlotSet, now: Timestamp) -> u64 {
         self.expiring_before(now.next(), slots).count() as u64
     }
 
     /// Returns a hash of the values in `slots`, omitting those that expire before the given time.
-    pub fn digest(&self, slots: &Slots, expiring_before: Timestamp) -> u64 {
+    pub fn digest(&self, slots: &SlotSet, expiring_before: Timestamp) -> u64 {
         let summary = self.summary_of(slots);
         let all = summary.hash.wrapping_add(summary.expiring_hash);
         let omitted = self.expiring_before(expiring_before, slots);
-        let omitted = omitted.map(|(key, version)| fingerprint(key, Some(version.name)));
+        let omitted = omitted.map(|(key, version)| fingerprint(key, Some(version.id)));
         omitted.fold(all, u64::wrapping_sub)
     }
 
     fn expiring_before(
         &self,
         time: Timestamp,
-        slots: &Slots,
+        slots: &SlotSet,
     ) -> impl Iterator<Item = (&Key, &Version)> {
         let due = self.expiring.iter().take_while(move |(end, _)| *end < time);
         due.filter_map(|(end, key)| {
-            let version = self.get(key).filter(|it| it.expires() == Some(*end))?;
-            slots.has(slot_of(key)).then_some((key, &**version))
+            let version = self
+                .get(key)
+                .filter(|it| it.pending_deadline() == Some(*end))?;
+            slots.contains(slot_of(key)).then_some((key, &**version))
         })
     }
 }

@@ -10,8 +10,8 @@ use crate::core::causality::vector_clock::VectorClock;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::Slot;
-use crate::core::sharding::slots::Slots;
-use crate::core::wire::{Page, Part};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::wire::{RepairPage, RepairPart};
 
 /// The most that a write ID takes in a page.
 const WRITE_ID_BYTES: usize = 48;
@@ -25,63 +25,66 @@ pub struct PageLimits {
 
 impl PageLimits {
     /// The number of versions that are examined for one page, while the thread's other actors wait.
-    fn steps(self) -> usize {
+    fn versions_max(self) -> usize {
         (self.bytes / 16).max(1)
     }
 }
 
 /// One range state that a peer wants to repair from.
 #[derive(Debug, Clone)]
-pub struct Asked {
+pub struct PageQuery {
     /// This replica's range state.
     pub range_state: RangeState,
     /// A lower bound of the peer's clock.
-    pub had: VectorClock,
+    pub peer_clock: VectorClock,
     /// True if the peer wants a full repair in any case.
     pub full: bool,
 }
 
-impl Asked {
+impl PageQuery {
     /// Returns the timestamp up to which the peer has all writes of this replica, given that it
     /// covers the stable part of the clock.
     fn complete_upto(&self) -> Timestamp {
-        let recent = self.range_state.covered.clock.recent();
-        let behind = self.had.behind_on(recent, &self.range_state.slots);
-        let had = behind.map(|writer| self.had.get(&writer));
+        let recent = self.range_state.coverage.clock.recent();
+        let behind = self.peer_clock.behind_on(recent, &self.range_state.slots);
+        let had = behind.map(|writer| self.peer_clock.get(&writer));
         had.min().unwrap_or(Timestamp::MAX)
     }
 }
 
 impl Store {
     /// Reads the first page of what a peer lacks.
-    pub fn page(&self, asked: Vec<Asked>, limits: PageLimits) -> Page {
-        let (mut page, mut bytes, mut steps) = (Page::default(), 0, 0);
+    pub fn read_page(&self, asked: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
+        let (mut page, mut bytes, mut steps) = (RepairPage::default(), 0, 0);
         for asked in asked {
-            let mut part = Part {
+            let mut part = RepairPart {
                 collected: asked
                     .range_state
-                    .covered
+                    .coverage
                     .clock
                     .recent()
-                    .common(&self.collected),
+                    .meet(&self.collected),
                 range_state: asked.range_state.clone(),
-                whole: asked.full,
+                full: asked.full,
             };
-            part.whole |= part.has_collected_beyond(&asked.had, &asked.range_state.slots);
+            part.full |= part.has_collected_beyond(&asked.peer_clock, &asked.range_state.slots);
             let (complete_upto, mut last) = (asked.complete_upto(), None);
             for slot in asked.range_state.slots.iter() {
-                if bytes >= limits.bytes || steps >= limits.steps() {
+                if bytes >= limits.bytes || steps >= limits.versions_max() {
                     break;
                 }
                 last = Some(slot);
-                let stored = &self.shelves[usize::from(slot)];
-                if part.whole || stored.newest > complete_upto {
-                    steps += stored.winners.len();
-                    bytes += self.read_slot(slot, (&asked.had, part.whole), &mut page);
+                let stored = &self.slots[usize::from(slot)];
+                if part.full || stored.newest > complete_upto {
+                    steps += stored.versions.len();
+                    bytes += self.read_slot(slot, (&asked.peer_clock, part.full), &mut page);
                 }
             }
             if let Some(last) = last {
-                part.range_state.slots = part.range_state.slots.and(&Slots::between(0, last));
+                part.range_state.slots = part
+                    .range_state
+                    .slots
+                    .intersection(&SlotSet::between(0, last));
                 page.parts.push(part);
             }
         }
@@ -89,24 +92,29 @@ impl Store {
     }
 
     /// Adds one slot to a page, and returns the bytes that this takes.
-    fn read_slot(&self, slot: Slot, (had, full): (&VectorClock, bool), page: &mut Page) -> usize {
+    fn read_slot(
+        &self,
+        slot: Slot,
+        (had, full): (&VectorClock, bool),
+        page: &mut RepairPage,
+    ) -> usize {
         let mut bytes = 0;
-        for (key, version) in &self.shelves[usize::from(slot)].winners {
-            if !had.covers(&version.name) {
+        for (key, version) in &self.slots[usize::from(slot)].versions {
+            if !had.covers(&version.id) {
                 let (key, version) = (key.clone(), version.clone());
                 let write = Write { key, version };
                 bytes += write.weight();
                 page.writes.push(write);
             } else if full {
                 bytes += WRITE_ID_BYTES;
-                page.retained.push(version.name);
+                page.retained.push(version.id);
             }
         }
         bytes
     }
 
-    pub(super) fn shelf(&self, slot: Slot) -> impl Iterator<Item = Write> + '_ {
-        let winners = self.shelves[usize::from(slot)].winners.iter();
+    pub(super) fn slot_writes(&self, slot: Slot) -> impl Iterator<Item = Write> + '_ {
+        let winners = self.slots[usize::from(slot)].versions.iter();
         winners.map(|(key, version)| Write {
             key: key.clone(),
             version: version.clone(),
@@ -114,17 +122,17 @@ impl Store {
     }
 
     /// Applies a page whose `writes` the replica's clock did not cover.
-    pub fn take(&mut self, mut page: Page) {
+    pub fn apply_page(&mut self, mut page: RepairPage) {
         page.retained.sort_unstable();
         for part in &page.parts {
             self.collected.merge(&part.collected);
             let is_deleted = |write: &Write| {
-                let id = write.name();
-                part.range_state.covered.clock.covers(&id)
+                let id = write.id();
+                part.range_state.coverage.clock.covers(&id)
                     && page.retained.binary_search(&id).is_err()
             };
-            for slot in part.range_state.slots.iter().filter(|_| part.whole) {
-                let deleted: Vec<Write> = self.shelf(slot).filter(is_deleted).collect();
+            for slot in part.range_state.slots.iter().filter(|_| part.full) {
+                let deleted: Vec<Write> = self.slot_writes(slot).filter(is_deleted).collect();
                 for write in deleted {
                     self.remove(&write.key);
                 }

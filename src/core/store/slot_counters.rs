@@ -7,12 +7,12 @@ use crate::core::sharding::placement::{SLOTS, Slot};
 
 /// Counts of writes by slot. Those of two keys in one slot are told apart by asking once more.
 #[derive(Debug)]
-pub struct Turns {
+pub struct SlotCounters {
     slots: Vec<u32>,
     all: u32,
 }
 
-impl Turns {
+impl SlotCounters {
     /// `first` is another one for each life.
     pub fn new(first: u32) -> Self {
         Self {
@@ -22,18 +22,18 @@ impl Turns {
     }
 
     /// There was a write in this slot.
-    pub fn note(&mut self, slot: Slot) {
+    pub fn increment(&mut self, slot: Slot) {
         let turn = &mut self.slots[usize::from(slot)];
         *turn = turn.wrapping_add(1);
     }
 
     /// There may have been some in all of them.
-    pub fn note_all(&mut self) {
+    pub fn increment_all(&mut self) {
         self.all = self.all.wrapping_add(1);
     }
 
     /// The same as before if there was none since.
-    pub fn of(&self, slot: Slot) -> (u32, u32) {
+    pub fn get(&self, slot: Slot) -> (u32, u32) {
         (self.all, self.slots[usize::from(slot)])
     }
 }

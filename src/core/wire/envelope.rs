@@ -34,7 +34,7 @@ pub const ENVELOPE_MAX_BYTES: usize = 2 + 3 * 2 + CLUSTER_MAX_BYTES + 2 * ADDRES
 
 /// A node as envelopes name it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeIdentity {
+pub struct EnvelopeIdentity {
     /// Empty if the cluster has no name.
     cluster: String,
     address: String,
@@ -42,7 +42,7 @@ pub struct NodeIdentity {
 
 /// The contents of a well-formed packet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Opened<'a> {
+pub enum OpenedPacket<'a> {
     /// The payload of a message for this node.
     Accepted(&'a [u8]),
     /// A message for another node or cluster; its payload must not be used.
@@ -56,11 +56,11 @@ pub enum Opened<'a> {
 /// A message that reached the wrong node. Nothing of it was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rejection {
-    sender: NodeIdentity,
+    sender: EnvelopeIdentity,
     /// The address that the message was sent to.
     intended: String,
     /// The node that the message reached.
-    reached: NodeIdentity,
+    reached: EnvelopeIdentity,
 }
 
 /// Why a message was rejected.
@@ -74,7 +74,7 @@ pub enum RejectionReason {
 
 impl RejectionReason {
     /// Its label in the metrics.
-    pub fn name(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
             Self::Receiver => "receiver",
@@ -82,7 +82,7 @@ impl RejectionReason {
     }
 }
 
-impl NodeIdentity {
+impl EnvelopeIdentity {
     /// The node at `address`, in a cluster that may have a name.
     pub fn new(cluster: Option<&str>, address: Address) -> Self {
         Self {
@@ -101,21 +101,21 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// [`WireError`] if the bytes are no packet of this protocol version.
-    pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<Opened<'a>, WireError> {
+    pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<OpenedPacket<'a>, WireError> {
         let (kind, mut fields) = Fields::of(bytes)?;
         if kind == REJECTION {
             let rejection = Rejection::decode(bytes)?;
             return Ok(if rejection.sender == *self {
-                Opened::Returned(rejection)
+                OpenedPacket::Returned(rejection)
             } else {
-                Opened::Stray
+                OpenedPacket::Stray
             });
         }
         let (cluster, sender, receiver) = (fields.take()?, fields.take()?, fields.take()?);
         if receiver == self.address.as_bytes() && !conflict(cluster, self.cluster.as_bytes()) {
-            return Ok(Opened::Accepted(fields.0));
+            return Ok(OpenedPacket::Accepted(fields.0));
         }
-        Ok(Opened::Rejected(Rejection {
+        Ok(OpenedPacket::Rejected(Rejection {
             sender: Self::from_fields(cluster, sender)?,
             intended: text(receiver, ADDRESS_MAX_BYTES)?,
             reached: self.clone(),
@@ -162,9 +162,9 @@ impl Rejection {
             return Err(malformed("not a rejection"));
         };
         let rejection = Self {
-            sender: NodeIdentity::from_fields(fields.take()?, fields.take()?)?,
+            sender: EnvelopeIdentity::from_fields(fields.take()?, fields.take()?)?,
             intended: text(fields.take()?, ADDRESS_MAX_BYTES)?,
-            reached: NodeIdentity::from_fields(fields.take()?, fields.take()?)?,
+            reached: EnvelopeIdentity::from_fields(fields.take()?, fields.take()?)?,
         };
         if fields.0.is_empty() {
             Ok(rejection)

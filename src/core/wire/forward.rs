@@ -4,25 +4,25 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::core::causality::write::Value;
-use crate::core::id::writer::Group;
+use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::sharding::map::{MapId, ShardMap};
-use crate::core::store::Wanted;
+use crate::core::store::ListQuery;
 
 /// What a node that does not keep a key's shard asks of one that does. It is answered there and then, never passed on again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Forward {
+pub struct ForwardRequest {
     /// Who passes it on.
     pub from: Address,
     /// The map by which the sender has found the receiver.
     pub map: MapId,
     /// What is asked for.
-    pub ask: Asked,
+    pub operation: ForwardedOperation,
 }
 
 /// What a [`Forward`] asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Asked {
+pub enum ForwardedOperation {
     /// What a client wants of a key.
     Kvs(KvsRequest),
     /// How many keys the shard has.
@@ -35,9 +35,9 @@ pub enum Asked {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
     /// The shard, and how many there are.
-    pub of: Group,
+    pub of: ShardRange,
     /// Which of its keys.
-    pub wanted: Wanted,
+    pub wanted: ListQuery,
     /// What the client has observed, as JSON.
     pub metadata: String,
     /// As with a [`KvsRequest`].
@@ -59,7 +59,7 @@ pub struct ListPage {
     pub lost: String,
 }
 
-impl Asked {
+impl ForwardedOperation {
     /// Whether to ask twice does no more than to ask once.
     pub fn is_repeatable(&self) -> bool {
         match self {
@@ -114,7 +114,7 @@ pub enum KvsMethod {
 
 /// Answer to a [`Forward`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ForwardAnswer {
+pub enum ForwardResponse {
     /// What the client is to get.
     Kvs(KvsAnswer),
     /// Keys of the shard that exist.

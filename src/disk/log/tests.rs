@@ -6,19 +6,19 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot;
 
 use super::super::record::{Known, Told};
-use super::super::{Directory, Disk, Outcome, Save};
+use super::super::{DataDirectory, Disk, PersistBatch, PersistOutcome};
 use super::*;
 use crate::core::causality::clock::{Clock, Watermark};
 use crate::core::causality::range_state::RangeState;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Generation;
-use crate::core::membership::cluster::Cluster;
-use crate::core::replication::replica::{Memory, MergeMarks};
+use crate::core::membership::cluster::ClusterState;
+use crate::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
 use crate::core::sharding::map::ShardMap;
-use crate::core::store::{Changes, Store};
-use crate::core::testing::{member, name, write_after};
-use crate::core::wire::{Report, Status};
+use crate::core::store::{Store, StoreChanges};
+use crate::core::testing::{member, write_after, write_id};
+use crate::core::wire::{ProgressReport, ServingStatus};
 
 /// A directory of its own, which goes with the test.
 struct Place(PathBuf);
@@ -60,7 +60,7 @@ fn log_of(place: &Place, records: u64, synced: u64) -> (Vec<u8>, usize) {
     let mut log = Log::open(&place.0, |_, _| ()).unwrap();
     let begins = fs::read(place.last_segment()).unwrap().len();
     for n in 1..=records {
-        let record = Record::Generation(Generation::starting(1_000 + n, 0));
+        let record = Record::Generation(Generation::new(1_000 + n, 0));
         log.write(&record, n == synced).unwrap();
     }
     (fs::read(place.last_segment()).unwrap(), begins)
@@ -136,25 +136,25 @@ fn a_segment_that_is_missing_or_cut_is_told_unless_it_is_the_last() {
 fn a_log_opens_again_after_segments_have_gone_that_nobody_needs() {
     let place = Place::new();
     let mut log = Log::open(&place.0, |_, _| ()).unwrap();
-    let memory = memory(Generation::starting(1_000, 0));
-    let mut save = |whole: Slots| {
-        let changes = Changes {
+    let memory = memory(Generation::new(1_000, 0));
+    let mut save = |whole: SlotSet| {
+        let changes = StoreChanges {
             bytes: vec![0; 700_000],
-            whole,
-            ..Changes::default()
+            complete_slots: whole,
+            ..StoreChanges::default()
         };
         let (memory, sync) = (memory.clone(), false);
-        let save = Save {
+        let save = PersistBatch {
             changes,
-            memory,
+            checkpoint: memory,
             sync,
         };
         log.write(&Known::default().record(save), sync).unwrap();
     };
-    (0..5).for_each(|_| save(Slots::none()));
+    (0..5).for_each(|_| save(SlotSet::empty()));
     let first = fs::read(segment(&place.0, 1)).unwrap();
-    save(Slots::all());
-    save(Slots::none());
+    save(SlotSet::all());
+    save(SlotSet::empty());
     assert!(!segment(&place.0, 1).exists());
     drop(log);
     // A power cut may undo one removal and keep a later one.
@@ -166,16 +166,16 @@ fn a_log_opens_again_after_segments_have_gone_that_nobody_needs() {
 }
 
 /// What a replica that knows next to nothing saves along with what its store has.
-fn memory(generation: Generation) -> Memory {
-    let cluster = Cluster::new(member(1), generation, &[], ShardMap::implicit());
-    Memory {
+fn memory(generation: Generation) -> ReplicaCheckpoint {
+    let cluster = ClusterState::new(member(1), generation, &[], ShardMap::unsharded());
+    ReplicaCheckpoint {
         member: member(1),
         generation,
-        time: Timestamp::ZERO,
-        report: Arc::new(Report {
-            status: Status::Serving,
+        hlc: Timestamp::ZERO,
+        report: Arc::new(ProgressReport {
+            status: ServingStatus::Serving,
             wall_ms: 0,
-            promise: Timestamp::ZERO,
+            closed_timestamp: Timestamp::ZERO,
             watermark: Watermark::default(),
             range_states: Vec::new(),
             ready: true,
@@ -189,7 +189,7 @@ fn memory(generation: Generation) -> Memory {
 fn contents(store: &Store) -> BTreeMap<Key, u64> {
     let writes = store.writes();
     writes
-        .map(|write| (write.key.clone(), write.name().timestamp.ms()))
+        .map(|write| (write.key.clone(), write.id().timestamp.ms()))
         .collect()
 }
 
@@ -200,12 +200,12 @@ fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
         let (mut rng, place) = (ChaCha8Rng::seed_from_u64(seed), Place::new());
         let mut log = Log::open(&place.0, |_, _| ()).unwrap();
         let (mut store, mut known) = (Store::default(), Known::default());
-        store.note_changes(0);
-        let memory = memory(Generation::starting(1_000, 0));
+        store.start_change_log(0);
+        let memory = memory(Generation::new(1_000, 0));
         let (mut saved, mut synced) = (vec![contents(&store)], 0);
         for n in 1..=40 {
             for _ in 0..rng.random_range(1..6) {
-                let mut write = write_after(1, 10 * n + rng.random_range(0..10), &[name(2, 7)]);
+                let mut write = write_after(1, 10 * n + rng.random_range(0..10), &[write_id(2, 7)]);
                 write.key = Key::new(&format!("k{}", rng.random_range(0..20))).unwrap();
                 store.apply(write);
             }
@@ -214,9 +214,9 @@ fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
                 drop(store.release(&gone));
             }
             let sync = rng.random_bool(0.2);
-            let save = Save {
+            let save = PersistBatch {
                 changes: store.take_changes(),
-                memory: memory.clone(),
+                checkpoint: memory.clone(),
                 sync,
             };
             log.write(&known.record(save), sync).unwrap();
@@ -240,10 +240,10 @@ fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
     }
 }
 
-fn empty_save(sync: bool) -> Save {
-    Save {
-        changes: Changes::default(),
-        memory: memory(Generation::starting(1_000, 0)),
+fn empty_save(sync: bool) -> PersistBatch {
+    PersistBatch {
+        changes: StoreChanges::default(),
+        checkpoint: memory(Generation::new(1_000, 0)),
         sync,
     }
 }
@@ -257,10 +257,10 @@ async fn after_a_sync_has_failed_nothing_is_saved_and_the_replica_is_told_to_end
     let segment = std::mem::replace(&mut log.file, std::os::fd::OwnedFd::from(writer).into());
     let (failed, failure) = oneshot::channel();
     let disk =
-        Directory::start(log, (place.0.clone(), Generation::UNKNOWN), segment, failed).unwrap();
-    assert_ne!(disk.save(empty_save(false)).await, Outcome::Failed);
-    assert_eq!(disk.save(empty_save(true)).await, Outcome::Failed);
-    assert_eq!(disk.save(empty_save(false)).await, Outcome::Failed);
+        DataDirectory::start(log, (place.0.clone(), Generation::UNKNOWN), segment, failed).unwrap();
+    assert_ne!(disk.save(empty_save(false)).await, PersistOutcome::Failed);
+    assert_eq!(disk.save(empty_save(true)).await, PersistOutcome::Failed);
+    assert_eq!(disk.save(empty_save(false)).await, PersistOutcome::Failed);
     let said = failure.await.unwrap().to_string();
     assert!(said.contains("mend that and start again"), "{said}");
 }
@@ -269,26 +269,26 @@ async fn after_a_sync_has_failed_nothing_is_saved_and_the_replica_is_told_to_end
 fn the_stable_clock_is_written_once_a_segment_and_read_back_with_the_merge_state() {
     let mut range_state = RangeState::default();
     for n in 0..1_000 {
-        let mut write = name(2, 7 + n);
-        write.stream.since = Generation::starting(2 * n + 1, 0);
+        let mut write = write_id(2, 7 + n);
+        write.writer.generation = Generation::new(2 * n + 1, 0);
         range_state
-            .covered
+            .coverage
             .clock
-            .raise(write.stream, write.timestamp);
+            .raise(write.writer, write.timestamp);
     }
-    range_state.covered.clock.stabilize(|_, _| true);
-    let mut saved = memory(Generation::starting(1_000, 0));
+    range_state.coverage.clock.stabilize(|_, _| true);
+    let mut saved = memory(Generation::new(1_000, 0));
     Arc::make_mut(&mut saved.report).range_states = vec![range_state];
-    saved.merge_marks.latest = Timestamp::at(9);
+    saved.merge_marks.latest = Timestamp::from_ms(9);
 
     let place = Place::new();
     let (mut log, mut known) = (Log::open(&place.0, |_, _| ()).unwrap(), Known::default());
-    let collected: Clock = [(name(1, 5).stream, Timestamp::at(5))]
+    let collected: Clock = [(write_id(1, 5).writer, Timestamp::from_ms(5))]
         .into_iter()
         .collect();
     let [first, second] = [(); 2].map(|()| {
         let mut save = empty_save(true);
-        (save.memory, save.changes.collected) = (saved.clone(), collected.clone());
+        (save.checkpoint, save.changes.collected) = (saved.clone(), collected.clone());
         log.write(&known.record(save), true).unwrap()
     });
     assert!(first > 10_000 && second < 500, "{first}, {second}");
@@ -296,9 +296,9 @@ fn the_stable_clock_is_written_once_a_segment_and_read_back_with_the_merge_state
     let mut told = Told::nothing();
     Log::open(&place.0, |record, void| told.take(record, void)).unwrap();
     let (_, read, mut store) = told.finish().unwrap();
-    let clock = &read.as_ref().unwrap().report.range_states[0].covered.clock;
+    let clock = &read.as_ref().unwrap().report.range_states[0].coverage.clock;
     assert_eq!(clock.stable().entries().len(), 1_000);
     assert_eq!(read, Some(saved));
-    store.note_changes(0);
+    store.start_change_log(0);
     assert_eq!(store.take_changes().collected, collected);
 }

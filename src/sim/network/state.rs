@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::{Tally, Weather};
+use super::{NetworkConditions, NetworkStats};
 use crate::core::id::Address;
 use crate::http::forward::Forwarder;
 use crate::node::Node;
@@ -22,7 +22,7 @@ pub(super) struct State {
     pub(super) nodes: BTreeMap<Address, Rc<Node>>,
     /// One entrance for each life, so that its requests take turns.
     pub(super) forwarders: BTreeMap<Address, Rc<Forwarder>>,
-    pub(super) weather: Weather,
+    pub(super) weather: NetworkConditions,
     /// Ordered pairs between which nothing passes.
     pub(super) cut: BTreeSet<(Address, Address)>,
     /// Until when nothing moves at a node.
@@ -34,7 +34,7 @@ pub(super) struct State {
     pub(super) began: Instant,
     pub(super) events: Xxh3,
     pub(super) count: u64,
-    pub(super) tally: Tally,
+    pub(super) tally: NetworkStats,
     /// How many lives of each node have begun.
     pub(super) generations: BTreeMap<Address, u64>,
     /// What each node has said in its last heartbeat.
@@ -49,7 +49,7 @@ impl State {
             rng: ChaCha8Rng::seed_from_u64(seed),
             nodes: BTreeMap::new(),
             forwarders: BTreeMap::new(),
-            weather: Weather::FAIR,
+            weather: NetworkConditions::RELIABLE,
             cut: BTreeSet::new(),
             paused: BTreeMap::new(),
             slow: BTreeMap::new(),
@@ -57,7 +57,7 @@ impl State {
             began: Instant::now(),
             events: Xxh3::new(),
             count: 0,
-            tally: Tally::default(),
+            tally: NetworkStats::default(),
             generations: BTreeMap::new(),
             heartbeats: BTreeMap::new(),
             ended: Rc::default(),
@@ -76,7 +76,7 @@ impl State {
         let is_lost = self.rng.random_range(0..1_000) < self.weather.loss;
         let delay = self.delay(from, to);
         self.tally.sent += 1;
-        self.tally.cut += u64::from(is_cut);
+        self.tally.partitioned += u64::from(is_cut);
         self.tally.lost += u64::from(is_lost && !is_cut);
         let passes = !is_cut && !is_lost;
         self.note(from, to, what, bytes, passes);
@@ -84,7 +84,7 @@ impl State {
     }
 
     fn delay(&mut self, from: Address, to: Address) -> Duration {
-        let Weather {
+        let NetworkConditions {
             delay_min_us,
             delay_max_us,
             stragglers,
@@ -108,7 +108,7 @@ impl State {
 
     pub(super) fn cut_join(&mut self, from: Address, to: Address) {
         if std::mem::take(&mut self.cut_next_join) {
-            self.tally.joins_cut += 1;
+            self.tally.repairs_interrupted += 1;
             self.cut.insert((from, to));
             self.cut.insert((to, from));
         }

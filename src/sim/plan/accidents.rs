@@ -4,14 +4,14 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::draft::Draft;
-use super::{Fault, Kind, Plan};
+use super::draft::PlanBuilder;
+use super::{Fault, FaultKind, Plan};
 
 /// Adds one to three accidents to a plan with disks. They are drawn from a source of their own, so
 /// the rest of the plan stays the same.
 pub(super) fn with_accidents(plan: Plan) -> Plan {
-    let mut draft = Draft::on(ChaCha8Rng::seed_from_u64(plan.seed ^ 0xACC1), plan);
-    let mut kinds = Kind::OF_ACCIDENTS.to_vec();
+    let mut draft = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(plan.seed ^ 0xACC1), plan);
+    let mut kinds = FaultKind::ACCIDENTS.to_vec();
     kinds.shuffle(&mut draft.rng);
     kinds.truncate(draft.rng.random_range(1..=3));
     for kind in kinds {
@@ -22,28 +22,28 @@ pub(super) fn with_accidents(plan: Plan) -> Plan {
     draft.plan
 }
 
-impl Draft {
-    fn add_accident(&mut self, kind: Kind) {
-        let at = self.time(30_000);
+impl PlanBuilder {
+    fn add_accident(&mut self, kind: FaultKind) {
+        let at = self.random_start_ms(30_000);
         let end = at + self.rng.random_range(4_000..18_000);
-        self.deletes(at.saturating_sub(900), end);
+        self.add_deletes_between(at.saturating_sub(900), end);
         match kind {
-            Kind::EmptyStart => self.add_empty_start(at, end),
-            Kind::OldSnapshot => self.add_old_snapshot(at, end),
-            Kind::ForgottenShard => self.add_forgotten_shard(at, end),
-            Kind::MutualForgetting => self.add_mutual_forgetting(at, end),
-            Kind::CrashDuringMerge => self.add_crash_during_merge(at, end),
+            FaultKind::EmptyStart => self.add_empty_start(at, end),
+            FaultKind::OldSnapshot => self.add_old_snapshot(at, end),
+            FaultKind::ForgottenShard => self.add_forgotten_shard(at, end),
+            FaultKind::MutualForgetting => self.add_mutual_forgetting(at, end),
+            FaultKind::CrashDuringMerge => self.add_crash_during_merge(at, end),
             _ => self.add_wrong_clock(at, end),
         }
     }
 
     fn all_nodes(&self) -> Vec<usize> {
-        (0..usize::from(self.plan.shape.nodes)).collect()
+        (0..usize::from(self.plan.cluster.nodes)).collect()
     }
 
     fn one_node_or_all(&mut self) -> Vec<usize> {
         if self.rng.random_bool(0.5) {
-            vec![self.node()]
+            vec![self.random_node()]
         } else {
             self.all_nodes()
         }
@@ -57,9 +57,9 @@ impl Draft {
         how: fn(usize) -> Fault,
     ) {
         for (turn, node) in (0..).zip(nodes) {
-            self.fault(at + turn * every_ms, how(*node));
+            self.schedule(at + turn * every_ms, how(*node));
             let down_ms = self.rng.random_range(50..400);
-            self.fault(at + turn * every_ms + down_ms, Fault::Start(*node));
+            self.schedule(at + turn * every_ms + down_ms, Fault::Start(*node));
         }
     }
 
@@ -74,7 +74,7 @@ impl Draft {
         let nodes = self.one_node_or_all();
         for node in &nodes {
             let later = at + self.rng.random_range(0..3_000);
-            self.fault(later, Fault::Snapshot(*node));
+            self.schedule(later, Fault::Snapshot(*node));
         }
         let every_ms = self.rng.random_range(0..2) * self.rng.random_range(0..1_300);
         self.restart_each(&nodes, (end, every_ms), Fault::Restore);
@@ -82,7 +82,7 @@ impl Draft {
 
     /// All owners of a shard are off and are forgotten. Without shards, all nodes but one are.
     fn add_forgotten_shard(&mut self, at: u64, end: u64) {
-        let owners: Vec<usize> = match &self.plan.shape.shards {
+        let owners: Vec<usize> = match &self.plan.cluster.shards {
             Some(shards) => {
                 let shard = self.rng.random_range(0..shards.count);
                 shards.members(shard).collect()
@@ -91,9 +91,9 @@ impl Draft {
         };
         let others = self.all_but(&owners);
         for owner in &owners {
-            self.fault(at, Fault::Crash(*owner));
+            self.schedule(at, Fault::Crash(*owner));
             let back = end + self.rng.random_range(0..2_000);
-            self.fault(back, Fault::Start(*owner));
+            self.schedule(back, Fault::Start(*owner));
         }
         self.forget_all(&others, &owners, (at + 1_000, end));
     }
@@ -110,27 +110,27 @@ impl Draft {
 
     /// A forgotten node returns with writes of its own, and nodes lose power while these merge.
     fn add_crash_during_merge(&mut self, at: u64, end: u64) {
-        let away = [self.node()];
+        let away = [self.random_node()];
         let others = self.all_but(&away);
         self.isolate(&away, at, end);
         self.forget_all(&others, &away, (at + 1_000, end));
         for _ in 0..self.rng.random_range(1..=3) {
-            let (node, later) = (self.node(), end + self.rng.random_range(0..6_000));
+            let (node, later) = (self.random_node(), end + self.rng.random_range(0..6_000));
             self.restart_each(&[node], (later, 0), Fault::PowerCut);
         }
     }
 
     /// One clock is wrong by more than twice the allowed drift, and is then corrected.
     fn add_wrong_clock(&mut self, at: u64, end: u64) {
-        let (node, by_ms) = (self.node(), self.rng.random_range(130_000..200_000));
+        let (node, by_ms) = (self.random_node(), self.rng.random_range(130_000..200_000));
         let by_ms = if self.rng.random_bool(0.7) {
             by_ms
         } else {
             -by_ms
         };
-        self.fault(at, Fault::ClockJump(node, by_ms));
+        self.schedule(at, Fault::ClockJump(node, by_ms));
         self.requests_at(node, at, at + 600);
-        self.fault(end, Fault::ClockJump(node, -by_ms));
+        self.schedule(end, Fault::ClockJump(node, -by_ms));
     }
 
     fn all_but(&self, nodes: &[usize]) -> Vec<usize> {
@@ -142,16 +142,16 @@ impl Draft {
     fn isolate(&mut self, side: &[usize], at: u64, end: u64) {
         let nodes = self.all_nodes().into_iter();
         let groups = nodes.map(|node| u8::from(side.contains(&node))).collect();
-        self.fault(at, Fault::Split(groups));
-        self.fault(end, Fault::Heal);
+        self.schedule(at, Fault::Partition(groups));
+        self.schedule(end, Fault::Heal);
     }
 
     /// An operator has one of `deciders` forget all `targets`, and later adds them again.
     fn forget_all(&mut self, deciders: &[usize], targets: &[usize], (at, end): (u64, u64)) {
         let decider = deciders[self.rng.random_range(0..deciders.len())];
         for target in targets {
-            self.fault(at, Fault::Forget(decider, *target));
-            self.fault(end, Fault::Add(decider, *target));
+            self.schedule(at, Fault::Forget(decider, *target));
+            self.schedule(end, Fault::Add(decider, *target));
         }
     }
 }

@@ -3,28 +3,28 @@
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::draft::Draft;
-use super::{DiskState, Fault, Kind, OnDisk, Plan};
+use super::draft::PlanBuilder;
+use super::{DiskState, Durability, Fault, FaultKind, Plan};
 
 /// The same plan for nodes with disks. Some of the crashes become power cuts; drawn from a source of its own: all the rest stays as it is.
 pub(super) fn on_disks(mut plan: Plan) -> Plan {
     let mut rng = ChaCha8Rng::seed_from_u64(plan.seed ^ 0xD15C);
     let always = rng.random_bool(0.5);
-    plan.shape.disks = Some(if always {
-        OnDisk::Always
+    plan.cluster.disks = Some(if always {
+        Durability::Always
     } else {
-        OnDisk::Interval
+        Durability::Interval
     });
-    plan.kinds.insert(Kind::PowerCut);
+    plan.kinds.insert(FaultKind::PowerCut);
     for fault in &mut plan.faults {
-        if let Fault::Crash(node) = fault.what
+        if let Fault::Crash(node) = fault.event
             && rng.random_bool(0.5)
         {
-            fault.what = Fault::PowerCut(node);
+            fault.event = Fault::PowerCut(node);
         }
     }
     let blackouts = rng.random_range(0..3);
-    let mut draft = Draft::on(rng, plan);
+    let mut draft = PlanBuilder::extending(rng, plan);
     for _ in 0..blackouts {
         draft.add_blackout();
     }
@@ -35,26 +35,26 @@ pub(super) fn on_disks(mut plan: Plan) -> Plan {
     draft.plan
 }
 
-impl Draft {
+impl PlanBuilder {
     fn add_full_disk(&mut self) {
-        self.plan.kinds.insert(Kind::FullDisk);
-        let (node, at) = (self.node(), self.time(15_000));
-        self.fault(at, Fault::Disk(node, DiskState::Full));
+        self.plan.kinds.insert(FaultKind::FullDisk);
+        let (node, at) = (self.random_node(), self.random_start_ms(15_000));
+        self.schedule(at, Fault::Disk(node, DiskState::Full));
         let later = at + self.rng.random_range(1_000..9_000);
         if self.rng.random_bool(0.5) {
-            return self.fault(later, Fault::Disk(node, DiskState::Sound));
+            return self.schedule(later, Fault::Disk(node, DiskState::Healthy));
         }
         let ended = later + self.rng.random_range(1..1_000);
         let back = ended + self.rng.random_range(50..5_000);
-        self.fault(later, Fault::Disk(node, DiskState::Failing));
-        self.fault(ended, Fault::Crash(node));
-        self.fault(back, Fault::Start(node));
+        self.schedule(later, Fault::Disk(node, DiskState::Failing));
+        self.schedule(ended, Fault::Crash(node));
+        self.schedule(back, Fault::Start(node));
     }
 
     fn add_blackout(&mut self) {
-        self.plan.kinds.insert(Kind::Blackout);
-        let at = self.time(10_000);
-        for node in 0..usize::from(self.plan.shape.nodes) {
+        self.plan.kinds.insert(FaultKind::Blackout);
+        let at = self.random_start_ms(10_000);
+        for node in 0..usize::from(self.plan.cluster.nodes) {
             let later = at + self.rng.random_range(0..20);
             let cut = self.rng.random_bool(0.5);
             let end = if cut {
@@ -62,9 +62,9 @@ impl Draft {
             } else {
                 Fault::Crash(node)
             };
-            self.fault(later, end);
+            self.schedule(later, end);
             let back = later + self.rng.random_range(50..9_000);
-            self.fault(back, Fault::Start(node));
+            self.schedule(back, Fault::Start(node));
         }
     }
 }

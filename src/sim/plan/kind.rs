@@ -4,7 +4,7 @@ use serde::Serialize;
 
 /// What kind of fault; the names in reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub enum Kind {
+pub enum FaultKind {
     /// Messages are lost.
     Loss,
     /// Messages arrive twice.
@@ -12,7 +12,7 @@ pub enum Kind {
     /// Messages take long, and are overtaken.
     Reordering,
     /// Nothing passes one way between two nodes.
-    OneWayCut,
+    OneWayPartition,
     /// Nothing passes between two or three groups of nodes.
     Partition,
     /// A link is cut and mended again and again.
@@ -38,7 +38,7 @@ pub enum Kind {
     /// Some nodes start late.
     LateStart,
     /// A join is cut in the middle.
-    JoinCut,
+    InterruptedRepair,
     /// A third replica holds the only copy of a write whose maker is gone.
     LastCopy,
     /// An operator has a node forgotten, which may be up, down or cut off.
@@ -54,13 +54,13 @@ pub enum Kind {
     /// So many deletes while a node is down or cut off that it is forgotten for room.
     TombstonesMax,
     /// Nothing passes between the members of a shard, or between some of them.
-    CutWithinShard,
+    PartitionWithinShard,
     /// Nothing passes between two shards.
-    CutBetweenShards,
+    PartitionBetweenShards,
     /// All members of a shard are down, with their memory lost, or cut off from all others.
-    ShardAway,
+    ShardOutage,
     /// A node is told another number of shards than the others, and restarts with it.
-    WrongCount,
+    WrongShardCount,
     /// Nodes that keep no shard are added to some while all else goes on, several at once.
     AddMember,
     /// Shards are dealt anew, to more, fewer or as many, twice at once or on two sides of a cut.
@@ -85,13 +85,13 @@ pub enum Kind {
     WrongClock,
 }
 
-impl Kind {
+impl FaultKind {
     /// All that every plan is made of.
-    pub const ALL: [Self; 18] = [
+    pub const BASE: [Self; 18] = [
         Self::Loss,
         Self::Duplication,
         Self::Reordering,
-        Self::OneWayCut,
+        Self::OneWayPartition,
         Self::Partition,
         Self::Flapping,
         Self::Crash,
@@ -104,12 +104,12 @@ impl Kind {
         Self::Operator,
         Self::GracefulStop,
         Self::LateStart,
-        Self::JoinCut,
+        Self::InterruptedRepair,
         Self::LastCopy,
     ];
 
     /// Those about the life and end of origins; where they are asked for, they come on top of the others.
-    pub const OF_ENDS: [Self; 6] = [
+    pub const LIFECYCLE: [Self; 6] = [
         Self::Forget,
         Self::LongAbsence,
         Self::IsolatedRestart,
@@ -119,19 +119,19 @@ impl Kind {
     ];
 
     /// Those about shards; every plan with shards has some of them on top of the others.
-    pub const OF_SHARDS: [Self; 5] = [
-        Self::CutWithinShard,
-        Self::CutBetweenShards,
-        Self::ShardAway,
-        Self::WrongCount,
+    pub const SHARDING: [Self; 5] = [
+        Self::PartitionWithinShard,
+        Self::PartitionBetweenShards,
+        Self::ShardOutage,
+        Self::WrongShardCount,
         Self::AddMember,
     ];
 
     /// Those about disks; all plans with disks have the first one.
-    pub const OF_DISKS: [Self; 3] = [Self::PowerCut, Self::Blackout, Self::FullDisk];
+    pub const DISK: [Self; 3] = [Self::PowerCut, Self::Blackout, Self::FullDisk];
 
     /// Accidents; they need disks.
-    pub const OF_ACCIDENTS: [Self; 6] = [
+    pub const ACCIDENTS: [Self; 6] = [
         Self::EmptyStart,
         Self::OldSnapshot,
         Self::ForgottenShard,

@@ -2,43 +2,44 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::clients::{Made, Told, key_name};
-use super::super::plan::{Fault, OnDisk, Timed};
+use super::super::clients::{AcknowledgedWrite, ClientResponse, key_name};
+use super::super::plan::{Durability, Fault, Timed};
 use super::super::rest;
-use super::super::samples::{counted, samples};
-use super::{Run, Verdict};
+use super::super::samples::{counter_name, parse_samples};
+use super::{Run, RunReport};
 use crate::checker::{self, Absence, Action, FinalState, Held, History, OperationId, Outcome};
 use crate::core::causality::metadata::Metadata;
 use crate::core::id::Key;
-use crate::core::id::writer::Name;
+use crate::core::id::writer::WriteId;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::{KvsMethod, KvsRequest};
 
 /// So many of all metadata that was handed out every node is asked with in the end.
-const RECALLED: usize = 100;
+const METADATA_SAMPLES: usize = 100;
 
 /// Who has not heard of a write for so long after it was answered is cut off.
-const KNOWN_MS: u64 = 1_000;
+const PROPAGATION_MS: u64 = 1_000;
 /// A clock that jumps by this much is beyond the allowed drift.
 const WRONG_CLOCK_MS: i64 = 60_000;
 
 impl Run {
-    pub(super) async fn judge(mut self) -> Verdict {
+    pub(super) async fn judge(mut self) -> RunReport {
         {
             let clients = self.clients.borrow();
-            self.losses.note_late(clients.operations(), clients.made());
+            self.losses
+                .record_late_responses(clients.operations(), clients.acknowledged());
         }
         self.check_copies().await;
         let final_states = self.final_states().await;
         let answers: Vec<_> = self.clients.borrow().violations().collect();
         self.violations.extend(answers);
-        let winners = self.winners(&final_states);
+        let winners = self.current_versions(&final_states);
         self.judge_disks();
         let out_of_reach = self.out_of_reach();
         let undone = self.undone(&out_of_reach, &final_states);
         self.judge_losses(&winners, &undone);
         self.judge_digests();
-        self.recall(&winners).await;
+        self.judge_loss_reports(&winners).await;
         let at_rest = rest::judge(&self.cluster).await;
         self.violations.extend(at_rest);
         let history = History {
@@ -50,9 +51,9 @@ impl Run {
         for violation in &report.violations {
             self.violation(violation.kind.name(), violation.to_string());
         }
-        Verdict {
+        RunReport {
             counts: self.counts(undone.len()),
-            network: self.network.tally(),
+            network: self.network.stats(),
             events: self.network.history(),
             simulated_ms: self.now_ms(),
             violations: self.violations,
@@ -61,7 +62,7 @@ impl Run {
 
     /// What every node answers to somebody who has seen all that all clients have.
     async fn final_states(&mut self) -> Vec<FinalState> {
-        let keys: BTreeSet<u32> = self.plan.operations.iter().map(|o| o.what.key).collect();
+        let keys: BTreeSet<u32> = self.plan.operations.iter().map(|o| o.event.key).collect();
         let newest = self.clients.borrow().newest();
         let mut states = Vec::new();
         for node in 0..self.cluster.addresses.len() {
@@ -80,8 +81,13 @@ impl Run {
     }
 
     /// Every node must answer now, whatever was ever handed out.
-    async fn read(&mut self, node: usize, key: &str, metadata: &Metadata) -> Option<Told> {
-        let forwarder = self.network.forwarder(self.cluster.addresses[node])?;
+    async fn read(
+        &mut self,
+        node: usize,
+        key: &str,
+        metadata: &Metadata,
+    ) -> Option<ClientResponse> {
+        let forwarder = self.network.router(self.cluster.addresses[node])?;
         let json = metadata.to_json();
         let request = KvsRequest {
             method: KvsMethod::Get,
@@ -92,7 +98,7 @@ impl Run {
             replicas: 1,
             replicas_wait_ms: 0,
         };
-        let told = Told::read(&forwarder.kvs(request).await);
+        let told = ClientResponse::read(&forwarder.kvs(request).await);
         match told {
             Ok(told) if told.status != 503 => Some(told),
             other => {
@@ -104,7 +110,7 @@ impl Run {
     }
 
     /// By key the write that has won; none if the key is absent, or nobody knows the write's name.
-    fn winners(&self, states: &[FinalState]) -> BTreeMap<String, Option<Name>> {
+    fn current_versions(&self, states: &[FinalState]) -> BTreeMap<String, Option<WriteId>> {
         let clients = self.clients.borrow();
         let written = clients
             .operations()
@@ -116,8 +122,8 @@ impl Run {
         let written: BTreeMap<&str, OperationId> = written.collect();
         let name_of = |held: &Held| match held {
             Held::Value(value) => {
-                let made = clients.made().get(written.get(value.as_str())?);
-                Some(made.map(|made| made.name))
+                let made = clients.acknowledged().get(written.get(value.as_str())?);
+                Some(made.map(|made| made.id))
             }
             Held::Absent(_) => Some(None),
         };
@@ -129,27 +135,29 @@ impl Run {
     /// Whether a key has lost this write: it shows an earlier one, or is absent and nobody can have deleted it.
     fn is_gone(
         &self,
-        (id, made): (&OperationId, &Made),
-        winners: &BTreeMap<String, Option<Name>>,
+        (id, made): (&OperationId, &AcknowledgedWrite),
+        winners: &BTreeMap<String, Option<WriteId>>,
     ) -> bool {
         let key = made.key.as_str();
         match winners.get(key) {
-            Some(Some(winner)) => *winner < made.name,
+            Some(Some(winner)) => *winner < made.id,
             Some(None) => {
                 let clients = self.clients.borrow();
                 let deletes = |o: &&checker::Operation| o.key == key && o.action == Action::Delete;
                 let own = &clients.operations()[usize::try_from(id.0).unwrap_or(0)];
                 let meets = |o: &checker::Operation| {
-                    let known_ms = own.end_ms.map_or(u64::MAX, |end_ms| end_ms + KNOWN_MS);
+                    let known_ms = own
+                        .end_ms
+                        .map_or(u64::MAX, |end_ms| end_ms + PROPAGATION_MS);
                     o.start_ms <= known_ms && o.end_ms >= Some(own.start_ms)
                 };
                 let may_follow = |o: &checker::Operation| match o.outcome {
                     // It may have deleted what another delete had deleted just before.
                     Outcome::Absent(_) => meets(o),
                     Outcome::Acknowledged { .. } => clients
-                        .made()
+                        .acknowledged()
                         .get(&o.id)
-                        .is_none_or(|it| it.name >= made.name),
+                        .is_none_or(|it| it.id >= made.id),
                     _ => o.outcome == Outcome::Unknown,
                 };
                 // A value that nobody was told of may have won, and been lost.
@@ -172,7 +180,7 @@ impl Run {
             let mut counts = counts.iter();
             counts.any(|(name, count)| name.starts_with(prefix) && *count > 0)
         };
-        let is_wrong = |fault: &Timed<Fault>| matches!(fault.what, Fault::ClockJump(_, by_ms) if by_ms.abs() >= WRONG_CLOCK_MS);
+        let is_wrong = |fault: &Timed<Fault>| matches!(fault.event, Fault::ClockJump(_, by_ms) if by_ms.abs() >= WRONG_CLOCK_MS);
         let is_excused = happened("members_forgotten") && self.plan.faults.iter().any(is_wrong);
         if happened("digest_mismatches") && !is_excused {
             let text = "two replicas had the same clocks and different values".to_owned();
@@ -182,10 +190,10 @@ impl Run {
 
     /// What was acknowledged is never lost while the disk lives that has it.
     fn judge_disks(&mut self) {
-        let is_cut = |fault: &Timed<Fault>| matches!(fault.what, Fault::PowerCut(_));
-        let is_safe = match self.plan.shape.disks {
-            Some(OnDisk::Always) => true,
-            Some(OnDisk::Interval) => !self.plan.faults.iter().any(is_cut),
+        let is_cut = |fault: &Timed<Fault>| matches!(fault.event, Fault::PowerCut(_));
+        let is_safe = match self.plan.cluster.disks {
+            Some(Durability::Always) => true,
+            Some(Durability::Interval) => !self.plan.faults.iter().any(is_cut),
             None => false,
         };
         let lost = self.losses.lost().first().copied();
@@ -199,14 +207,14 @@ impl Run {
     /// it is among those that a returning write has `undone`.
     fn judge_losses(
         &mut self,
-        winners: &BTreeMap<String, Option<Name>>,
+        winners: &BTreeMap<String, Option<WriteId>>,
         undone: &BTreeSet<OperationId>,
     ) {
         let clients = self.clients.clone();
-        for (id, made) in clients.borrow().made() {
+        for (id, made) in clients.borrow().acknowledged() {
             let is_excused = self.losses.lost().contains(id) || undone.contains(id);
             if !is_excused && self.is_gone((id, made), winners) {
-                let (key, name) = (made.key.as_str(), made.name);
+                let (key, name) = (made.key.as_str(), made.id);
                 let text = format!(
                     "{id} was acknowledged as {name}, and {key} has {:?}",
                     winners[key]
@@ -217,26 +225,26 @@ impl Run {
     }
 
     /// Whoever names a write that is lost is told that something is, and nobody is told so where nothing is.
-    async fn recall(&mut self, winners: &BTreeMap<String, Option<Name>>) {
+    async fn judge_loss_reports(&mut self, winners: &BTreeMap<String, Option<WriteId>>) {
         let clients = self.clients.clone();
         let handed_out: BTreeMap<String, Metadata> = clients
             .borrow()
-            .handed_out()
+            .issued()
             .map(|metadata| (metadata.to_json(), metadata.clone()))
             .collect();
-        let every = handed_out.len().div_ceil(RECALLED).max(1);
-        let made = clients.borrow().made().clone();
+        let every = handed_out.len().div_ceil(METADATA_SAMPLES).max(1);
+        let made = clients.borrow().acknowledged().clone();
         let map = self
             .cluster
-            .gateway(0)
+            .handle(0)
             .map(|gateway| gateway.topology().map.clone());
-        let map = map.unwrap_or_else(ShardMap::implicit);
+        let map = map.unwrap_or_else(ShardMap::unsharded);
         for (n, metadata) in handed_out.values().step_by(every).enumerate() {
-            let clock = &metadata.past.clock;
-            let names = |it: &&(&OperationId, &Made)| {
-                let name = it.1.name;
+            let clock = &metadata.deps.clock;
+            let names = |it: &&(&OperationId, &AcknowledgedWrite)| {
+                let name = it.1.id;
                 self.losses.lost().contains(it.0)
-                    && clock.get(&name.stream) == name.timestamp
+                    && clock.get(&name.writer) == name.timestamp
                     && self.is_gone(**it, winners)
             };
             let lost = made.iter().find(|it| names(&it));
@@ -247,22 +255,21 @@ impl Run {
             };
             let (json, told_of) = (metadata.to_json(), &told.lost);
             if let Some((id, made)) = lost.filter(|_| told.lost.is_empty()) {
-                let text = format!("{id} {} is lost; {json} was told {told_of:?}", made.name);
+                let text = format!("{id} {} is lost; {json} was told {told_of:?}", made.id);
                 return self.violation("lost in silence", text);
             }
             // Of what its writer has written it says so for the keys of this shard.
             let shard = |key: &str| Key::new(key).map(|key| map.shard_of(&key));
-            let is_false = |it: &(&OperationId, &Made)| {
+            let is_false = |it: &(&OperationId, &AcknowledgedWrite)| {
                 let concerns = shard(it.1.key.as_str()) == shard(&key);
-                told.tells_lost(&it.1.name) && concerns && !self.losses.lost().contains(it.0)
+                told.reports_lost(&it.1.id) && concerns && !self.losses.lost().contains(it.0)
             };
             // Who began with nothing where somebody had died cannot tell what else is gone.
-            let is_false = |it: &(&OperationId, &Made)| self.losses.are_none() && is_false(it);
+            let is_false = |it: &(&OperationId, &AcknowledgedWrite)| {
+                self.losses.nothing_lost() && is_false(it)
+            };
             if let Some((id, made)) = made.iter().find(is_false) {
-                let text = format!(
-                    "{json} was told {told_of:?}, and {id} {} is there",
-                    made.name
-                );
+                let text = format!("{json} was told {told_of:?}, and {id} {} is there", made.id);
                 return self.violation("false alarm", text);
             }
         }
@@ -271,8 +278,8 @@ impl Run {
     fn counts(&self, undone: usize) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         for text in self.cluster.metrics() {
-            for (name, value) in samples(&text) {
-                if let Some(name) = counted(name) {
+            for (name, value) in parse_samples(&text) {
+                if let Some(name) = counter_name(name) {
                     *counts.entry(name).or_default() += value;
                 }
             }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::super::clients::{Made, expires};
+use super::super::clients::{AcknowledgedWrite, expires};
 use super::super::clock::EPOCH_MS;
 use super::Run;
 use crate::checker::{Action, FinalState, Held, Operation, OperationId, Outcome};
@@ -20,7 +20,7 @@ impl Run {
         let clients = self.clients.borrow();
         let operations = clients.operations().iter();
         let unknown = operations.filter(|it| it.outcome == Outcome::Unknown);
-        let made = clients.made().iter();
+        let made = clients.acknowledged().iter();
         let backdated = made.filter(|(id, it)| self.is_backdated(clients.operation(**id), it));
         let others = unknown.map(|it| it.id).chain(backdated.map(|(id, _)| *id));
         others
@@ -30,12 +30,12 @@ impl Run {
 
     /// True if the write may be below the watermark from the start: a node that restarts isolated,
     /// with its clock set back, does not know what its previous generation had closed.
-    fn is_backdated(&self, operation: &Operation, write: &Made) -> bool {
+    fn is_backdated(&self, operation: &Operation, write: &AcknowledgedWrite) -> bool {
         let mut addresses = self.cluster.addresses.iter();
-        let writer = addresses.position(|it| *it == write.name.stream.member.address());
+        let writer = addresses.position(|it| *it == write.id.writer.member.address());
         let offset_ms = writer.map_or(0, |writer| self.plan.closed_offset_ms(writer));
         let closed_ms = (EPOCH_MS + offset_ms).unsigned_abs() + operation.start_ms;
-        write.name.timestamp.ms() + MARGIN_MS < closed_ms
+        write.id.timestamp.ms() + MARGIN_MS < closed_ms
     }
 
     /// Returns the writes that a returning write has undone: a later delete or expiring value of
@@ -46,14 +46,14 @@ impl Run {
         final_states: &[FinalState],
     ) -> BTreeSet<OperationId> {
         let clients = self.clients.borrow();
-        let (operations, made) = (clients.operations(), clients.made());
+        let (operations, made) = (clients.operations(), clients.acknowledged());
         let mut undone = BTreeSet::new();
         for returned in out_of_reach.iter().map(|id| clients.operation(*id)) {
             let Some(seen_ms) = last_seen_ms(returned, operations, final_states) else {
                 continue;
             };
             let of_key = || operations.iter().filter(|it| it.key == returned.key);
-            let id_of = |operation: &Operation| made.get(&operation.id).map(|it| it.name);
+            let id_of = |operation: &Operation| made.get(&operation.id).map(|it| it.id);
             // Tombstones are collected no sooner than the margin after their write.
             let removals = of_key().filter(|it| removes(it) && it.start_ms + MARGIN_MS <= seen_ms);
             for removal in removals {

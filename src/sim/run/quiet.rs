@@ -5,34 +5,34 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::super::clients::TTL_MAX_MS;
-use super::super::network::Weather;
-use super::super::samples::{family, samples};
+use super::super::network::NetworkConditions;
+use super::super::samples::{metric_family, parse_samples};
 use super::{Cluster, Run};
 use crate::core::causality::range_state::RangeState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::replication::replica::Standing;
+use crate::core::replication::replica::MemberProgress;
 use crate::messages::causality::DigestReport;
 
 /// After the last fault has ended, everything must be as one within this (contract §3: 5 s for a replica that
 /// was cut off; a replica that starts then has half a second more until it looks for a source).
-const QUIET_AT_MOST: Duration = Duration::from_secs(6);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// By then every link has been probed since the last fault: whoever has not noticed that one was cut off, has.
-const UNNOTICED: Duration = Duration::from_secs(1);
+const DETECTION_DELAY: Duration = Duration::from_secs(1);
 
 /// Floors are that much behind the slowest wall clock, and a few heartbeats more.
-const WATERMARKS_AT_MOST: Duration = Duration::from_secs(6);
+const WATERMARK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// What gauges of a node show at rest: nothing is on its way, and every link is steady.
-const AT_REST: [(&str, u64); 2] = [("causet_outbox_writes", 0), ("causet_link_state", 2)];
+const IDLE_GAUGES: [(&str, u64); 2] = [("causet_outbox_writes", 0), ("causet_link_state", 2)];
 
-const MERGED: (&str, u64) = ("causet_merge_pending", 0);
+const NO_MERGE_PENDING: (&str, u64) = ("causet_merge_pending", 0);
 
 impl Run {
-    pub(super) async fn put_all_right(&mut self) {
+    pub(super) async fn end_all_faults(&mut self) {
         self.network.heal();
-        self.network.set_weather(Weather::FAIR);
+        self.network.set_conditions(NetworkConditions::RELIABLE);
         for node in self.cluster.unmounted() {
             self.change_disk(node, Cluster::remount).await;
         }
@@ -41,21 +41,21 @@ impl Run {
         }
         for asked in 0..self.cluster.addresses.len() {
             for target in 0..self.cluster.addresses.len() {
-                self.operator(asked, target, true).await;
+                self.change_view(asked, target, true).await;
             }
         }
     }
 
-    pub(super) async fn wait_for_agreement(&mut self, quiet: Instant) {
-        self.wait_until(Instant::now() + UNNOTICED).await;
+    pub(super) async fn wait_for_convergence(&mut self, quiet: Instant) {
+        self.wait_until(Instant::now() + DETECTION_DELAY).await;
         while let Some(why) = self.disagreement().await {
-            if quiet.elapsed() > QUIET_AT_MOST {
+            if quiet.elapsed() > CONVERGENCE_TIMEOUT {
                 return self.violation("no convergence", why);
             }
             self.wait_until(Instant::now() + Duration::from_millis(100))
                 .await;
             if self.plan.may_forget() {
-                self.mind_forgotten().await;
+                self.check_forgotten_members().await;
             }
         }
         self.wait_for_watermarks().await;
@@ -66,29 +66,29 @@ impl Run {
 
     /// What is not yet as it must be.
     async fn disagreement(&self) -> Option<String> {
-        let first = self.cluster.gateway(0)?.topology().map.id();
+        let first = self.cluster.handle(0)?.topology().map.id();
         for (node, running) in self.cluster.running() {
-            let map = running.gateway().topology().map.id();
+            let map = running.handle().topology().map.id();
             if map != first {
                 return Some(format!("n0 goes by map {first}, n{node} by {map}"));
             }
-            let view = running.gateway().view().await;
+            let view = running.handle().view().await;
             if view.as_ref() != Ok(&self.cluster.addresses) {
                 return Some(format!("n{node} has the view {view:?}"));
             }
-            let standing = running.gateway().standing().await.ok()?;
-            let is_done = |it: &Standing| it.up && it.ready && it.map == Some(first);
+            let standing = running.handle().standing().await.ok()?;
+            let is_done = |it: &MemberProgress| it.up && it.ready && it.map == Some(first);
             if let Some(other) = standing.iter().find(|it| !is_done(it)) {
                 return Some(format!("n{node} says {other:?}"));
             }
         }
         // Values may differ until a merge has settled, which takes as long as the watermarks.
-        if self.busy_gauge(&[MERGED]).is_none()
+        if self.busy_gauge(&[NO_MERGE_PENDING]).is_none()
             && let Some(why) = self.differing_values().await
         {
             return Some(why);
         }
-        self.busy_gauge(&AT_REST)
+        self.busy_gauge(&IDLE_GAUGES)
     }
 
     /// Describes two owners of a shard that hold different values, apart from those that expire.
@@ -110,10 +110,11 @@ impl Run {
 
     fn busy_gauge(&self, at_rest: &[(&str, u64)]) -> Option<String> {
         for (node, running) in self.cluster.running() {
-            let text = running.gateway().metrics_text();
+            let text = running.handle().metrics_text();
             for (gauge, rest) in at_rest {
-                let is_busy = |(name, value): &(&str, u64)| family(name) == *gauge && value != rest;
-                if let Some((name, value)) = samples(&text).find(is_busy) {
+                let is_busy =
+                    |(name, value): &(&str, u64)| metric_family(name) == *gauge && value != rest;
+                if let Some((name, value)) = parse_samples(&text).find(is_busy) {
                     return Some(format!("n{node} has {name} at {value}"));
                 }
             }
@@ -125,7 +126,7 @@ impl Run {
     async fn wait_for_watermarks(&mut self) {
         loop {
             let latest = self.latest_timestamp().await;
-            let Some(why) = self.left_over_after(latest).await else {
+            let Some(why) = self.garbage_after(latest).await else {
                 return;
             };
             // A request that was parked may have written meanwhile, and the floors get their time for that too.
@@ -136,14 +137,14 @@ impl Run {
     }
 
     /// What is still there when the floors should have passed this stamp.
-    async fn left_over_after(&mut self, latest: Timestamp) -> Option<String> {
+    async fn garbage_after(&mut self, latest: Timestamp) -> Option<String> {
         // By then all has expired that will.
-        let latest = Timestamp::at(latest.ms() + TTL_MAX_MS);
+        let latest = Timestamp::from_ms(latest.ms() + TTL_MAX_MS);
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let reached = Instant::now() + Duration::from_millis(behind_ms);
-        let until = reached + WATERMARKS_AT_MOST;
+        let until = reached + WATERMARK_TIMEOUT;
         loop {
-            let why = self.left_over(latest).await?;
+            let why = self.garbage(latest).await?;
             if Instant::now() > until {
                 return Some(why);
             }
@@ -157,26 +158,26 @@ impl Run {
     async fn latest_timestamp(&self) -> Timestamp {
         let clients = self.clients.clone();
         let mut latest = Timestamp::ZERO;
-        for metadata in clients.borrow().handed_out() {
-            latest = latest.max(metadata.past.latest());
+        for metadata in clients.borrow().issued() {
+            latest = latest.max(metadata.deps.latest());
         }
         for node in 0..self.cluster.addresses.len() {
             let digest = self.cluster.digest(node).await;
             let mark = digest.as_ref().and_then(|digest| digest.merge_mark);
             latest = latest.max(mark.unwrap_or_default());
             let range_states = digest.into_iter().flat_map(|digest| digest.range_states);
-            let timestamps = range_states.map(|it| it.covered.clock.recent().highest());
+            let timestamps = range_states.map(|it| it.coverage.clock.recent().highest());
             latest = timestamps.fold(latest, Timestamp::max);
         }
         latest
     }
 
-    async fn left_over(&self, latest: Timestamp) -> Option<String> {
+    async fn garbage(&self, latest: Timestamp) -> Option<String> {
         // A client may wait for a write that is lost, until the floors have passed that.
         let gone = [
             ("causet_parked_requests", 0),
             ("causet_keys_left_over", 0),
-            MERGED,
+            NO_MERGE_PENDING,
         ];
         if let Some(why) = self.busy_gauge(&gone) {
             return Some(why);
@@ -190,17 +191,17 @@ impl Run {
             } = &digest;
             let is_settled = |it: &RangeState| {
                 it.unstable_writes().next().is_none()
-                    && it.covered.clock.recent().len() <= self.cluster.addresses.len()
-                    && it.covered.watermark.highest() >= latest
+                    && it.coverage.clock.recent().len() <= self.cluster.addresses.len()
+                    && it.coverage.watermark.highest() >= latest
             };
             // A repair whose only source died leaves range states that differ in their clocks.
             let is_united = range_states.windows(2).all(|pair| {
-                let (one, other) = (&pair[0].covered, &pair[1].covered);
+                let (one, other) = (&pair[0].coverage, &pair[1].coverage);
                 one.watermark == other.watermark && one.clock != other.clock
             });
             let is_settled = range_states.iter().all(is_settled) && is_united;
             if summary.tombstones > 0 || !is_settled {
-                let least = self.cluster.gateway(node)?.standing().await.ok();
+                let least = self.cluster.handle(node)?.standing().await.ok();
                 let known: Option<Vec<Member>> =
                     least.map(|it| it.into_iter().map(|it| it.member).collect());
                 return Some(format!("n{node} has {digest:?}, members {known:?}"));

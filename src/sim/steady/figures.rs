@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::super::cluster::Cluster;
-use super::super::samples::{family, samples};
+use super::super::samples::{metric_family, parse_samples};
 
 /// Bytes that the process has allocated, by its name among the sizes.
 pub(super) const ALLOCATED: &str = "bytes allocated by the process";
@@ -14,7 +14,7 @@ const ALLOCATED_PER_WRITER: u64 = 512;
 
 /// Sizes of one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Figures {
+pub struct Measurement {
     /// Simulated time since the start.
     pub after: Duration,
     /// Restarts so far.
@@ -27,7 +27,7 @@ pub struct Figures {
 /// be by one in fifty, and 64: counters and stamps have more digits at one time than at another, and an allocator's tables grow in steps.
 ///
 /// The one exception is the stable part of the vector clocks, which gains an entry at each restart.
-pub fn grown(earlier: &Figures, later: &Figures) -> Vec<String> {
+pub fn grown(earlier: &Measurement, later: &Measurement) -> Vec<String> {
     let is_larger = |(name, now): &(&String, &u64)| {
         let before = earlier.sizes.get(*name).copied().unwrap_or(0);
         let slack = if name.contains("bytes") {
@@ -67,9 +67,9 @@ pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
             for range_state in &digest.range_states {
                 note(
                     "recent clock entries",
-                    range_state.covered.clock.recent().len(),
+                    range_state.coverage.clock.recent().len(),
                 );
-                note("floors", range_state.covered.watermark.len());
+                note("floors", range_state.coverage.watermark.len());
             }
         }
         if let Some(bytes) = cluster.network.last_heartbeat(*address) {
@@ -77,8 +77,8 @@ pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
         }
     }
     for text in cluster.metrics() {
-        for (name, value) in samples(&text) {
-            let family = family(name);
+        for (name, value) in parse_samples(&text) {
+            let family = metric_family(name);
             let is_size = !family.ends_with("_total") && !NO_SIZES.contains(&family);
             if is_size {
                 note(name, usize::try_from(value).unwrap_or(usize::MAX));
@@ -95,8 +95,8 @@ pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
 mod tests {
     use super::*;
 
-    fn figures(sizes: &[(&str, u64)]) -> Figures {
-        Figures {
+    fn figures(sizes: &[(&str, u64)]) -> Measurement {
+        Measurement {
             after: Duration::from_secs(3_600),
             restarts: 0,
             sizes: sizes.iter().map(|(n, s)| ((*n).to_owned(), *s)).collect(),

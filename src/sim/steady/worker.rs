@@ -11,11 +11,11 @@ use rand::{RngExt, SeedableRng};
 use super::super::cluster::Cluster;
 use super::super::network::Network;
 use super::super::run::Violation;
-use super::Course;
+use super::SteadyPlan;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Value;
 use crate::core::id::{Address, Key};
-use crate::messages::causality::{Change, Operation, Outcome};
+use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
 /// Keys that all clients write and nobody deletes.
 const SHARED_KEYS: u32 = 20;
@@ -98,7 +98,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(number: usize, course: &Course, shift: Rc<Shift>) -> Self {
+    pub(super) fn new(number: usize, course: &SteadyPlan, shift: Rc<Shift>) -> Self {
         let every = Duration::from_millis(course.request_every_ms);
         let clients = u32::try_from(course.clients).unwrap_or(u32::MAX);
         Self {
@@ -152,12 +152,12 @@ impl Worker {
 
     async fn put(&mut self, key: String, value: &str) {
         let value = Value::new(value).expect("a string is not nested");
-        let put = |key| Operation::Change(Change::put(key, value.clone()));
+        let put = |key| Operation::Write(ClientWrite::put(key, value.clone()));
         self.perform(&key, put).await;
     }
 
     async fn delete_own(&mut self, place: u32) {
-        let delete = |key| Operation::Change(Change::delete(key));
+        let delete = |key| Operation::Write(ClientWrite::delete(key));
         self.perform(&self.own_key(place), delete).await;
         self.own.insert(place, None);
         self.shift.note("deletes");
@@ -167,7 +167,7 @@ impl Worker {
         let key = self.own_key(place);
         let outcome = self.perform(&key, |key| Operation::Get { key }).await;
         let found = match &outcome {
-            Outcome::Found(version) => version.content.value().map(|it| it.json().to_owned()),
+            ClientOutcome::Found(version) => version.content.value().map(|it| it.json().to_owned()),
             _ => None,
         };
         self.shift.note("reads");
@@ -181,7 +181,7 @@ impl Worker {
     }
 
     /// Asks one node after the other until one performs it.
-    async fn perform(&mut self, key: &str, operation: impl Fn(Key) -> Operation) -> Outcome {
+    async fn perform(&mut self, key: &str, operation: impl Fn(Key) -> Operation) -> ClientOutcome {
         let first = self.rng.random_range(0..self.shift.addresses.len());
         for at in first.. {
             let address = self.shift.addresses[at % self.shift.addresses.len()];
@@ -197,17 +197,17 @@ impl Worker {
         unreachable!("some node answers in the end")
     }
 
-    async fn ask(&mut self, address: Address, operation: Operation) -> Option<Outcome> {
+    async fn ask(&mut self, address: Address, operation: Operation) -> Option<ClientOutcome> {
         let node = self.shift.network.node(address)?;
-        let (gateway, sent) = (node.gateway(), self.metadata.clone());
+        let (gateway, sent) = (node.handle(), self.metadata.clone());
         let answer = gateway.client(operation, sent.clone(), Some(WAIT_MS));
         let answer = answer.await.ok()?;
-        if matches!(answer.outcome, Outcome::Refused(_)) {
+        if matches!(answer.outcome, ClientOutcome::Refused(_)) {
             return None;
         }
-        let seen = answer.outcome.seen().map(AsRef::as_ref);
-        let metadata = answer.admitted.settle(sent, seen);
-        self.observe(metadata, answer.admitted.tells_of_losses());
+        let seen = answer.outcome.observed_version().map(AsRef::as_ref);
+        let metadata = answer.admitted.response_metadata(sent, seen);
+        self.observe(metadata, answer.admitted.has_losses());
         Some(answer.outcome)
     }
 
@@ -217,7 +217,7 @@ impl Worker {
             self.own.clear();
             self.shift.note("answers that something was lost");
         }
-        let size = (metadata.past.clock.len(), metadata.to_json().len());
+        let size = (metadata.deps.clock.len(), metadata.to_json().len());
         self.shift.metadata.borrow_mut().insert(self.number, size);
         self.metadata = metadata;
     }

@@ -1,14 +1,14 @@
 use super::*;
-use crate::core::testing::{name, stream};
+use crate::core::testing::{write_id, writer};
 use crate::core::wire::{decode, encode};
 
 /// A clock with these entries, by member and millisecond; those up to `stable_ms` are stable.
 fn clock(entries: &[(u16, u64)], stable_ms: u64) -> VectorClock {
     let mut clock = VectorClock::default();
     for (n, ms) in entries {
-        clock.raise(stream(*n), Timestamp::at(*ms));
+        clock.raise(writer(*n), Timestamp::from_ms(*ms));
     }
-    clock.stabilize(|_, to| to <= Timestamp::at(stable_ms));
+    clock.stabilize(|_, to| to <= Timestamp::from_ms(stable_ms));
     clock
 }
 
@@ -20,11 +20,11 @@ fn received(clock: &VectorClock) -> VectorClock {
 fn a_stable_entry_still_covers_its_writes_and_can_be_raised() {
     let mut clock = clock(&[(1, 5), (2, 9)], 5);
     assert_eq!((clock.recent().len(), clock.len()), (1, 2));
-    assert!(clock.covers(&name(1, 5)) && !clock.covers(&name(1, 6)));
-    clock.raise(stream(1), Timestamp::at(4));
-    assert_eq!(clock.get(&stream(1)), Timestamp::at(5));
-    clock.raise(stream(1), Timestamp::at(7));
-    assert!(clock.covers(&name(1, 7)));
+    assert!(clock.covers(&write_id(1, 5)) && !clock.covers(&write_id(1, 6)));
+    clock.raise(writer(1), Timestamp::from_ms(4));
+    assert_eq!(clock.get(&writer(1)), Timestamp::from_ms(5));
+    clock.raise(writer(1), Timestamp::from_ms(7));
+    assert!(clock.covers(&write_id(1, 7)));
 }
 
 #[test]
@@ -38,11 +38,11 @@ fn the_size_of_a_message_does_not_depend_on_the_stable_part() {
 fn an_unresolved_clock_proves_nothing_and_cannot_be_shown_to_be_covered() {
     let (sent, larger) = (clock(&[(1, 5)], 5), clock(&[(1, 5), (2, 5)], 5));
     let mut unresolved = received(&sent);
-    assert!(!unresolved.covers(&name(1, 5)));
-    assert!(!larger.covers_clock(&unresolved, &Slots::all()));
-    assert!(sent.covers_clock(&unresolved, &Slots::all()), "same ID");
+    assert!(!unresolved.covers(&write_id(1, 5)));
+    assert!(!larger.covers_clock(&unresolved, &SlotSet::all()));
+    assert!(sent.covers_clock(&unresolved, &SlotSet::all()), "same ID");
     assert!(unresolved.resolve(|_| Some(sent.stable().clone())));
-    assert!(larger.covers_clock(&unresolved, &Slots::all()));
+    assert!(larger.covers_clock(&unresolved, &SlotSet::all()));
 }
 
 #[test]
@@ -59,14 +59,14 @@ fn replicas_that_made_entries_stable_at_different_moments_derive_each_others_par
 
 #[test]
 fn writers_of_other_shard_ranges_are_ignored_and_can_be_dropped() {
-    let [own, other] = ["0/2", "1/2"].map(|range| range.parse::<Group>().unwrap());
-    let (mut foreign, mut writer) = (VectorClock::default(), stream(1));
-    writer.group = other;
-    foreign.raise(writer, Timestamp::at(5));
+    let [own, other] = ["0/2", "1/2"].map(|range| range.parse::<ShardRange>().unwrap());
+    let (mut foreign, mut writer) = (VectorClock::default(), writer(1));
+    writer.range = other;
+    foreign.raise(writer, Timestamp::from_ms(5));
     foreign.stabilize(|_, _| true);
     let empty = VectorClock::default();
-    assert!(empty.covers_clock(&foreign, &Slots::of(own)));
-    assert!(!empty.covers_clock(&foreign, &Slots::of(other)));
-    foreign.restrict_to(&Slots::of(own));
+    assert!(empty.covers_clock(&foreign, &SlotSet::of_range(own)));
+    assert!(!empty.covers_clock(&foreign, &SlotSet::of_range(other)));
+    foreign.restrict_to(&SlotSet::of_range(own));
     assert_eq!(foreign, empty);
 }

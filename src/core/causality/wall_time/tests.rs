@@ -9,12 +9,12 @@ const EPOCH_MS: u64 = 100 * DAY_MS;
 /// Records heartbeats of members 2, 3, … whose clocks show this at monotonic time zero.
 fn hear(vote: &mut ClockVote, clocks: &[u64], now: Millis) {
     for (n, clock) in (2..).zip(clocks) {
-        vote.hear(member(n), clock + now, now);
+        vote.record(member(n), clock + now, now);
     }
 }
 
 /// Returns the time in use, counted back to monotonic time zero, and its support.
-fn read(vote: &mut ClockVote, own: u64, now: Millis) -> (u64, Support) {
+fn read(vote: &mut ClockVote, own: u64, now: Millis) -> (u64, TimeSupport) {
     let wall = vote.read(own + now, now);
     (wall.ms - now, wall.support)
 }
@@ -23,7 +23,10 @@ fn read(vote: &mut ClockVote, own: u64, now: Millis) -> (u64, Support) {
 fn confirmed() -> ClockVote {
     let mut vote = ClockVote::new(DRIFT_MS, 3, 0);
     hear(&mut vote, &[EPOCH_MS, EPOCH_MS], 0);
-    assert_eq!(read(&mut vote, EPOCH_MS, 0), (EPOCH_MS, Support::Majority));
+    assert_eq!(
+        read(&mut vote, EPOCH_MS, 0),
+        (EPOCH_MS, TimeSupport::Majority)
+    );
     vote
 }
 
@@ -31,7 +34,7 @@ fn confirmed() -> ClockVote {
 fn a_single_node_follows_its_clock_without_waiting() {
     let mut vote = ClockVote::new(DRIFT_MS, 1, 0);
     for own in [EPOCH_MS, EPOCH_MS + DAY_MS] {
-        assert_eq!(read(&mut vote, own, 0), (own, Support::Majority));
+        assert_eq!(read(&mut vote, own, 0), (own, TimeSupport::Majority));
     }
 }
 
@@ -39,11 +42,11 @@ fn a_single_node_follows_its_clock_without_waiting() {
 fn a_majority_overrules_a_clock_that_jumps_in_either_direction() {
     for own in [EPOCH_MS + DAY_MS, EPOCH_MS - DAY_MS] {
         let mut vote = confirmed();
-        assert_eq!(read(&mut vote, own, 10), (EPOCH_MS, Support::Pending));
+        assert_eq!(read(&mut vote, own, 10), (EPOCH_MS, TimeSupport::Pending));
         hear(&mut vote, &[EPOCH_MS], 20);
-        assert_eq!(read(&mut vote, own, 20), (EPOCH_MS, Support::Pending));
+        assert_eq!(read(&mut vote, own, 20), (EPOCH_MS, TimeSupport::Pending));
         hear(&mut vote, &[EPOCH_MS, EPOCH_MS + 7], 30);
-        assert_eq!(read(&mut vote, own, 30), (EPOCH_MS, Support::Majority));
+        assert_eq!(read(&mut vote, own, 30), (EPOCH_MS, TimeSupport::Majority));
         let ahead_ms = vote.read(own + 30, 30).overruled_by_ms();
         assert_eq!(ahead_ms.unsigned_abs(), DAY_MS);
     }
@@ -54,26 +57,29 @@ fn a_minority_and_a_small_difference_overrule_nothing() {
     for peers in [[EPOCH_MS, EPOCH_MS + DAY_MS], [EPOCH_MS + DRIFT_MS; 2]] {
         let mut vote = confirmed();
         hear(&mut vote, &peers, 10);
-        assert_eq!(read(&mut vote, EPOCH_MS, 10), (EPOCH_MS, Support::Majority));
+        assert_eq!(
+            read(&mut vote, EPOCH_MS, 10),
+            (EPOCH_MS, TimeSupport::Majority)
+        );
     }
 }
 
 #[test]
 fn clocks_that_jump_together_are_believed() {
     let (mut vote, later) = (confirmed(), EPOCH_MS + DAY_MS);
-    assert_eq!(read(&mut vote, later, 10).1, Support::Pending);
+    assert_eq!(read(&mut vote, later, 10).1, TimeSupport::Pending);
     hear(&mut vote, &[later], 20);
-    assert_eq!(read(&mut vote, later, 20), (later, Support::Majority));
+    assert_eq!(read(&mut vote, later, 20), (later, TimeSupport::Majority));
 }
 
 #[test]
 fn without_heartbeats_the_own_clock_is_believed_after_half_a_second() {
     let mut vote = ClockVote::new(DRIFT_MS, 3, 0);
-    assert_eq!(read(&mut vote, EPOCH_MS, 499).1, Support::Pending);
+    assert_eq!(read(&mut vote, EPOCH_MS, 499).1, TimeSupport::Pending);
     assert_eq!(vote.pending_until(), Some(500));
     assert_eq!(
         read(&mut vote, EPOCH_MS, 500),
-        (EPOCH_MS, Support::OwnClock)
+        (EPOCH_MS, TimeSupport::OwnClock)
     );
     assert_eq!(vote.pending_until(), None);
 }
@@ -92,5 +98,8 @@ fn a_node_that_is_not_a_member_has_no_vote() {
     let mut vote = confirmed();
     hear(&mut vote, &[EPOCH_MS + DAY_MS; 2], 10);
     vote.set_members(&[1, 2].map(member), 10);
-    assert_eq!(read(&mut vote, EPOCH_MS, 10), (EPOCH_MS, Support::OwnClock));
+    assert_eq!(
+        read(&mut vote, EPOCH_MS, 10),
+        (EPOCH_MS, TimeSupport::OwnClock)
+    );
 }

@@ -21,6 +21,6 @@ pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     let members = BTreeMap::<Address, T>::deserialize(deserializer)?;
     let members = members.into_iter();
     Ok(members
-        .map(|(address, its)| (Member::at(address), its))
+        .map(|(address, its)| (Member::new(address), its))
         .collect())
 }

@@ -6,60 +6,61 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Cluster;
+use super::ClusterState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 
 /// A decision also covers generations that began this much later by the decider's clock, because
 /// clocks differ.
-const MARGIN_MS: u64 = 100;
+const CLOCK_MARGIN_MS: u64 = 100;
 
 /// A decision to forget a member. Of two about the same member the later one counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Decision {
+pub struct ForgetDecision {
     /// The decider's wall clock.
-    pub at: Timestamp,
+    pub decided_at: Timestamp,
     /// The node that decided.
-    pub by: Member,
+    pub decided_by: Member,
     /// True if an operator asked for it, false if the node decided by itself.
     pub by_operator: bool,
 }
 
 /// The sender of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stranger {
+pub struct NodeIdentity {
     /// The node.
     pub member: Member,
     /// Its generation.
     pub generation: Generation,
 }
 
-impl Cluster {
+impl ClusterState {
     /// Forgets all generations that a member has begun so far, known or not.
-    pub fn forget(&mut self, member: Member, decision: Decision) {
-        let until = Generation::starting(decision.at.ms() + MARGIN_MS, u64::MAX);
-        let standing = self.standings.entry(member).or_default();
+    pub fn forget(&mut self, member: Member, decision: ForgetDecision) {
+        let until = Generation::new(decision.decided_at.ms() + CLOCK_MARGIN_MS, u64::MAX);
+        let standing = self.records.entry(member).or_default();
         (standing.generation, standing.forgotten) = (standing.generation.max(until), true);
-        self.decisions.insert(member, decision);
-        self.limit_forgotten();
+        self.forget_decisions.insert(member, decision);
+        self.prune_forgotten();
     }
 
     /// Returns the last decision about each member that was ever forgotten.
-    pub fn decisions(&self) -> impl Iterator<Item = (Member, Decision)> + '_ {
-        let decisions = self.decisions.iter();
+    pub fn decisions(&self) -> impl Iterator<Item = (Member, ForgetDecision)> + '_ {
+        let decisions = self.forget_decisions.iter();
         decisions.map(|(member, decision)| (*member, *decision))
     }
 
     /// True if the node's generation is forgotten or superseded by a later one.
-    pub fn has_ended(&self, node: Stranger) -> bool {
-        self.forgets(node.member, node.generation) || self.generation(node.member) > node.generation
+    pub fn has_ended(&self, node: NodeIdentity) -> bool {
+        self.is_forgotten(node.member, node.generation)
+            || self.generation(node.member) > node.generation
     }
 
     /// True if an operator has forgotten the member and has not added it since. Its address may
     /// belong to another cluster by now, so no node calls it.
     pub fn is_retired(&self, member: Member) -> bool {
-        let decision = self.decisions.get(&member);
+        let decision = self.forget_decisions.get(&member);
         let by_operator = decision.is_some_and(|decision| decision.by_operator);
-        by_operator && !self.has(member) && self.removes(member, Generation::UNKNOWN)
+        by_operator && !self.is_member(member) && self.is_removed(member, Generation::UNKNOWN)
     }
 }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Cluster;
+use super::ClusterState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 
@@ -14,53 +14,53 @@ const REMOVALS_MAX: usize = 256;
 
 /// An operator's decision about one member; the largest wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Removal {
+pub struct RemovalMark {
     /// When it was decided.
-    pub at: Timestamp,
+    pub decided_at: Timestamp,
     /// Removed (DELETE), or taken back (PUT).
     pub removed: bool,
     /// The lives up to this one are meant; a later one is free of the mark.
     pub generation: Generation,
 }
 
-impl Cluster {
+impl ClusterState {
     /// Whether this life of a member stands removed.
-    pub fn removes(&self, member: Member, generation: Generation) -> bool {
+    pub fn is_removed(&self, member: Member, generation: Generation) -> bool {
         let mark = self.removals.get(&member);
         mark.is_some_and(|mark| mark.removed && generation <= mark.generation)
     }
 
     /// Records an operator's decision that is made here and now, later than all that are known.
-    pub fn decide_removal(
+    pub fn set_removal_mark(
         &mut self,
         member: Member,
         generation: Generation,
         removed: bool,
         wall_ms: u64,
     ) {
-        let latest = self.removals.values().map(|mark| mark.at).max();
+        let latest = self.removals.values().map(|mark| mark.decided_at).max();
         let at = latest.unwrap_or_default().tick(Timestamp::ZERO, wall_ms);
         self.removals.insert(
             member,
-            Removal {
-                at,
+            RemovalMark {
+                decided_at: at,
                 removed,
                 generation,
             },
         );
-        self.limit_removals();
+        self.prune_removals();
     }
 
     /// Takes over the marks that the other one knows.
-    pub(super) fn learn_removals(&mut self, other: &Self) {
+    pub(super) fn merge_removals(&mut self, other: &Self) {
         for (member, mark) in &other.removals {
             let known = self.removals.entry(*member).or_insert(*mark);
             *known = (*known).max(*mark);
         }
-        self.limit_removals();
+        self.prune_removals();
     }
 
-    fn limit_removals(&mut self) {
+    fn prune_removals(&mut self) {
         while self.removals.len() > REMOVALS_MAX {
             let earliest = self
                 .removals

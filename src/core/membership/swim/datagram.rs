@@ -11,7 +11,7 @@ pub const DATAGRAM_MAX: usize = 1_400;
 
 /// Whether a life that a peer claims can be one: known, and with room above it for its successors.
 pub fn is_plausible(generation: Generation) -> bool {
-    generation != Generation::UNKNOWN && generation < Generation::starting(1 << 50, 0)
+    generation != Generation::UNKNOWN && generation < Generation::new(1 << 50, 0)
 }
 
 /// A datagram that was refused; nothing was changed.

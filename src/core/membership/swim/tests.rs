@@ -10,7 +10,7 @@ const TIMING: Timing = Timing {
 
 fn identity(number: u8) -> Identity {
     let address = format!("10.10.0.{number}:8090").parse().unwrap();
-    Identity::new(address, Generation::starting(1_000, u64::from(number)))
+    Identity::new(address, Generation::new(1_000, u64::from(number)))
 }
 
 fn node(number: u8) -> Swim {
@@ -72,7 +72,7 @@ fn what_is_decoded_encodes_to_the_same_bytes() {
 fn nobody_is_asked_for_a_detour_to_himself_in_another_life() {
     let mut swim = node(1);
     let mut detour = gossip(identity(3), identity(1), Vec::new());
-    let target = Identity::new(identity(1).address, Generation::starting(500, 0));
+    let target = Identity::new(identity(1).address, Generation::new(500, 0));
     let probe_number = 0;
     detour.header.message = Message::PingReq {
         target,
@@ -86,7 +86,7 @@ fn nobody_is_asked_for_a_detour_to_himself_in_another_life() {
 #[test]
 fn a_detour_to_a_life_that_cannot_be_is_refused() {
     let mut detour = gossip(identity(3), identity(1), Vec::new());
-    for generation in [Generation::UNKNOWN, Generation::starting(1 << 50, 0)] {
+    for generation in [Generation::UNKNOWN, Generation::new(1 << 50, 0)] {
         let address = identity(2).address;
         detour.header.message = Message::PingReq {
             target: Identity::new(address, generation),
@@ -134,7 +134,7 @@ fn an_address_that_nobody_can_have_is_refused() {
 
 #[test]
 fn lives_that_cannot_be_are_refused() {
-    let last = Generation::starting(1 << 50, 0);
+    let last = Generation::new(1 << 50, 0);
     for generation in [Generation::UNKNOWN, last] {
         let odd = Identity::new(identity(3).address, generation);
         let bad = Err(DatagramError::Implausible(odd.address));
@@ -183,7 +183,7 @@ fn who_is_declared_down_though_alive_renews_its_bump_and_probes_on() {
 #[test]
 fn a_later_life_replaces_the_earlier_and_an_earlier_one_never_returns() {
     let (mut a, mut b) = pair();
-    let later = Generation::starting(2_000, 0);
+    let later = Generation::new(2_000, 0);
     b.renew(later, 0);
     converse(&mut a, &mut b);
     let expected = [(Identity::new(identity(2).address, later), true)];

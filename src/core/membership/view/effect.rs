@@ -7,22 +7,22 @@ use bytes::Bytes;
 
 use crate::core::id::writer::{Generation, Member};
 use crate::core::id::{Address, ShardId};
-use crate::core::membership::cluster::Cluster;
+use crate::core::membership::cluster::ClusterState;
 use crate::core::sharding::map::MapId;
 
 /// What an operator wants to read in the log. One for each change, however many reports of it arrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Event {
+pub enum MembershipEvent {
     /// Up for the first time.
     Joined(Address),
     /// Up again after it was lost.
-    Back(Address),
+    Returned(Address),
     /// In a new life, before the old one was missed.
     Restarted(Address),
     /// No longer up.
     Lost(Address),
     /// Not seen up within its grace, or reported down by a peer.
-    Unanswered(Address),
+    GraceEnded(Address),
     /// Named by an operator and now awaited.
     Added(Address),
     /// Removed by an operator.
@@ -30,40 +30,40 @@ pub enum Event {
     /// Taken back by an operator, or free of its mark by a new life.
     Readmitted(Address),
     /// Forgotten by this very node.
-    Forgets(Address, ForgetReason),
+    ForgottenLocally(Address, ForgetReason),
     /// Forgotten by another node.
-    Forgotten {
+    ForgottenByPeer {
         /// Who.
         address: Address,
         /// By whom.
-        by: Member,
+        decided_by: Member,
     },
     /// This node's generation was forgotten or superseded, so it has taken a later one.
-    Renewed,
+    GenerationRenewed,
     /// There are too many tombstones, and nobody may be forgotten for them. Derived anew whenever room is asked for.
-    NoRoom(NoRoom),
+    ForgetBlocked(ForgetBlocker),
     /// Another shard map holds from now on.
-    MapInForce {
+    MapActivated {
         /// Its name.
         id: MapId,
         /// How many shards it has.
         shards: u32,
         /// Which of them this node keeps.
-        own: Option<ShardId>,
+        own_shard: Option<ShardId>,
         /// Both were derived from settings, so these differ between nodes.
-        contradicts: bool,
+        settings_conflict: bool,
     },
 }
 
 /// Why nobody is forgotten though too many deletes wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NoRoom {
+pub enum ForgetBlocker {
     /// No member is down; one that is up holds them back.
-    NobodyDown,
+    NoMemberDown,
     /// Nobody was ever met at this member's address, so only an operator can tell whether anybody will come.
-    NeverMet(Address),
+    NeverSeen(Address),
     /// Of the members not more than half are up, nor half with the smallest address; or this node is itself out.
-    SmallerSide,
+    Minority,
 }
 
 /// Why this node forgets a member.
@@ -74,27 +74,27 @@ pub enum ForgetReason {
     /// It has been down for as long as the settings say.
     Age,
     /// Too many deletes wait for it.
-    Room,
+    TombstoneLimit,
 }
 
 impl ForgetReason {
     /// Its name in the metrics.
-    pub fn name(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Operator => "operator",
             Self::Age => "age",
-            Self::Room => "room",
+            Self::TombstoneLimit => "room",
         }
     }
 }
 
 /// The membership as the other actors need to know it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Known {
+pub struct MembershipSnapshot {
     /// This node's generation. The node keeps its data when it takes a later one.
     pub generation: Generation,
     /// Who belongs, and who keeps what.
-    pub cluster: Arc<Cluster>,
+    pub cluster: Arc<ClusterState>,
     /// Those believed up, this node included unless removed, sorted by address.
     pub view: Vec<Address>,
     /// This node stands removed, and answers no client.
@@ -107,7 +107,7 @@ pub struct Known {
 
 /// What the owner has to do, in this order.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Effect {
+pub enum MembershipEffect {
     /// Send this datagram; its loss is no error.
     Send {
         /// To whom.
@@ -116,7 +116,7 @@ pub enum Effect {
         bytes: Bytes,
     },
     /// Log this.
-    Log(Event),
+    Log(MembershipEvent),
     /// The membership has changed.
-    Changed(Known),
+    Changed(MembershipSnapshot),
 }

@@ -1,6 +1,6 @@
 //! What one node believes about one configured member.
 
-use super::Event;
+use super::MembershipEvent;
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
@@ -8,9 +8,9 @@ use crate::core::membership::swim::Identity;
 
 /// Where a member stands, as far as the view is concerned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum PeerStatus {
     /// Down, or never seen: not in the view.
-    Out,
+    Down,
     /// Not seen up, but given the benefit of the doubt: in the view.
     Awaited,
     /// In the view.
@@ -21,7 +21,7 @@ pub(super) enum Standing {
 
 /// A configured member other than this node.
 #[derive(Debug, Clone)]
-pub(super) struct Peer {
+pub(super) struct PeerRecord {
     /// Its latest life known; `UNKNOWN` until it was met or somebody reported it.
     pub(super) generation: Generation,
     /// SWIM says that it is up.
@@ -35,11 +35,11 @@ pub(super) struct Peer {
     /// It was up before, so its next coming is a return.
     was_up: bool,
     /// Standing and life when events were last derived.
-    told: (Standing, Generation),
+    reported: (PeerStatus, Generation),
 }
 
-impl Peer {
-    fn new(awaited_until: Option<Millis>, told: Standing) -> Self {
+impl PeerRecord {
+    fn new(awaited_until: Option<Millis>, told: PeerStatus) -> Self {
         Self {
             generation: Generation::UNKNOWN,
             up: false,
@@ -47,18 +47,18 @@ impl Peer {
             awaited_until,
             reported_down: None,
             was_up: false,
-            told: (told, Generation::UNKNOWN),
+            reported: (told, Generation::UNKNOWN),
         }
     }
 
     /// A member of `VIEW`, in the view from the start.
-    pub(super) fn named(awaited_until: Millis) -> Self {
-        Self::new(Some(awaited_until), Standing::Awaited)
+    pub(super) fn configured(awaited_until: Millis) -> Self {
+        Self::new(Some(awaited_until), PeerStatus::Awaited)
     }
 
     /// One that nobody named: met, heard or reported.
-    pub(super) fn stranger() -> Self {
-        Self::new(None, Standing::Out)
+    pub(super) fn discovered() -> Self {
+        Self::new(None, PeerStatus::Down)
     }
 
     /// Keeps it in the view until then, though it is not up.
@@ -67,24 +67,24 @@ impl Peer {
     }
 
     /// Is not impressed by news that it is down in this identity: they are older than the wish to see it.
-    pub(super) fn knows_down(&mut self, identity: Identity) {
+    pub(super) fn ignore_down_report(&mut self, identity: Identity) {
         self.reported_down = Some(identity);
     }
 
     /// Ends its grace.
-    pub(super) fn stop_waiting(&mut self) {
+    pub(super) fn end_grace(&mut self) {
         self.awaited_until = None;
     }
 
     /// Learns of a life of it. A later one shows that it has run, so its time down begins again.
-    pub(super) fn learn(&mut self, generation: Generation) {
+    pub(super) fn record_generation(&mut self, generation: Generation) {
         self.down_since = self.down_since.filter(|_| generation <= self.generation);
         self.generation = self.generation.max(generation);
     }
 
     /// Takes over what SWIM believes. Being seen ends the grace, and so does the *news* of being down.
     pub(super) fn observe(&mut self, identity: Identity, up: bool) {
-        self.learn(identity.generation);
+        self.record_generation(identity.generation);
         self.up = up;
         if up {
             self.awaited_until = None;
@@ -101,7 +101,7 @@ impl Peer {
     }
 
     /// Ends a grace that is over by `now`, and notes since when it is not up.
-    pub(super) fn pass(&mut self, now: Millis) {
+    pub(super) fn advance(&mut self, now: Millis) {
         self.awaited_until = self.awaited_until.filter(|until| *until > now);
         self.down_since = (!self.up).then(|| self.down_since.unwrap_or(now));
     }
@@ -117,33 +117,37 @@ impl Peer {
     }
 
     /// Where it stands, given whether a removal mark covers it.
-    pub(super) fn standing(&self, removed: bool) -> Standing {
+    pub(super) fn status(&self, removed: bool) -> PeerStatus {
         match (removed, self.up, self.awaited_until) {
-            (true, _, _) => Standing::Removed,
-            (false, true, _) => Standing::Up,
-            (false, false, Some(_)) => Standing::Awaited,
-            (false, false, None) => Standing::Out,
+            (true, _, _) => PeerStatus::Removed,
+            (false, true, _) => PeerStatus::Up,
+            (false, false, Some(_)) => PeerStatus::Awaited,
+            (false, false, None) => PeerStatus::Down,
         }
     }
 
     /// What happened to it since this was last asked.
-    pub(super) fn news(&mut self, address: Address, removed: bool) -> Option<Event> {
-        let now = (self.standing(removed), self.generation);
-        let (before, generation_before) = std::mem::replace(&mut self.told, now);
+    pub(super) fn take_event(
+        &mut self,
+        address: Address,
+        removed: bool,
+    ) -> Option<MembershipEvent> {
+        let now = (self.status(removed), self.generation);
+        let (before, generation_before) = std::mem::replace(&mut self.reported, now);
         let was_up = self.was_up;
         self.was_up |= self.up;
         match (before, now.0) {
-            (Standing::Up, Standing::Up) if generation_before < self.generation => {
-                Some(Event::Restarted(address))
+            (PeerStatus::Up, PeerStatus::Up) if generation_before < self.generation => {
+                Some(MembershipEvent::Restarted(address))
             }
             (before, after) if before == after => None,
-            (_, Standing::Removed) => Some(Event::Removed(address)),
-            (Standing::Removed, _) => Some(Event::Readmitted(address)),
-            (_, Standing::Up) if was_up => Some(Event::Back(address)),
-            (_, Standing::Up) => Some(Event::Joined(address)),
-            (_, Standing::Awaited) => Some(Event::Added(address)),
-            (Standing::Awaited, Standing::Out) => Some(Event::Unanswered(address)),
-            (_, Standing::Out) => Some(Event::Lost(address)),
+            (_, PeerStatus::Removed) => Some(MembershipEvent::Removed(address)),
+            (PeerStatus::Removed, _) => Some(MembershipEvent::Readmitted(address)),
+            (_, PeerStatus::Up) if was_up => Some(MembershipEvent::Returned(address)),
+            (_, PeerStatus::Up) => Some(MembershipEvent::Joined(address)),
+            (_, PeerStatus::Awaited) => Some(MembershipEvent::Added(address)),
+            (PeerStatus::Awaited, PeerStatus::Down) => Some(MembershipEvent::GraceEnded(address)),
+            (_, PeerStatus::Down) => Some(MembershipEvent::Lost(address)),
         }
     }
 }

@@ -29,7 +29,7 @@ struct Network {
     /// Nodes on the other side of the cut.
     cut: BTreeSet<Address>,
     /// What was logged: (when, by whom, what).
-    log: Vec<(Millis, Address, Event)>,
+    log: Vec<(Millis, Address, MembershipEvent)>,
     history: String,
 }
 
@@ -70,30 +70,34 @@ impl Network {
     }
 
     fn start(&mut self, address: Address, view: &[Address]) {
-        let generation = Generation::starting(1_000_000 + self.now, self.rng.random());
+        let generation = Generation::new(1_000_000 + self.now, self.rng.random());
         let identity = Identity::new(address, generation);
         let rng = ChaCha8Rng::seed_from_u64(self.rng.random());
-        let members: Vec<Member> = view.iter().copied().map(Member::at).collect();
-        let own = Member::at(identity.address);
-        let cluster = Cluster::new(own, identity.generation, &members, ShardMap::implicit());
+        let members: Vec<Member> = view.iter().copied().map(Member::new).collect();
+        let own = Member::new(identity.address);
+        let cluster = ClusterState::new(own, identity.generation, &members, ShardMap::unsharded());
         let node = Membership::new(PARAMETERS, identity, view, (cluster, None), rng, self.now);
         self.nodes.insert(address, node);
         self.step(address, Membership::tick);
     }
 
     /// Lets `address` act and performs what comes of it.
-    fn step(&mut self, address: Address, act: impl FnOnce(&mut Membership, Millis) -> Vec<Effect>) {
+    fn step(
+        &mut self,
+        address: Address,
+        act: impl FnOnce(&mut Membership, Millis) -> Vec<MembershipEffect>,
+    ) {
         let Some(node) = self.nodes.get_mut(&address) else {
             return;
         };
         for effect in act(node, self.now) {
             match effect {
-                Effect::Send { to, bytes } => self.send(address, to, bytes),
-                Effect::Log(event) => {
+                MembershipEffect::Send { to, bytes } => self.send(address, to, bytes),
+                MembershipEffect::Log(event) => {
                     writeln!(self.history, "{} {address} {event:?}", self.now).unwrap();
                     self.log.push((self.now, address, event));
                 }
-                Effect::Changed(_) => {}
+                MembershipEffect::Changed(_) => {}
             }
         }
     }
@@ -221,7 +225,7 @@ fn a_killed_node_is_gone_from_all_views_within_5_s() {
         let took = network.time_until(5_000, |n| n.views_are(&rest));
         network.run_for(10_000);
         assert!(network.views_are(&rest), "it stays out");
-        let lost = Event::Lost(address(size));
+        let lost = MembershipEvent::Lost(address(size));
         let told = network.log.iter().filter(|(_, _, event)| *event == lost);
         assert_eq!(told.count(), rest.len(), "each reports it once");
         took

@@ -4,7 +4,7 @@ mod removed;
 use super::*;
 use crate::core::sharding::map::ShardMap;
 
-pub(super) const PARAMETERS: Parameters = Parameters {
+pub(super) const PARAMETERS: MembershipConfig = MembershipConfig {
     timing: Timing {
         probe_period_ms: 250,
         probe_rtt_ms: 80,
@@ -23,33 +23,38 @@ pub(super) fn address(number: u8) -> Address {
 }
 
 pub(super) fn generation(ms: u64) -> Generation {
-    Generation::starting(ms, 0)
+    Generation::new(ms, 0)
 }
 
 /// Node `number` in this life.
-pub(super) fn stranger(number: u8, ms: u64) -> Stranger {
-    Stranger {
-        member: Member::at(address(number)),
+pub(super) fn stranger(number: u8, ms: u64) -> NodeIdentity {
+    NodeIdentity {
+        member: Member::new(address(number)),
         generation: generation(ms),
     }
 }
 
 /// What that node knows, which was told of no other one.
-pub(super) fn cluster(number: u8, ms: u64) -> Cluster {
-    let member = Member::at(address(number));
-    Cluster::new(member, generation(ms), &[], ShardMap::implicit())
+pub(super) fn cluster(number: u8, ms: u64) -> ClusterState {
+    let member = Member::new(address(number));
+    ClusterState::new(member, generation(ms), &[], ShardMap::unsharded())
 }
 
 /// A heartbeat of this node in this life that knows nothing else.
-pub(super) fn hear(node: &mut Membership, number: u8, ms: u64, now: Millis) -> Vec<Effect> {
-    node.hear(stranger(number, ms), &cluster(number, ms), now, now)
+pub(super) fn hear(
+    node: &mut Membership,
+    number: u8,
+    ms: u64,
+    now: Millis,
+) -> Vec<MembershipEffect> {
+    node.merge_peer_state(stranger(number, ms), &cluster(number, ms), now, now)
         .1
 }
 
 /// The membership as it was last given out.
-pub(super) fn known(effects: &[Effect]) -> Known {
+pub(super) fn known(effects: &[MembershipEffect]) -> MembershipSnapshot {
     let known = effects.iter().rev().find_map(|effect| match effect {
-        Effect::Changed(known) => Some(known.clone()),
+        MembershipEffect::Changed(known) => Some(known.clone()),
         _ => None,
     });
     known.expect("it has changed")
@@ -60,17 +65,17 @@ pub(super) fn node(size: u8) -> Membership {
     node_with(PARAMETERS, size)
 }
 
-pub(super) fn node_with(parameters: Parameters, size: u8) -> Membership {
+pub(super) fn node_with(parameters: MembershipConfig, size: u8) -> Membership {
     use rand::SeedableRng;
     let view: Vec<Address> = (1..=size).map(address).collect();
     let identity = Identity::new(address(1), generation(1_000));
     let rng = ChaCha8Rng::seed_from_u64(1);
-    let members: Vec<Member> = view.iter().copied().map(Member::at).collect();
-    let cluster = Cluster::new(
-        Member::at(identity.address),
+    let members: Vec<Member> = view.iter().copied().map(Member::new).collect();
+    let cluster = ClusterState::new(
+        Member::new(identity.address),
         identity.generation,
         &members,
-        ShardMap::implicit(),
+        ShardMap::unsharded(),
     );
     let mut node = Membership::new(parameters, identity, &view, (cluster, None), rng, 0);
     node.tick(0);
@@ -85,31 +90,31 @@ pub(super) fn swim(number: u8, ms: u64) -> Swim {
 }
 
 /// Lets the peer announce itself to `node`.
-pub(super) fn meet(node: &mut Membership, peer: &mut Swim, now: Millis) -> Vec<Effect> {
+pub(super) fn meet(node: &mut Membership, peer: &mut Swim, now: Millis) -> Vec<MembershipEffect> {
     peer.announce(node.swim.identity(), now);
     let (_, bytes) = peer.take_datagrams().pop().expect("an announcement");
     node.receive(&bytes, now).expect("it is well-formed")
 }
 
-pub(super) fn events(effects: &[Effect]) -> Vec<Event> {
-    let event = |effect: &Effect| match effect {
-        Effect::Log(event) => Some(*event),
+pub(super) fn events(effects: &[MembershipEffect]) -> Vec<MembershipEvent> {
+    let event = |effect: &MembershipEffect| match effect {
+        MembershipEffect::Log(event) => Some(*event),
         _ => None,
     };
     effects.iter().filter_map(event).collect()
 }
 
 /// Whom this sends datagrams to.
-pub(super) fn receivers(effects: &[Effect]) -> Vec<Address> {
-    let to = |effect: &Effect| match effect {
-        Effect::Send { to, .. } => Some(*to),
+pub(super) fn receivers(effects: &[MembershipEffect]) -> Vec<Address> {
+    let to = |effect: &MembershipEffect| match effect {
+        MembershipEffect::Send { to, .. } => Some(*to),
         _ => None,
     };
     effects.iter().filter_map(to).collect()
 }
 
 /// Runs `node` alone until `end` and gathers what it did.
-pub(super) fn run(node: &mut Membership, end: Millis) -> Vec<Effect> {
+pub(super) fn run(node: &mut Membership, end: Millis) -> Vec<MembershipEffect> {
     let mut effects = Vec::new();
     while let Some(due) = node.next_due().filter(|due| *due <= end) {
         effects.extend(node.tick(due));
@@ -128,7 +133,10 @@ fn members_never_seen_stay_in_the_view_until_the_grace_ends_and_are_announced_to
     assert_eq!(node.view(), view(&[1, 2, 3]));
     let effects = run(&mut node, 10_000);
     assert_eq!(node.view(), view(&[1]));
-    let expected = [Event::Unanswered(address(2)), Event::Unanswered(address(3))];
+    let expected = [
+        MembershipEvent::GraceEnded(address(2)),
+        MembershipEvent::GraceEnded(address(3)),
+    ];
     assert_eq!(events(&effects), expected);
     let later = run(&mut node, 11_000);
     assert_eq!(receivers(&later).len(), 8, "two members, four rounds");
@@ -150,7 +158,7 @@ fn a_report_of_a_member_down_ends_its_grace() {
     second.report_down(node.swim.identity());
     let (_, bytes) = second.take_datagrams().pop().unwrap();
     let effects = node.receive(&bytes, 20).unwrap();
-    assert_eq!(events(&effects), [Event::Unanswered(address(3))]);
+    assert_eq!(events(&effects), [MembershipEvent::GraceEnded(address(3))]);
     assert_eq!(node.view(), view(&[1, 2]));
 }
 
@@ -159,15 +167,15 @@ fn a_lost_peer_is_one_event_and_its_return_another() {
     let mut node = node(2);
     let mut peer = swim(2, 1_000);
     let joined = meet(&mut node, &mut peer, 0);
-    assert_eq!(events(&joined), [Event::Joined(address(2))]);
+    assert_eq!(events(&joined), [MembershipEvent::Joined(address(2))]);
     let effects = run(&mut node, 60_000);
-    assert_eq!(events(&effects), [Event::Lost(address(2))]);
+    assert_eq!(events(&effects), [MembershipEvent::Lost(address(2))]);
     let mut restarted = swim(2, 2_000);
     let back = meet(&mut node, &mut restarted, 60_000);
-    assert_eq!(events(&back), [Event::Back(address(2))]);
+    assert_eq!(events(&back), [MembershipEvent::Returned(address(2))]);
     let mut again = swim(2, 3_000);
     let restarted = meet(&mut node, &mut again, 60_001);
-    assert_eq!(events(&restarted), [Event::Restarted(address(2))]);
+    assert_eq!(events(&restarted), [MembershipEvent::Restarted(address(2))]);
 }
 
 #[test]
@@ -180,7 +188,7 @@ fn an_added_address_that_never_answers_is_in_the_view_for_a_grace_and_then_forgo
     run(&mut node, 69_999);
     assert_eq!(node.view(), view(&[1, 9]));
     let effects = run(&mut node, 70_000);
-    assert_eq!(events(&effects), [Event::Unanswered(address(9))]);
+    assert_eq!(events(&effects), [MembershipEvent::GraceEnded(address(9))]);
     assert_eq!(node.view(), view(&[1]));
     assert_eq!(known(&effects).links, []);
     assert_eq!(receivers(&run(&mut node, 80_000)), []);
@@ -224,18 +232,18 @@ fn only_who_answers_ends_a_life_by_telling_of_a_later_one_of_its_address() {
     peer.announce(Identity::new(address(1), generation(9_000)), 0);
     let (_, bytes) = peer.take_datagrams().pop().unwrap();
     let effects = node.receive(&bytes, 0).unwrap();
-    assert!(!events(&effects).contains(&Event::Renewed));
+    assert!(!events(&effects).contains(&MembershipEvent::GenerationRenewed));
     let mut theirs = cluster(2, 1_000);
-    theirs.meet(Member::at(address(1)), generation(9_000));
-    let (meeting, effects) = node.hear(stranger(2, 1_000), &theirs, 0, 0);
+    theirs.record_generation(Member::new(address(1)), generation(9_000));
+    let (meeting, effects) = node.merge_peer_state(stranger(2, 1_000), &theirs, 0, 0);
     assert_eq!(meeting, SenderState::Current);
-    assert!(events(&effects).contains(&Event::Renewed));
+    assert!(events(&effects).contains(&MembershipEvent::GenerationRenewed));
     assert!(known(&effects).generation > generation(9_000));
 }
 
 #[test]
 fn beyond_the_limit_newcomers_are_refused_and_news_of_them_dropped() {
-    let limited = Parameters {
+    let limited = MembershipConfig {
         members_max: 3,
         ..PARAMETERS
     };
@@ -243,7 +251,7 @@ fn beyond_the_limit_newcomers_are_refused_and_news_of_them_dropped() {
     let mut peer = swim(2, 1_000);
     meet(&mut node, &mut peer, 0);
     assert_eq!(node.add(address(3), 0, 1).0, AddOutcome::Added);
-    assert_eq!(node.add(address(4), 0, 1).0, AddOutcome::TooMany);
+    assert_eq!(node.add(address(4), 0, 1).0, AddOutcome::TooManyMembers);
     hear(&mut node, 4, 1_000, 0);
     let mut stranger = swim(4, 1_000);
     stranger.announce(node.swim.identity(), 0);

@@ -12,7 +12,7 @@ use super::Replica;
 use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::membership::cluster::Cluster;
+use crate::core::membership::cluster::ClusterState;
 use crate::core::wire::{Digest, DigestScope};
 
 /// A digest is computed only after the clocks have stood still for this long: under load they would
@@ -51,7 +51,7 @@ impl Comparisons {
     }
 
     /// Forgets the results for nodes that have restarted or do not share slots with `own` any more.
-    pub(super) fn prune(&mut self, own: Member, before: &Cluster, after: &Cluster) {
+    pub(super) fn prune(&mut self, own: Member, before: &ClusterState, after: &ClusterState) {
         let peers = after.shard_peers(own);
         let stays = |peer: &Member| {
             peers.contains(peer) && before.generation(*peer) == after.generation(*peer)
@@ -65,13 +65,13 @@ impl Replica {
     /// Returns the scope for which the store is to compute a digest now, if any.
     pub(super) fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<DigestScope> {
         // Replicas may differ until a merge has settled.
-        if self.pending_merge().is_some() || !self.unjoined().is_empty() {
+        if self.pending_merge().is_some() || !self.unbootstrapped_slots().is_empty() {
             self.comparisons.discard_own_digest();
             return None;
         }
         let scope = DigestScope {
             clocks: self.hash_of_clocks(),
-            expiring_before: Timestamp::at((wall_ms / PERIOD_MS + 2) * PERIOD_MS),
+            expiring_before: Timestamp::from_ms((wall_ms / PERIOD_MS + 2) * PERIOD_MS),
         };
         let comparisons = &mut self.comparisons;
         let unchanged = comparisons.scope.filter(|(known, _)| *known == scope);
@@ -82,7 +82,7 @@ impl Replica {
 
     fn hash_of_clocks(&self) -> u64 {
         let hashes = self.range_states.iter().map(|it| {
-            let bytes = postcard::to_stdvec(&(&it.slots, &it.covered.clock));
+            let bytes = postcard::to_stdvec(&(&it.slots, &it.coverage.clock));
             xxh3_64(&bytes.unwrap_or_default())
         });
         hashes.fold(0, u64::wrapping_add)

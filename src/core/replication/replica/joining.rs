@@ -12,19 +12,21 @@ use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
-use crate::core::replication::stability::Heard;
+use crate::core::replication::stability::PeerReports;
 use crate::core::sharding::placement::slot_of;
-use crate::core::sharding::slots::Slots;
-use crate::core::store::Asked;
-use crate::core::wire::{JoinAnswer, JoinRefusal, JoinRequest, Page, RepairQuery, Want};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::store::PageQuery;
+use crate::core::wire::{
+    RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse, RequestedRange,
+};
 
 /// A repair request that is in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Asking {
-    whom: Member,
+pub(super) struct RepairInFlight {
+    peer: Member,
     /// The peer's generation. The response of an ended generation is discarded.
     generation: Generation,
-    at: Millis,
+    sent_at: Millis,
     number: u64,
     /// True if the request belongs to a scheduled full repair, not to missing writes.
     is_scheduled: bool,
@@ -34,68 +36,75 @@ pub(super) struct Asking {
 #[derive(Debug)]
 pub enum RepairPlan {
     /// The store has to read a page for these range states.
-    ReadPage(Vec<Asked>),
+    ReadPage(Vec<PageQuery>),
     /// The response needs no values.
-    Respond(JoinAnswer),
+    Respond(RepairResponse),
 }
 
 /// What a response to a repair request has brought.
 #[derive(Debug)]
 pub enum RepairOutcome {
     /// Nothing: it failed, came too late or came from an ended generation.
-    Void,
+    Discarded,
     /// Progress in fetching the peer's stable clock; the next request may follow at once.
     ClockFetch,
     /// The store has to apply the page, then the writes that left the causal buffer.
-    Apply(Page, Vec<Write>),
+    Apply(RepairPage, Vec<Write>),
 }
 
 impl Replica {
     /// Returns the next repair request and its receiver, unless none is due or one is in flight.
-    pub fn next_join(&mut self, now: Millis) -> Option<(Member, JoinRequest)> {
-        let is_asking = |asking: Asking| now - asking.at < self.rules.answer_ms;
-        if self.asking.is_some_and(is_asking) {
+    pub fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
+        let is_asking =
+            |asking: RepairInFlight| now - asking.sent_at < self.config.repair_timeout_ms;
+        if self.repair_in_flight.is_some_and(is_asking) {
             return None;
         }
-        self.asking = None;
+        self.repair_in_flight = None;
         let (whom, query) = self.next_clock_query().or_else(|| self.next_query(now))?;
-        self.joins += 1;
-        self.asking = Some(Asking {
-            whom,
+        self.repair_number += 1;
+        self.repair_in_flight = Some(RepairInFlight {
+            peer: whom,
             generation: self.cluster.generation(whom),
-            at: now,
-            number: self.joins,
+            sent_at: now,
+            number: self.repair_number,
             is_scheduled: matches!(query, RepairQuery::Writes { full: true, .. }),
         });
-        let request = JoinRequest {
-            from: self.stranger(),
-            number: self.joins,
+        let request = RepairRequest {
+            from: self.identity(),
+            number: self.repair_number,
             query,
         };
         Some((whom, request))
     }
 
     fn next_query(&mut self, now: Millis) -> Option<(Member, RepairQuery)> {
-        let lacking = self.source(now);
+        let lacking = self.repair_source(now);
         let full = lacking.is_none();
-        let (whom, slots) = lacking.or_else(|| self.one_of(now, |it| self.due_in_full(it)))?;
-        let heard = self.everybody.heard(whom, &self.cluster)?;
+        let (whom, slots) = lacking.or_else(|| self.pick_peer(now, |it| self.due_in_full(it)))?;
+        let heard = self.stability.peer(whom, &self.cluster)?;
         if let Some(unknown) = self.unknown_clock(heard) {
-            self.begin_clock_fetch(whom, unknown.covered.clock.stable().id());
+            self.begin_clock_fetch(whom, unknown.coverage.clock.stable().id());
             return self.next_clock_query();
         }
         let wants = self.wants(&slots, heard);
-        (!wants.is_empty()).then_some((whom, RepairQuery::Writes { wants, full }))
+        (!wants.is_empty()).then_some((
+            whom,
+            RepairQuery::Writes {
+                ranges: wants,
+                full,
+            },
+        ))
     }
 
     /// Describes what this replica has of `slots`, in terms that the peer can resolve.
-    fn wants(&self, slots: &Slots, peer: &Heard) -> Vec<Want> {
+    fn wants(&self, slots: &SlotSet, peer: &PeerReports) -> Vec<RequestedRange> {
         let mut wants = Vec::new();
         for theirs in self.resolved(&peer.latest.report.range_states) {
-            for own in self.range_states.within(&slots.and(&theirs.slots)) {
-                let clock = &own.covered.clock;
-                wants.push(Want {
-                    clock: clock.relative_to(&theirs.covered.clock, &own.slots),
+            for own in self.range_states.within(&slots.intersection(&theirs.slots)) {
+                let clock = &own.coverage.clock;
+                wants.push(RequestedRange {
+                    clock: clock.relative_to(&theirs.coverage.clock, &own.slots),
                     slots: own.slots,
                 });
             }
@@ -104,90 +113,96 @@ impl Replica {
     }
 
     /// True while a repair may have brought a write in one slot before its causes in another.
-    pub fn is_joining(&self) -> bool {
+    pub fn is_repairing(&self) -> bool {
         let is_split = self.range_states.iter().nth(1).is_some();
-        self.asking.is_some_and(|it| !it.is_scheduled || is_split)
+        self.repair_in_flight
+            .is_some_and(|it| !it.is_scheduled || is_split)
     }
 
     /// Picks a peer that has writes, or a stable clock, that this replica lacks, and their slots.
-    fn source(&mut self, now: Millis) -> Option<(Member, Slots)> {
-        let unjoined = self.unjoined();
-        let has_waited = now - self.lacking_since >= self.rules.bootstrap_ms;
+    fn repair_source(&mut self, now: Millis) -> Option<(Member, SlotSet)> {
+        let unjoined = self.unbootstrapped_slots();
+        let has_waited = now - self.bootstrap_started_at >= self.config.bootstrap_ms;
         let is_alone = || {
-            let since = now.saturating_sub(self.rules.silence_ms);
-            self.everybody.heard_since(since).is_empty()
+            let since = now.saturating_sub(self.config.silence_ms);
+            self.stability.peers_heard_since(since).is_empty()
         };
         // The node has moved to another address with all its data, and no peer is there to tell.
-        if !self.is_named && unjoined.is_empty() && has_waited && is_alone() {
-            self.is_named = true;
+        if !self.is_acknowledged && unjoined.is_empty() && has_waited && is_alone() {
+            self.is_acknowledged = true;
         }
         if !unjoined.is_empty() {
-            if let Some(source) = self.one_of(now, |it| joined_slots(it).and(&unjoined)) {
+            if let Some(source) =
+                self.pick_peer(now, |it| bootstrapped_slots(it).intersection(&unjoined))
+            {
                 return Some(source);
             }
             if has_waited {
                 // No reachable peer has these slots, so they start empty.
-                self.range_states.be_joined(&unjoined);
-                self.is_named = true;
+                self.range_states.mark_bootstrapped(&unjoined);
+                self.is_acknowledged = true;
             }
         }
-        self.one_of(now, |heard| match self.unknown_clock(heard) {
+        self.pick_peer(now, |heard| match self.unknown_clock(heard) {
             Some(range_state) => range_state.slots.clone(),
             // Writes in the previous heartbeat cannot be in flight any more: their push was lost.
-            None => self.lacks(heard.before.as_ref().map_or(&[], |it| &it.range_states)),
+            None => self.missing_slots(heard.previous.as_ref().map_or(&[], |it| &it.range_states)),
         })
     }
 
-    pub(super) fn unjoined(&self) -> Slots {
+    pub(super) fn unbootstrapped_slots(&self) -> SlotSet {
         self.range_states
-            .slots_where(|range_state| !range_state.joined)
+            .slots_where(|range_state| !range_state.bootstrapped)
     }
 
     /// Returns the slots in which a peer's range states have something that is missing here.
-    fn lacks(&self, theirs: &[RangeState]) -> Slots {
-        let mut lacking = Slots::none();
+    fn missing_slots(&self, theirs: &[RangeState]) -> SlotSet {
+        let mut lacking = SlotSet::empty();
         for theirs in self.resolved(theirs) {
-            for own in self
-                .range_states
-                .iter()
-                .filter(|it| !it.has_all_of(&theirs))
-            {
-                lacking = lacking.or(&own.slots.and(&theirs.slots));
+            for own in self.range_states.iter().filter(|it| !it.includes(&theirs)) {
+                lacking = lacking.union(&own.slots.intersection(&theirs.slots));
             }
         }
         lacking
     }
 
     /// Picks, in turn, one of the recently heard peers for which `of` returns any slot.
-    fn one_of(&self, now: Millis, of: impl Fn(&Heard) -> Slots) -> Option<(Member, Slots)> {
+    fn pick_peer(
+        &self,
+        now: Millis,
+        of: impl Fn(&PeerReports) -> SlotSet,
+    ) -> Option<(Member, SlotSet)> {
         let reachable = self.reachable(now);
         let slots = reachable.map(|heard| (heard.latest.from.member, of(heard)));
         let mut sources: Vec<_> = slots.filter(|(_, slots)| !slots.is_empty()).collect();
         let count = u64::try_from(sources.len()).ok()?;
-        let at = usize::try_from(self.joins.checked_rem(count)?).ok()?;
+        let at = usize::try_from(self.repair_number.checked_rem(count)?).ok()?;
         Some(sources.swap_remove(at))
     }
 
     /// Decides how to respond to a peer's repair request.
-    pub fn asked(&mut self, request: JoinRequest, now: Millis) -> RepairPlan {
-        self.answered = Some(now);
+    pub fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
+        self.last_repair_served_at = Some(now);
         self.register_own_clocks(now);
         let (wants, full) = match request.query {
-            RepairQuery::Writes { wants, full } => (wants, full),
+            RepairQuery::Writes {
+                ranges: wants,
+                full,
+            } => (wants, full),
             RepairQuery::StableClock { id, skip } => {
                 return RepairPlan::Respond(self.clock_page(id, skip, now));
             }
         };
         let mut asked = Vec::new();
-        for Want { slots, mut clock } in wants {
+        for RequestedRange { slots, mut clock } in wants {
             if !self.resolve(&mut clock, now) {
-                return RepairPlan::Respond(JoinAnswer::Refused(JoinRefusal::UnknownClock));
+                return RepairPlan::Respond(RepairResponse::Refused(RepairRefusal::UnknownClock));
             }
             let held = self.range_states.within(&slots);
             let held = held.chain(self.handoff_copies.within(&slots));
-            asked.extend(held.map(|range_state| Asked {
+            asked.extend(held.map(|range_state| PageQuery {
                 range_state,
-                had: clock.clone(),
+                peer_clock: clock.clone(),
                 full,
             }));
         }
@@ -195,65 +210,75 @@ impl Replica {
     }
 
     /// Takes the response to the request with this number; `None` if the request failed.
-    pub fn joined(
+    pub fn receive_repair(
         &mut self,
         number: u64,
-        response: Option<JoinAnswer>,
+        response: Option<RepairResponse>,
         now: Millis,
     ) -> RepairOutcome {
-        let Some(asking) = self.asking.take_if(|asking| asking.number == number) else {
-            return RepairOutcome::Void;
+        let Some(asking) = self
+            .repair_in_flight
+            .take_if(|asking| asking.number == number)
+        else {
+            return RepairOutcome::Discarded;
         };
-        let Asking {
-            whom, generation, ..
+        let RepairInFlight {
+            peer: whom,
+            generation,
+            ..
         } = asking;
-        let is_late = now - asking.at >= self.rules.answer_ms;
-        let goes_on = self.cluster.has(whom) && self.cluster.generation(whom) == generation;
+        let is_late = now - asking.sent_at >= self.config.repair_timeout_ms;
+        let goes_on = self.cluster.is_member(whom) && self.cluster.generation(whom) == generation;
         match response.filter(|_| !is_late && goes_on) {
-            Some(JoinAnswer::Page(page)) => self.take_page(page, asking, now),
-            Some(JoinAnswer::Clock(entries)) => self.take_clock_page(&entries, now),
-            Some(JoinAnswer::Refused(_)) | None => RepairOutcome::Void,
+            Some(RepairResponse::Page(page)) => self.apply_page(page, asking, now),
+            Some(RepairResponse::Clock(entries)) => self.take_clock_page(&entries, now),
+            Some(RepairResponse::Refused(_)) | None => RepairOutcome::Discarded,
         }
     }
 
-    fn take_page(&mut self, mut page: Page, asking: Asking, now: Millis) -> RepairOutcome {
+    fn apply_page(
+        &mut self,
+        mut page: RepairPage,
+        asking: RepairInFlight,
+        now: Millis,
+    ) -> RepairOutcome {
         for part in &mut page.parts {
-            let clock = &mut part.range_state.covered.clock;
+            let clock = &mut part.range_state.coverage.clock;
             if !self.resolve(clock, now) {
                 // The peer's stable part has changed since its last heartbeat.
-                self.begin_clock_fetch(asking.whom, clock.stable().id());
+                self.begin_clock_fetch(asking.peer, clock.stable().id());
                 return RepairOutcome::ClockFetch;
             }
         }
         let is_new = |write: &Write| {
-            let range_state = self.range_states.of(slot_of(&write.key));
-            range_state.is_some_and(|it| !it.covered.clock.covers(&write.name()))
+            let range_state = self.range_states.get(slot_of(&write.key));
+            range_state.is_some_and(|it| !it.coverage.clock.covers(&write.id()))
         };
         let covered = page.writes.extract_if(.., |write| !is_new(write));
-        page.retained.extend(covered.map(|write| write.name()));
-        let timestamps = page.writes.iter().map(|write| write.name().timestamp);
-        self.time = timestamps.fold(self.time, Timestamp::max);
+        page.retained.extend(covered.map(|write| write.id()));
+        let timestamps = page.writes.iter().map(|write| write.id().timestamp);
+        self.hlc = timestamps.fold(self.hlc, Timestamp::max);
         self.note_merge(&page, now);
         for part in &page.parts {
             self.range_states.merge(&part.range_state);
             if asking.is_scheduled {
-                self.note_repaired_in_full(asking.whom, &part.range_state.slots);
+                self.note_repaired_in_full(asking.peer, &part.range_state.slots);
             }
         }
         self.has_foreign_writers = true;
         self.comparisons.discard_own_digest();
-        self.turns.note_all();
-        RepairOutcome::Apply(page, self.release())
+        self.slot_counters.increment_all();
+        RepairOutcome::Apply(page, self.release_buffered())
     }
 }
 
 /// Returns the slots that a peer has finished bootstrapping.
-pub(super) fn joined_slots(peer: &Heard) -> Slots {
+pub(super) fn bootstrapped_slots(peer: &PeerReports) -> SlotSet {
     let joined = peer
         .latest
         .report
         .range_states
         .iter()
-        .filter(|it| it.joined);
-    joined.fold(Slots::none(), |slots, it| slots.or(&it.slots))
+        .filter(|it| it.bootstrapped);
+    joined.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))
 }

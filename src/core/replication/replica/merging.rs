@@ -10,15 +10,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
-use super::joining::joined_slots;
+use super::joining::bootstrapped_slots;
 use crate::core::Millis;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
-use crate::core::replication::stability::Heard;
+use crate::core::replication::stability::PeerReports;
 use crate::core::sharding::placement::slot_of;
-use crate::core::sharding::slots::Slots;
-use crate::core::wire::{Page, Part};
+use crate::core::sharding::slots::SlotSet;
+use crate::core::wire::{RepairPage, RepairPart};
 
 /// The merge marks of a replica. They survive restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -38,32 +38,32 @@ impl Replica {
     }
 
     /// Updates the merge mark for a page that is about to be applied and holds only new writes.
-    pub(super) fn note_merge(&mut self, page: &Page, now: Millis) {
+    pub(super) fn note_merge(&mut self, page: &RepairPage, now: Millis) {
         let mut mark = self.merge_marks.latest.max(page.merge_mark);
         if page.writes.iter().any(|write| self.is_late(write))
             || page.parts.iter().any(|part| self.has_missed_deletes(part))
         {
             // Watermarks follow the slowest wall clock, so none has reached it yet.
             let slowest =
-                Timestamp::at(self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now)));
+                Timestamp::from_ms(self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now)));
             let passed = self.stable_watermark().max(self.merge_marks.settled);
-            mark = mark.max(slowest.max(self.promise).max(passed).next());
+            mark = mark.max(slowest.max(self.closed_timestamp).max(passed).next());
         }
         self.merge_marks.latest = mark;
     }
 
     fn is_late(&self, write: &Write) -> bool {
-        let range_state = self.range_states.of(slot_of(&write.key));
-        range_state.is_some_and(|it| write.name().timestamp <= it.covered.watermark.highest())
+        let range_state = self.range_states.get(slot_of(&write.key));
+        range_state.is_some_and(|it| write.id().timestamp <= it.coverage.watermark.highest())
     }
 
     /// True if the peer may have collected tombstones that this replica's data has never met.
-    fn has_missed_deletes(&self, part: &Part) -> bool {
+    fn has_missed_deletes(&self, part: &RepairPart) -> bool {
         self.range_states
             .within(&part.range_state.slots)
             .any(|own| {
-                let clock = &own.covered.clock;
-                let is_bootstrap = !own.joined || clock.is_empty();
+                let clock = &own.coverage.clock;
+                let is_bootstrap = !own.bootstrapped || clock.is_empty();
                 !is_bootstrap && part.has_collected_beyond(clock, &own.slots)
             })
     }
@@ -73,8 +73,10 @@ impl Replica {
     pub(super) fn settle_merge(&mut self) -> bool {
         let own = self.range_states.slots();
         self.full_repairs.retain(|owner, slots| {
-            *slots = slots.and(&own).and(&self.cluster.slots_of(*owner));
-            self.cluster.has(*owner) && !slots.is_empty()
+            *slots = slots
+                .intersection(&own)
+                .intersection(&self.cluster.slots_of(*owner));
+            self.cluster.is_member(*owner) && !slots.is_empty()
         });
         if let Some(mark) = self.settling.take_if(|_| self.full_repairs.is_empty()) {
             self.merge_marks.settled = mark;
@@ -86,21 +88,23 @@ impl Replica {
             let others = self.cluster.members().filter(|it| *it != self.own);
             self.full_repairs = others.map(|owner| (owner, own.clone())).collect();
             // A page in flight was read too early to count.
-            self.asking = None;
+            self.repair_in_flight = None;
         }
         false
     }
 
     /// Returns the slots for which a full repair with this peer is scheduled and possible.
-    pub(super) fn due_in_full(&self, peer: &Heard) -> Slots {
+    pub(super) fn due_in_full(&self, peer: &PeerReports) -> SlotSet {
         let due = self.full_repairs.get(&peer.latest.from.member);
-        due.map_or_else(Slots::none, |due| due.and(&joined_slots(peer)))
+        due.map_or_else(SlotSet::empty, |due| {
+            due.intersection(&bootstrapped_slots(peer))
+        })
     }
 
-    pub(super) fn note_repaired_in_full(&mut self, peer: Member, slots: &Slots) {
+    pub(super) fn note_repaired_in_full(&mut self, peer: Member, slots: &SlotSet) {
         if let Some(due) = self.full_repairs.get_mut(&peer) {
-            *due = due.without(slots);
-            if !due.meets(&self.cluster.slots_of(peer)) {
+            *due = due.difference(slots);
+            if !due.intersects(&self.cluster.slots_of(peer)) {
                 self.comparisons.note_repaired(peer);
             }
         }

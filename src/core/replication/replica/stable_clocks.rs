@@ -15,8 +15,8 @@ use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::vector_clock::{StableClock, StableId, VectorClock};
 use crate::core::id::writer::Member;
-use crate::core::replication::stability::Heard;
-use crate::core::wire::{Heartbeat, JoinAnswer, JoinRefusal, RepairQuery};
+use crate::core::replication::stability::PeerReports;
+use crate::core::wire::{Heartbeat, RepairQuery, RepairRefusal, RepairResponse};
 
 /// A stable part that no message has named for this long is dropped, and fetched again if needed.
 const UNUSED_MAX_MS: Millis = 10_000;
@@ -58,10 +58,13 @@ impl StableClocks {
 impl Replica {
     /// Registers the stable parts that this replica names in its messages.
     pub(super) fn register_own_clocks(&mut self, now: Millis) {
-        let saved = self.saved.iter().flat_map(|report| &report.range_states);
+        let saved = self
+            .persisted_report
+            .iter()
+            .flat_map(|report| &report.range_states);
         let held = self.range_states.iter().chain(self.handoff_copies.iter());
         for range_state in held.chain(saved) {
-            let stable = range_state.covered.clock.stable();
+            let stable = range_state.coverage.clock.stable();
             self.stable_clocks.register(stable, now);
         }
     }
@@ -71,9 +74,9 @@ impl Replica {
         if clock.stable().is_resolved() {
             return true;
         }
-        let derive = |own: &RangeState| own.covered.clock.derive_stable_of(clock);
+        let derive = |own: &RangeState| own.coverage.clock.derive_stable_of(clock);
         let known = self.stable_clocks.get(clock.stable().id());
-        let found = known.or_else(|| self.held().find_map(derive));
+        let found = known.or_else(|| self.held_states().find_map(derive));
         if let Some(stable) = &found {
             self.stable_clocks.register(stable, now);
         }
@@ -91,21 +94,24 @@ impl Replica {
         for at in 0..heartbeat.report.range_states.len() {
             if self.needs_resolving(&heartbeat.report.range_states[at]) {
                 let report = Arc::make_mut(&mut Arc::make_mut(heartbeat).report);
-                is_resolved &= self.resolve(&mut report.range_states[at].covered.clock, now);
+                is_resolved &= self.resolve(&mut report.range_states[at].coverage.clock, now);
             }
         }
         is_resolved
     }
 
     fn needs_resolving(&self, theirs: &RangeState) -> bool {
-        let is_resolved = theirs.covered.clock.stable().is_resolved();
-        !is_resolved && self.held().any(|own| own.slots.meets(&theirs.slots))
+        let is_resolved = theirs.coverage.clock.stable().is_resolved();
+        !is_resolved
+            && self
+                .held_states()
+                .any(|own| own.slots.intersects(&theirs.slots))
     }
 
     /// Returns a range state of the peer's last heartbeat whose stable part has to be fetched.
-    pub(super) fn unknown_clock<'a>(&self, peer: &'a Heard) -> Option<&'a RangeState> {
+    pub(super) fn unknown_clock<'a>(&self, peer: &'a PeerReports) -> Option<&'a RangeState> {
         peer.latest.report.range_states.iter().find(|theirs| {
-            let id = theirs.covered.clock.stable().id();
+            let id = theirs.coverage.clock.stable().id();
             self.needs_resolving(theirs) && !self.stable_clocks.known.contains_key(&id)
         })
     }
@@ -116,11 +122,11 @@ impl Replica {
         theirs: &'a [RangeState],
     ) -> impl Iterator<Item = Cow<'a, RangeState>> {
         theirs.iter().filter_map(|theirs| {
-            if theirs.covered.clock.stable().is_resolved() {
+            if theirs.coverage.clock.stable().is_resolved() {
                 return Some(Cow::Borrowed(theirs));
             }
             let mut theirs = theirs.clone();
-            let clock = &mut theirs.covered.clock;
+            let clock = &mut theirs.coverage.clock;
             let is_resolved = clock.resolve(|id| self.stable_clocks.get(id));
             is_resolved.then_some(Cow::Owned(theirs))
         })
@@ -146,18 +152,18 @@ impl Replica {
     }
 
     /// Responds with the entries of a stable part that follow the first `skip`.
-    pub(super) fn clock_page(&mut self, id: StableId, skip: usize, now: Millis) -> JoinAnswer {
+    pub(super) fn clock_page(&mut self, id: StableId, skip: usize, now: Millis) -> RepairResponse {
         let Some(stable) = self.stable_clocks.get(id) else {
-            return JoinAnswer::Refused(JoinRefusal::UnknownClock);
+            return RepairResponse::Refused(RepairRefusal::UnknownClock);
         };
         self.stable_clocks.register(&stable, now);
         let entries = stable.entries().iter().skip(skip);
-        JoinAnswer::Clock(entries.take(self.rules.clock_page_entries).collect())
+        RepairResponse::Clock(entries.take(self.config.clock_page_entries).collect())
     }
 
     pub(super) fn take_clock_page(&mut self, page: &Clock, now: Millis) -> RepairOutcome {
         let Some(mut fetch) = self.stable_clocks.fetch.take() else {
-            return RepairOutcome::Void;
+            return RepairOutcome::Discarded;
         };
         let before = fetch.entries.len();
         fetch.entries.merge(page);
@@ -168,7 +174,7 @@ impl Replica {
         }
         let stable = StableClock::new(fetch.entries);
         if stable.id() != fetch.id {
-            return RepairOutcome::Void;
+            return RepairOutcome::Discarded;
         }
         self.stable_clocks.register(&stable, now);
         RepairOutcome::ClockFetch

@@ -3,14 +3,14 @@
 
 use super::*;
 use crate::core::causality::metadata::Metadata;
-use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::causality::write::{Content, Value};
 use crate::core::id::Key;
-use crate::core::id::writer::Name;
+use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::slot_of;
 use crate::core::store::{PageLimits, Store};
-use crate::core::testing::{RULES, member, name, replica, wall};
-use crate::core::wire::{Digest, JoinAnswer, Page, RepairQuery, decode, encode};
+use crate::core::testing::{CONFIG, member, replica, wall, write_id};
+use crate::core::wire::{Digest, RepairPage, RepairQuery, RepairResponse, decode, encode};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -32,19 +32,19 @@ impl Node {
     /// Member `n` among these others. It has found no peer to bootstrap from.
     fn empty(n: u16, others: &[u16]) -> Self {
         let mut replica = replica(n, others);
-        assert_eq!(replica.next_join(10), None);
+        assert_eq!(replica.next_repair(10), None);
         let store = Store::default();
         Self { replica, store }
     }
 
-    fn write(&mut self, text: &str, content: Content, now: Millis) -> Name {
+    fn write(&mut self, text: &str, content: Content, now: Millis) -> WriteId {
         let written = (self.replica).write(key(text), content, &Metadata::default(), now);
         let (write, _) = written.unwrap();
         self.store.apply(write.clone());
-        write.name()
+        write.id()
     }
 
-    fn put(&mut self, text: &str, now: Millis) -> Name {
+    fn put(&mut self, text: &str, now: Millis) -> WriteId {
         self.write(text, Content::Value(Value::new("1").unwrap()), now)
     }
 
@@ -54,13 +54,13 @@ impl Node {
         live.map(|it| it.key.as_str().to_owned()).collect()
     }
 
-    fn tick(&mut self, now: Millis) -> Due {
+    fn tick(&mut self, now: Millis) -> Maintenance {
         let wall = WallTime {
-            support: Support::Majority,
+            support: TimeSupport::Majority,
             ..self.replica.wall_time(now, now)
         };
-        let due = self.replica.progress(now, wall);
-        self.store.collect(due.collect);
+        let due = self.replica.tick(now, wall);
+        self.store.collect_tombstones(due.collect_upto);
         self.store.retain_collected(&due.recent_writers);
         if let Some((scope, slots)) = due.digest.clone() {
             let hash = self.store.digest(&slots, scope.expiring_before);
@@ -70,28 +70,28 @@ impl Node {
     }
 
     fn hear(&mut self, peer: &Self, now: Millis) {
-        let heartbeat = sent(&peer.replica.heartbeat(Status::Serving, wall(now)));
-        let mut cluster = Cluster::clone(self.replica.cluster());
-        cluster.learn(&heartbeat.cluster);
+        let heartbeat = sent(&peer.replica.heartbeat(ServingStatus::Serving, wall(now)));
+        let mut cluster = ClusterState::clone(self.replica.cluster());
+        cluster.merge(&heartbeat.cluster);
         let up = cluster.members().collect();
         self.replica.set_cluster(Arc::new(cluster), up, now);
-        self.replica.hear(Arc::new(heartbeat), now);
+        self.replica.receive_heartbeat(Arc::new(heartbeat), now);
     }
 
     /// Makes one repair request to `peer`, if one is due, and returns it.
     fn ask(&mut self, peer: &mut Self, limits: PageLimits, now: Millis) -> Option<RepairQuery> {
-        let (whom, request) = self.replica.next_join(now)?;
+        let (whom, request) = self.replica.next_repair(now)?;
         assert_eq!(whom, peer.replica.own);
-        let response = match peer.replica.asked(sent(&request), now) {
+        let response = match peer.replica.plan_repair(sent(&request), now) {
             RepairPlan::Respond(response) => response,
-            RepairPlan::ReadPage(asked) => JoinAnswer::Page(Page {
+            RepairPlan::ReadPage(asked) => RepairResponse::Page(RepairPage {
                 merge_mark: peer.replica.pending_merge().unwrap_or_default(),
-                ..peer.store.page(asked, limits)
+                ..peer.store.read_page(asked, limits)
             }),
         };
-        let outcome = (self.replica).joined(request.number, Some(sent(&response)), now);
+        let outcome = (self.replica).receive_repair(request.number, Some(sent(&response)), now);
         if let RepairOutcome::Apply(page, _) = outcome {
-            self.store.take(page);
+            self.store.apply_page(page);
         }
         Some(request.query)
     }
@@ -109,19 +109,19 @@ impl Node {
 
     /// Takes a later generation, in a cluster of these other members.
     fn renew(&mut self, others: &[u16], now: Millis) {
-        let (own, generation) = (self.replica.own, Generation::starting(10_000 + now, 0));
-        let mut cluster = Cluster::clone(replica(9, others).cluster());
+        let (own, generation) = (self.replica.own, Generation::new(10_000 + now, 0));
+        let mut cluster = ClusterState::clone(replica(9, others).cluster());
         cluster.forget(member(9), forgetting());
-        cluster.meet(own, generation);
+        cluster.record_generation(own, generation);
         self.replica.renew(generation);
         (self.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), now);
     }
 }
 
-fn forgetting() -> crate::core::membership::cluster::Decision {
-    crate::core::membership::cluster::Decision {
-        at: Timestamp::at(5_000),
-        by: member(1),
+fn forgetting() -> crate::core::membership::cluster::ForgetDecision {
+    crate::core::membership::cluster::ForgetDecision {
+        decided_at: Timestamp::from_ms(5_000),
+        decided_by: member(1),
         by_operator: false,
     }
 }
@@ -133,7 +133,7 @@ fn run(nodes: &mut [Node], mut now: Millis) -> Millis {
             nodes[at].tick(now);
             for other in (0..nodes.len()).filter(|other| *other != at) {
                 // Only one peer counts as reachable at a time.
-                now += RULES.silence_ms;
+                now += CONFIG.silence_ms;
                 let [node, peer] = nodes.get_disjoint_mut([at, other]).unwrap();
                 node.repair_from(peer, now);
             }
@@ -149,14 +149,18 @@ fn set(keys: &[&str]) -> BTreeSet<String> {
 /// An empty replica that has asked the other one at 20 ms, and the number of its request.
 fn asking() -> (Replica, u64) {
     let (mut newcomer, source) = (replica(1, &[2]), Node::empty(2, &[1]));
-    let heartbeat = source.replica.heartbeat(Status::Serving, wall(20));
-    newcomer.hear(Arc::new(heartbeat), 20);
-    let (_, request) = newcomer.next_join(20).unwrap();
+    let heartbeat = source.replica.heartbeat(ServingStatus::Serving, wall(20));
+    newcomer.receive_heartbeat(Arc::new(heartbeat), 20);
+    let (_, request) = newcomer.next_repair(20).unwrap();
     (newcomer, request.number)
 }
 
 fn is_used(replica: &mut Replica, number: u64, now: Millis) -> bool {
-    let outcome = replica.joined(number, Some(JoinAnswer::Page(Page::default())), now);
+    let outcome = replica.receive_repair(
+        number,
+        Some(RepairResponse::Page(RepairPage::default())),
+        now,
+    );
     matches!(outcome, RepairOutcome::Apply(..))
 }
 
@@ -171,17 +175,17 @@ fn newcomer(others: &[u16]) -> Node {
 fn a_replica_serves_once_it_has_what_the_others_have() {
     let (mut newcomer, mut source) = (newcomer(&[2]), Node::empty(2, &[1]));
     source.put("x", 15);
-    assert!(!newcomer.replica.has_joined());
+    assert!(!newcomer.replica.is_bootstrapped());
     newcomer.repair_from(&mut source, 20);
-    assert!(newcomer.replica.has_joined());
+    assert!(newcomer.replica.is_bootstrapped());
     assert_eq!(newcomer.keys(), set(&["x"]));
 }
 
 #[test]
 fn only_the_answer_to_the_last_question_is_used() {
     let (mut newcomer, first) = asking();
-    newcomer.joined(first, None, 21);
-    let (_, second) = newcomer.next_join(22).unwrap();
+    newcomer.receive_repair(first, None, 21);
+    let (_, second) = newcomer.next_repair(22).unwrap();
     assert!(!is_used(&mut newcomer, first, 23));
     assert!(is_used(&mut newcomer, second.number, 23));
 }
@@ -189,8 +193,8 @@ fn only_the_answer_to_the_last_question_is_used() {
 #[test]
 fn the_answer_of_a_member_that_has_restarted_since_is_void() {
     let (mut newcomer, number) = asking();
-    let mut cluster = Cluster::clone(newcomer.cluster());
-    cluster.meet(member(2), Generation::starting(9_000, 0));
+    let mut cluster = ClusterState::clone(newcomer.cluster());
+    cluster.record_generation(member(2), Generation::new(9_000, 0));
     newcomer.set_cluster(Arc::new(cluster), BTreeSet::new(), 21);
     assert!(!is_used(&mut newcomer, number, 22));
 }
@@ -207,13 +211,13 @@ fn what_the_only_source_had_when_it_died_in_the_middle_of_a_join_is_told_to_be_l
 
     let alone = replica(1, &[]).cluster;
     newcomer.replica.set_cluster(alone, BTreeSet::new(), 40);
-    assert_eq!(newcomer.replica.next_join(60), None);
+    assert_eq!(newcomer.replica.next_repair(60), None);
     newcomer.tick(60);
     let mut metadata = Metadata::default();
     metadata.observe(source.store.get(&keys[1]).unwrap());
     let lost = keys.map(|key| {
-        let admitted = newcomer.replica.admit(Subject::Key(&key), &metadata);
-        admitted.unwrap().lost.get(&newest.stream).copied()
+        let admitted = newcomer.replica.admit(RequestScope::Key(&key), &metadata);
+        admitted.unwrap().lost.get(&newest.writer).copied()
     });
     assert_eq!(lost, [None, Some((Timestamp::ZERO, newest.timestamp))]);
 }
@@ -228,13 +232,18 @@ fn a_watermark_that_rose_on_an_empty_node_deletes_nothing() {
 
     // This node knows the first one only as a forgotten member, so its watermark passes the write.
     let mut fresh = Node::empty(2, &[]);
-    let mut cluster = Cluster::clone(fresh.replica.cluster());
+    let mut cluster = ClusterState::clone(fresh.replica.cluster());
     cluster.forget(member(1), forgetting());
     (fresh.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), 20);
     fresh.put("meanwhile", 25);
     fresh.tick(30);
-    let lost = |node: &Node| node.replica.admit(Subject::Any, &metadata).unwrap().lost;
-    assert!(lost(&fresh).contains_key(&before.stream));
+    let lost = |node: &Node| {
+        node.replica
+            .admit(RequestScope::Any, &metadata)
+            .unwrap()
+            .lost
+    };
+    assert!(lost(&fresh).contains_key(&before.writer));
 
     old.renew(&[], 30);
     let mut nodes = [old, fresh];
@@ -252,7 +261,7 @@ fn a_replica_that_missed_a_collected_tombstone_drops_the_key_and_does_not_spread
     deleter.put("y", 16);
     stale.repair_from(&mut deleter, 20);
     deleter.write("x", Content::Tombstone, 25);
-    deleter.store.collect(Timestamp::at(25));
+    deleter.store.collect_tombstones(Timestamp::from_ms(25));
     deleter.repair_from(&mut stale, 30);
     stale.repair_from(&mut deleter, 30);
     assert_eq!((stale.keys(), deleter.keys()), (set(&["y"]), set(&["y"])));
@@ -266,13 +275,13 @@ fn diverged() -> [Node; 3] {
     three.put("x", 15);
     one.write("x", Content::Tombstone, 20);
     two.repair_from(&mut one, 25);
-    two.store.collect(Timestamp::at(20));
+    two.store.collect_tombstones(Timestamp::from_ms(20));
     for node in [&mut one, &mut two] {
         for range_state in node.replica.range_states.iter_mut() {
             range_state
-                .covered
+                .coverage
                 .watermark
-                .raise(member(3), Timestamp::at(30));
+                .raise(member(3), Timestamp::from_ms(30));
         }
         node.tick(40);
         node.repair_from(&mut three, 40);
@@ -299,10 +308,10 @@ fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica
     let [_, mut two, _] = diverged();
     let (mark, memory) = (
         two.replica.pending_merge(),
-        two.replica.memory(Status::Serving, 50),
+        two.replica.checkpoint(ServingStatus::Serving, 50),
     );
-    let next = (member(2), Generation::starting(9_000, 0));
-    let resumed = Replica::resume(&memory, next, memory.cluster.clone(), RULES, 0);
+    let next = (member(2), Generation::new(9_000, 0));
+    let resumed = Replica::resume(&memory, next, memory.cluster.clone(), CONFIG, 0);
     assert_eq!(resumed.pending_merge(), mark);
     let mut newcomer = newcomer(&[2, 3]);
     newcomer.repair_from(&mut two, 60);
@@ -336,7 +345,7 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
     let [one, two] = &mut nodes;
     let mut corrupt_and_compare = |text: &str, now: Millis| {
         let mut stray = crate::core::testing::write_after(1, 1, &[]);
-        (stray.key, Arc::make_mut(&mut stray.version).name) = (key(text), name(1, 2));
+        (stray.key, Arc::make_mut(&mut stray.version).id) = (key(text), write_id(1, 2));
         one.store.apply(stray);
         one.replica.comparisons.discard_own_digest();
         for at in [now, now + 1_000] {
@@ -360,21 +369,21 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
 fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_its_deadline() {
     let (mut node, peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
     let believed = WallTime {
-        support: Support::OwnClock,
+        support: TimeSupport::OwnClock,
         ..wall(DAY_MS)
     };
-    assert_eq!(node.replica.progress(20, believed).expire, Timestamp::ZERO);
+    assert_eq!(node.replica.tick(20, believed).expire_upto, Timestamp::ZERO);
     assert_eq!(
-        node.replica.promise,
+        node.replica.closed_timestamp,
         Timestamp::ZERO,
         "no member has checked it"
     );
     node.hear(&peer, 30);
     assert_eq!(
-        node.replica.progress(30, believed).expire,
-        Timestamp::at(30)
+        node.replica.tick(30, believed).expire_upto,
+        Timestamp::from_ms(30)
     );
-    assert_eq!(node.replica.progress(90, believed).expire, Timestamp::ZERO);
+    assert_eq!(node.replica.tick(90, believed).expire_upto, Timestamp::ZERO);
 }
 
 #[test]
@@ -387,8 +396,8 @@ fn a_timestamp_far_ahead_of_a_confirmed_clock_hides_no_value() {
         };
         node.replica.time_for(&metadata, wall(20))
     };
-    let plausible = Timestamp::at(2 * RULES.max_drift_ms);
+    let plausible = Timestamp::from_ms(2 * CONFIG.max_drift_ms);
     assert_eq!(time_for(&node, plausible), plausible);
     let wrong = node.put("x", DAY_MS).timestamp;
-    assert_eq!(time_for(&node, wrong), Timestamp::at(20));
+    assert_eq!(time_for(&node, wrong), Timestamp::from_ms(20));
 }

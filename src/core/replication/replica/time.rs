@@ -6,7 +6,7 @@
 use super::Replica;
 use crate::core::Millis;
 use crate::core::causality::metadata::Metadata;
-use crate::core::causality::wall_time::{Support, WallTime};
+use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 
@@ -35,12 +35,14 @@ impl Replica {
     /// timestamp further ahead stems from a wrong clock and is ignored.
     pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
         let limit = match wall.support {
-            Support::Majority => Timestamp::at(wall.ms.saturating_add(2 * self.rules.max_drift_ms)),
-            Support::OwnClock | Support::Pending => Timestamp::MAX,
+            TimeSupport::Majority => {
+                Timestamp::from_ms(wall.ms.saturating_add(2 * self.config.max_drift_ms))
+            }
+            TimeSupport::OwnClock | TimeSupport::Pending => Timestamp::MAX,
         };
-        let seen = [self.time, self.promise, metadata.timestamp].into_iter();
+        let seen = [self.hlc, self.closed_timestamp, metadata.timestamp].into_iter();
         let plausible = seen.filter(|timestamp| *timestamp <= limit);
-        plausible.fold(Timestamp::at(wall.ms), Timestamp::max)
+        plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
     }
 
     /// Advances the closed timestamp to the slowest member's wall clock, less the margin. It never
@@ -48,28 +50,30 @@ impl Replica {
     pub(super) fn advance_closed_timestamp(&mut self, wall: WallTime) {
         let mut others = self.cluster.members().filter(|it| *it != self.own);
         let is_checked = match wall.support {
-            Support::Majority => true,
-            Support::OwnClock => others.all(|it| self.everybody.heard(it, &self.cluster).is_some()),
-            Support::Pending => false,
+            TimeSupport::Majority => true,
+            TimeSupport::OwnClock => {
+                others.all(|it| self.stability.peer(it, &self.cluster).is_some())
+            }
+            TimeSupport::Pending => false,
         };
         if is_checked {
             let closed = self
                 .slowest_clock_ms(wall.ms)
-                .saturating_sub(self.rules.margin_ms);
-            self.promise = self.promise.max(Timestamp::at(closed));
+                .saturating_sub(self.config.margin_ms);
+            self.closed_timestamp = self.closed_timestamp.max(Timestamp::from_ms(closed));
         }
     }
 
     /// Returns the earliest wall time that any member, up or down, has last reported.
     pub(super) fn slowest_clock_ms(&self, own_ms: u64) -> u64 {
-        let slowest = self.everybody.slowest_clock();
+        let slowest = self.stability.slowest_clock_ms();
         slowest.map_or(own_ms, |slowest| slowest.min(own_ms))
     }
 
     /// Returns the time up to which expired values may be removed: the stable watermark, or the
     /// slowest clock of the reachable members if these are a majority.
     pub(super) fn expired_upto(&self, now: Millis, wall: WallTime) -> Timestamp {
-        if wall.support == Support::Pending {
+        if wall.support == TimeSupport::Pending {
             return Timestamp::ZERO;
         }
         let peers = self.reachable(now).map(|peer| peer.latest.report.wall_ms);
@@ -77,7 +81,7 @@ impl Replica {
         let is_majority = 2 * clocks.len() > self.cluster.members().count();
         let slowest = clocks.into_iter().min().filter(|_| is_majority);
         // The watermark stays ahead after the clock of a whole cluster has been corrected.
-        let watermark = self.stable_watermark().min(Timestamp::at(wall.ms));
-        watermark.max(Timestamp::at(slowest.unwrap_or_default()))
+        let watermark = self.stable_watermark().min(Timestamp::from_ms(wall.ms));
+        watermark.max(Timestamp::from_ms(slowest.unwrap_or_default()))
     }
 }

@@ -5,15 +5,19 @@ fn address(n: usize) -> Address {
     format!("10.0.0.{n}:8090").parse().unwrap()
 }
 
-fn node(cluster: Option<&str>, n: usize) -> NodeIdentity {
-    NodeIdentity::new(cluster, address(n))
+fn node(cluster: Option<&str>, n: usize) -> EnvelopeIdentity {
+    EnvelopeIdentity::new(cluster, address(n))
 }
 
 /// Returns how `reached` refuses a message from `sender` to node `to`; `None` if it accepts it.
-fn rejection(sender: &NodeIdentity, to: usize, reached: &NodeIdentity) -> Option<Rejection> {
+fn rejection(
+    sender: &EnvelopeIdentity,
+    to: usize,
+    reached: &EnvelopeIdentity,
+) -> Option<Rejection> {
     match reached.open(&sender.seal(address(to), b"payload")).unwrap() {
-        Opened::Accepted(b"payload") => None,
-        Opened::Rejected(rejection) => Some(rejection),
+        OpenedPacket::Accepted(b"payload") => None,
+        OpenedPacket::Rejected(rejection) => Some(rejection),
         other => panic!("{other:?}"),
     }
 }
@@ -43,9 +47,9 @@ fn a_rejection_concerns_only_the_sender_and_is_never_rejected() {
     let (sender, reached) = (node(Some("prod"), 1), node(Some("staging"), 2));
     let rejection = rejection(&sender, 2, &reached).unwrap();
     let bytes = rejection.encode();
-    assert_eq!(sender.open(&bytes), Ok(Opened::Returned(rejection)));
+    assert_eq!(sender.open(&bytes), Ok(OpenedPacket::Returned(rejection)));
     for other in [reached, node(Some("prod"), 3), node(Some("test"), 1)] {
-        assert_eq!(other.open(&bytes), Ok(Opened::Stray));
+        assert_eq!(other.open(&bytes), Ok(OpenedPacket::Stray));
     }
 }
 
