@@ -1,0 +1,5 @@
+//! Tests of each actor alone. Its neighbours are probes that record messages, and time is virtual.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod support;

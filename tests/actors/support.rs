@@ -1,0 +1,202 @@
+//! The harness: probes that stand in for an actor's neighbours, and a runtime with virtual time.
+
+#![allow(
+    dead_code,
+    unused_imports,
+    unused_macros,
+    reason = "the tests that use it follow"
+)]
+
+use std::cell::RefCell;
+use std::future::Future;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use actix::{Actor, Addr, Context, Handler, System};
+use causet::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
+use causet::time::WallClock;
+use tokio::sync::oneshot;
+
+/// Runs `test` on an actix system whose clock advances only while every task is idle.
+pub(crate) fn in_virtual_time(test: impl Future<Output = ()>) {
+    let system = System::with_tokio_rt(|| {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .expect("the runtime starts")
+    });
+    // Erasing the future's type keeps the runtime from being compiled again for every test.
+    let test: Pin<&mut dyn Future<Output = ()>> = pin!(test);
+    system.block_on(test);
+}
+
+/// Advances virtual time by `ms` milliseconds. If `ms` is at least 1, every message sent before the
+/// call has been handled when it returns.
+pub(crate) async fn pass(ms: u64) {
+    tokio::time::sleep(Duration::from_millis(ms)).await;
+}
+
+/// The messages that a probe has received, oldest first.
+pub(crate) type Received<M> = Rc<RefCell<Vec<M>>>;
+
+/// An actor that only records the messages it receives. `E` is a message type, or an enum of
+/// several made by [`sum_of_messages`].
+pub(crate) struct Probe<E>(Received<E>);
+
+impl<E: Unpin + 'static> Actor for Probe<E> {
+    type Context = Context<Self>;
+}
+
+impl<E: From<M> + Unpin + 'static, M: Send + 'static> Handler<Mail<M>> for Probe<E> {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<M>, _: &mut Context<Self>) {
+        self.0.borrow_mut().push(mail.open().into());
+    }
+}
+
+/// Starts a probe for one message type. Returns an edge to it and its record.
+pub(crate) fn probe<M: Send + Unpin + 'static>() -> (Edge<M>, Received<M>) {
+    let (mailbox, received) = probe_of_many();
+    (mailbox.edge(), received)
+}
+
+/// Starts a probe that records several message types in one sequence. The probe runs for as long as
+/// its mailbox or an edge to it exists.
+pub(crate) fn probe_of_many<E: Unpin + 'static>() -> (Mailbox<Probe<E>>, Received<E>) {
+    let received = Received::default();
+    (Mailbox::of(Probe(received.clone()).start()), received)
+}
+
+/// The address of a running actor, with the depth counter of its mailbox.
+pub(crate) struct Mailbox<A: Actor> {
+    actor: Addr<A>,
+    pub(crate) depth: MailboxDepth,
+}
+
+impl<A: Actor<Context = Context<A>>> Mailbox<A> {
+    pub(crate) fn of(actor: Addr<A>) -> Self {
+        let depth = MailboxDepth::with_limit(20_000);
+        Self { actor, depth }
+    }
+
+    pub(crate) fn edge<M: Send + 'static>(&self) -> Edge<M>
+    where
+        A: Handler<Mail<M>>,
+    {
+        Edge::new(&self.actor, &self.depth)
+    }
+
+    pub(crate) fn tell<M: Send + 'static>(&self, message: M)
+    where
+        A: Handler<Mail<M>>,
+    {
+        self.edge().tell(message);
+    }
+
+    /// Sends a request and returns the receiver of its reply, without waiting.
+    pub(crate) fn request<M: Send + 'static, T>(
+        &self,
+        message: impl FnOnce(Reply<T>) -> M,
+    ) -> oneshot::Receiver<T>
+    where
+        A: Handler<Mail<M>>,
+    {
+        let (reply, response) = oneshot::channel();
+        self.tell(message(reply));
+        response
+    }
+
+    /// Sends a request and waits for its reply. Panics if the actor drops the request.
+    pub(crate) async fn ask<M: Send + 'static, T>(&self, message: impl FnOnce(Reply<T>) -> M) -> T
+    where
+        A: Handler<Mail<M>>,
+    {
+        self.request(message).await.expect("the actor replies")
+    }
+
+    /// True until the actor has stopped.
+    pub(crate) fn is_running(&self) -> bool {
+        self.actor.connected()
+    }
+
+    /// Makes the mailbox count as full until the returned value is dropped. The actor keeps
+    /// handling messages, but `Edge::offer` fails and `Edge::has_room` is false.
+    pub(crate) async fn fill(&self) -> Backlog {
+        let unopened = Received::default();
+        let edge = Edge::new(&Sink(unopened.clone()).start(), &self.depth);
+        // Real messages must leave the mailbox first, or their leaving would make room again.
+        pass(1).await;
+        while edge.offer(()).is_ok() {}
+        pass(1).await;
+        Backlog(unopened)
+    }
+}
+
+/// An actor that keeps its mail unopened, so that the mail still counts as waiting.
+struct Sink(Received<Mail<()>>);
+
+impl Actor for Sink {
+    type Context = Context<Self>;
+}
+
+impl Handler<Mail<()>> for Sink {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<()>, _: &mut Context<Self>) {
+        self.0.borrow_mut().push(mail);
+    }
+}
+
+/// The unopened mail that keeps a mailbox full; see [`Mailbox::fill`].
+pub(crate) struct Backlog(Received<Mail<()>>);
+
+impl Drop for Backlog {
+    fn drop(&mut self) {
+        self.0.borrow_mut().clear();
+    }
+}
+
+/// Returns the reply if it has arrived, without waiting.
+pub(crate) fn answered<T>(response: &mut oneshot::Receiver<T>) -> Option<T> {
+    response.try_recv().ok()
+}
+
+/// Defines an enum with one variant for each listed message type, for use with [`probe_of_many`].
+macro_rules! sum_of_messages {
+    ($(#[$meta:meta])* $name:ident: $($variant:ident),+ $(,)?) => {
+        $(#[$meta])*
+        #[derive(Debug)]
+        #[allow(dead_code, reason = "some payloads are only printed when a test fails")]
+        #[allow(clippy::large_enum_variant, reason = "a probe records few messages")]
+        enum $name {
+            $($variant($variant),)+
+        }
+
+        $(impl From<$variant> for $name {
+            fn from(message: $variant) -> Self {
+                Self::$variant(message)
+            }
+        })+
+    };
+}
+pub(crate) use sum_of_messages;
+
+/// A wall clock that shows the time it was last set to, in milliseconds since the Unix epoch.
+#[derive(Debug, Default)]
+pub(crate) struct SetClock(AtomicU64);
+
+impl SetClock {
+    pub(crate) fn set(&self, ms: u64) {
+        self.0.store(ms, Ordering::Relaxed);
+    }
+}
+
+impl WallClock for SetClock {
+    fn now_ms(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
