@@ -1,4 +1,4 @@
-//! Two people plan a dinner: each has a session, and one is told by a message what the other has written.
+//! Two people plan a dinner. Each has a session, and the cook passes causal context to the guest.
 //!
 //! ```text
 //! cargo run -p causet-client --example dinner -- http://127.0.0.1:8090 http://127.0.0.1:8091
@@ -23,7 +23,7 @@ async fn main() -> Result<(), Error> {
     };
     cook.put("dinner", &dinner).await?;
 
-    // The guest is told by a message, and asks another node first: it shows the dinner all the same.
+    // The guest tries another node first. The cook's context guarantees that it sees the dinner.
     let message = cook.save();
     let guest = Session::new(nodes.iter().rev())?;
     guest.restore(&message)?;
@@ -31,7 +31,7 @@ async fn main() -> Result<(), Error> {
         dinner.value.guests.push("Ada".to_owned());
         let put = guest.put("dinner", &dinner.value);
         match put.if_unchanged(&dinner.version).await {
-            Err(Error::Changed(_)) => {} // Another guest was faster: look again.
+            Err(Error::Changed(_)) => {} // Another guest wrote first: read again.
             put => {
                 put?;
                 break;

@@ -1,111 +1,115 @@
-//! One call: attempts at one node after the other, until one answers or the time is over.
+//! The retry loop: tries one node after another until one responds or the deadline passes.
 
 use std::time::Duration;
 
 use hyper::{Method, StatusCode};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::answer::{Body, Verdict, judge};
-use crate::connection::Why;
-use crate::request::{Ask, Kind};
+use crate::connection::FailureKind;
+use crate::request::{Operation, OperationKind};
+use crate::response::{Disposition, ResponseBody, classify};
 use crate::{Error, Fate, Session, Version};
 
-/// An attempt takes no longer, unless every node has been too slow for that.
-const ATTEMPT: Duration = Duration::from_secs(2);
+/// Timeout of one attempt. It doubles once there have been as many timeouts as there are nodes.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// So many pieces of what was seen go with one request: a replica takes 96 headers.
-const PIECES_MAX: usize = 64;
+/// The most metadata tokens that one request carries. A node accepts at most 96 headers.
+const TOKENS_MAX: usize = 64;
 
-/// What a replica has answered.
+/// The response that completed a call.
 #[derive(Debug)]
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) version: Version,
-    pub(crate) body: Body,
+    pub(crate) body: ResponseBody,
 }
 
-/// Has the cluster do this.
-pub(crate) async fn call(session: &Session, ask: &Ask) -> Result<Reply, Error> {
-    let until = Instant::now() + session.deadline();
-    let mut attempts = Attempts::new(session, ask);
-    let Ok(_turn) = timeout_at(until, session.turn()).await else {
+/// Executes an operation, with retries, within the session's deadline.
+pub(crate) async fn call(session: &Session, operation: &Operation) -> Result<Reply, Error> {
+    let deadline = Instant::now() + session.deadline();
+    let mut attempts = Attempts::new(session, operation);
+    let Ok(_permit) = timeout_at(deadline, session.acquire_permit()).await else {
         return Err(attempts.no_answer());
     };
-    // Any answer covers what came with its request, and so makes one piece of many.
-    while session.seen().len() > PIECES_MAX {
-        let any = Ask::key(Kind::Read, Method::GET, "-")?;
-        Attempts::new(session, &any).answer(until).await?;
+    // The metadata of a response covers every token of its request, so dummy reads shrink the
+    // context until it fits into one request.
+    while session.context().len() > TOKENS_MAX {
+        let merge = Operation::key(OperationKind::Read, Method::GET, "-")?;
+        Attempts::new(session, &merge).run(deadline).await?;
     }
-    attempts.answer(until).await
+    attempts.run(deadline).await
 }
 
-/// What the attempts of a call have brought so far.
+/// The state of a call across its attempts.
 #[derive(Debug)]
 struct Attempts<'a> {
     session: &'a Session,
-    ask: &'a Ask,
-    /// How much of a write is done by those that have failed.
+    operation: &'a Operation,
+    /// For a write, the furthest that any failed attempt may have got.
     write: Fate,
-    /// What each node has said last.
-    said: Vec<Option<String>>,
-    /// How many were given up.
-    late: usize,
+    /// The latest error of each node, by index; `None` if the node has not failed in this call.
+    last_errors: Vec<Option<String>>,
+    /// The number of attempts that timed out.
+    timeouts: usize,
 }
 
 impl<'a> Attempts<'a> {
-    fn new(session: &'a Session, ask: &'a Ask) -> Self {
+    fn new(session: &'a Session, operation: &'a Operation) -> Self {
         Self {
             session,
-            ask,
+            operation,
             write: Fate::DidNotHappen,
-            said: vec![None; session.cluster().len()],
-            late: 0,
+            last_errors: vec![None; session.cluster().len()],
+            timeouts: 0,
         }
     }
 
-    async fn answer(&mut self, until: Instant) -> Result<Reply, Error> {
+    async fn run(&mut self, deadline: Instant) -> Result<Reply, Error> {
         loop {
-            let (node, from) = self.session.cluster().next();
-            if from >= until {
+            let (node, not_before) = self.session.cluster().next();
+            if not_before >= deadline {
                 return Err(self.no_answer());
             }
-            sleep_until(from).await;
-            if let Some(reply) = self.attempt(node, until).await? {
+            sleep_until(not_before).await;
+            if let Some(reply) = self.attempt(node, deadline).await? {
                 return Ok(reply);
             }
-            if self.ask.kind == Kind::Comparing && self.write > Fate::DidNotHappen {
+            if self.operation.kind == OperationKind::ConditionalWrite
+                && self.write > Fate::DidNotHappen
+            {
                 return Err(self.no_answer());
             }
         }
     }
 
-    /// `None` where another attempt may bring more.
-    async fn attempt(&mut self, node: usize, until: Instant) -> Result<Option<Reply>, Error> {
+    /// Makes one attempt. Returns `None` if it failed in a way that a retry may overcome.
+    async fn attempt(&mut self, node: usize, deadline: Instant) -> Result<Option<Reply>, Error> {
         let (session, cluster) = (self.session, self.session.cluster());
-        let sent = session.seen().first(PIECES_MAX);
-        let request = self.ask.request(cluster.address(node), &sent)?;
-        // On a connection that the node closes just then, nobody would know whether this was done.
-        let anew = self.ask.kind == Kind::Comparing;
-        let until = until.min(Instant::now() + limit(self.late, cluster.len()));
-        let received = match cluster.ask(node, request, anew, until).await {
-            Ok(received) => received,
-            Err(failed) => {
-                self.late += usize::from(failed.why == Why::Late);
-                if failed.why != Why::Idle {
+        let sent = session.context().first(TOKENS_MAX);
+        let request = self.operation.request(cluster.address(node), &sent)?;
+        // The node may be closing an idle connection right now, which would leave the outcome
+        // unknown. A conditional write cannot be retried after that.
+        let new_connection = self.operation.kind == OperationKind::ConditionalWrite;
+        let deadline = deadline.min(Instant::now() + attempt_timeout(self.timeouts, cluster.len()));
+        let response = match cluster.send(node, request, new_connection, deadline).await {
+            Ok(response) => response,
+            Err(failure) => {
+                self.timeouts += usize::from(failure.kind == FailureKind::Timeout);
+                if failure.kind != FailureKind::Idle {
                     cluster.failed(node);
                 }
-                self.note(node, failed.write, &failed.reason);
+                self.record_failure(node, failure.write, &failure.reason);
                 return Ok(None);
             }
         };
-        match judge(&received) {
-            Verdict::Answered {
+        match classify(&response) {
+            Disposition::Completed {
                 status,
                 metadata,
                 body,
             } => {
                 cluster.answered(node);
-                session.seen().learn(&sent, &metadata);
+                session.context().update(&sent, &metadata);
                 let version = Version::new(&metadata);
                 Ok(Some(Reply {
                     status,
@@ -113,12 +117,12 @@ impl<'a> Attempts<'a> {
                     body,
                 }))
             }
-            Verdict::Elsewhere { write, reason } => {
+            Disposition::Retry { write, reason } => {
                 cluster.failed(node);
-                self.note(node, write, &reason);
+                self.record_failure(node, write, &reason);
                 Ok(None)
             }
-            Verdict::Refused { status, reason } => Err(Error::Refused {
+            Disposition::Refused { status, reason } => Err(Error::Refused {
                 node: cluster.address(node).to_string(),
                 status: status.as_u16(),
                 reason,
@@ -127,20 +131,20 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    fn note(&mut self, node: usize, write: Fate, reason: &str) {
+    fn record_failure(&mut self, node: usize, write: Fate, reason: &str) {
         self.write = self.write.max(write);
         let address = self.session.cluster().address(node);
-        self.said[node] = Some(format!("{address}: {reason}"));
+        self.last_errors[node] = Some(format!("{address}: {reason}"));
     }
 
     fn fate(&self) -> Option<Fate> {
-        (self.ask.kind != Kind::Read).then_some(self.write)
+        (self.operation.kind != OperationKind::Read).then_some(self.write)
     }
 
     fn no_answer(&self) -> Error {
-        let mut said: Vec<String> = self.said.iter().flatten().cloned().collect();
+        let mut said: Vec<String> = self.last_errors.iter().flatten().cloned().collect();
         if said.is_empty() {
-            said.push("the time was over before a node was asked".to_owned());
+            said.push("the deadline passed before any node was tried".to_owned());
         }
         Error::NoAnswer {
             write: self.fate(),
@@ -149,10 +153,11 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// How long the next attempt may take, after so many at so many nodes were given up: a large value on a slow line needs more than the first ones had.
-fn limit(late: usize, nodes: usize) -> Duration {
-    let rounds = (late / nodes).min(8);
-    ATTEMPT * (1 << rounds)
+/// Returns the timeout of the next attempt. It doubles for every `nodes` timeouts so far, up to 256
+/// times, so that a large value can get through a slow link.
+fn attempt_timeout(timeouts: usize, nodes: usize) -> Duration {
+    let rounds = (timeouts / nodes).min(8);
+    ATTEMPT_TIMEOUT * (1 << rounds)
 }
 
 #[cfg(test)]
@@ -160,8 +165,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attempts_take_longer_only_after_every_node_was_too_slow() {
-        let seconds = |late| limit(late, 3).as_secs();
+    fn the_timeout_doubles_only_after_every_node_has_timed_out() {
+        let seconds = |timeouts| attempt_timeout(timeouts, 3).as_secs();
         assert_eq!([0, 2, 3, 5, 6].map(seconds), [2, 2, 4, 4, 8]);
     }
 }

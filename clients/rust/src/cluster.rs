@@ -1,21 +1,21 @@
-//! The nodes that sessions share: whom they prefer, and connections to go on with.
+//! The nodes of a cluster, with the connection pools and failure records that sessions share.
 
 use std::sync::{Mutex, MutexGuard};
 
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::answer::Received;
-use crate::connection::{Connection, Failed, Request, Why};
-use crate::nodes::{Address, Failures};
+use crate::connection::{Connection, Failure, FailureKind, Request};
+use crate::nodes::{Address, NodeSelector};
+use crate::response::RawResponse;
 
-/// So many connections to a node are kept for the next requests.
+/// The most idle connections kept per node; further ones are closed.
 const IDLE_MAX: usize = 32;
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
-    failures: Mutex<Failures>,
+    selector: Mutex<NodeSelector>,
 }
 
 #[derive(Debug)]
@@ -33,10 +33,10 @@ impl Cluster {
         };
         let nodes: Vec<Node> = nodes.into_iter().map(node).collect::<Result<_, Error>>()?;
         if nodes.is_empty() {
-            return Err(Error::Input("no node is given".to_owned()));
+            return Err(Error::Input("no node was given".to_owned()));
         }
-        let failures = Mutex::new(Failures::none_of(nodes.len()));
-        Ok(Self { nodes, failures })
+        let selector = Mutex::new(NodeSelector::new(nodes.len()));
+        Ok(Self { nodes, selector })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -47,53 +47,58 @@ impl Cluster {
         &self.nodes[node].address
     }
 
-    /// Whom to ask, and from when on.
+    /// Returns the node to try next and the earliest time to try it.
     pub(crate) fn next(&self) -> (usize, Instant) {
-        lock(&self.failures).next(Instant::now())
+        lock(&self.selector).next(Instant::now())
     }
 
-    /// This node has done what was asked.
+    /// Records that the node completed a request.
     pub(crate) fn answered(&self, node: usize) {
-        lock(&self.failures).answered(node);
+        lock(&self.selector).answered(node);
     }
 
-    /// This node could not do what was asked: others are preferred for a while.
+    /// Records that the node failed a request, so that other nodes are preferred for a while.
     pub(crate) fn failed(&self, node: usize) {
-        lock(&self.failures).failed(node, Instant::now());
+        lock(&self.selector).failed(node, Instant::now());
     }
 
-    /// Asks a node, for no longer than `until`. `anew`: on a new connection.
-    pub(crate) async fn ask(
+    /// Sends a request to a node and waits for the response until `deadline`. Reuses an idle
+    /// connection unless `new_connection` is set.
+    pub(crate) async fn send(
         &self,
         node: usize,
         request: Request,
-        anew: bool,
-        until: Instant,
-    ) -> Result<Received, Failed> {
+        new_connection: bool,
+        deadline: Instant,
+    ) -> Result<RawResponse, Failure> {
         let Node { address, idle } = &self.nodes[node];
-        let kept = if anew { None } else { lock(idle).pop() };
-        let was_kept = kept.is_some();
-        let mut connection = match kept {
-            Some(kept) => kept,
-            None => Connection::open(address.as_str(), until).await?,
+        let pooled = if new_connection {
+            None
+        } else {
+            lock(idle).pop()
         };
-        let answered = connection.ask(request, until).await;
+        let was_pooled = pooled.is_some();
+        let mut connection = match pooled {
+            Some(pooled) => pooled,
+            None => Connection::open(address.as_str(), deadline).await?,
+        };
+        let result = connection.send(request, deadline).await;
         let mut idle = lock(idle);
-        match answered {
+        match result {
             Ok(_) if idle.len() < IDLE_MAX => idle.push(connection),
             Ok(_) => {}
             Err(_) => idle.clear(),
         }
-        answered.map_err(|failed| match failed.why {
-            Why::Broken if was_kept => Failed {
-                why: Why::Idle,
-                ..failed
+        result.map_err(|failure| match failure.kind {
+            FailureKind::Broken if was_pooled => Failure {
+                kind: FailureKind::Idle,
+                ..failure
             },
-            _ => failed,
+            _ => failure,
         })
     }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nobody panics while holding it")
+    mutex.lock().expect("no code panics while holding the lock")
 }

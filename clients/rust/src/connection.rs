@@ -1,7 +1,7 @@
-//! One request and its answer over TCP.
+//! An HTTP/1 connection to one node.
 //!
-//! A connection does its work only while its request is waited for: no task runs beside the caller's. Whoever stops
-//! waiting drops the connection with it.
+//! No background task drives the connection: it makes progress only while the caller awaits a
+//! request. Cancelling the request drops the connection.
 
 use std::error::Error;
 use std::future::poll_fn;
@@ -17,43 +17,44 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Fate;
-use crate::answer::Received;
+use crate::response::RawResponse;
 
 pub(crate) type Request = hyper::Request<Full<Bytes>>;
 
-/// A connection that can carry requests, one after the other.
+/// A connection that carries one request at a time.
 #[derive(Debug)]
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     driver: http1::Connection<TokioIo<TcpStream>, Full<Bytes>>,
 }
 
-/// A request without an answer.
+/// A request that got no complete response.
 #[derive(Debug)]
-pub(crate) struct Failed {
-    /// How much of a write is done all the same.
+pub(crate) struct Failure {
+    /// The fate of the request if it was a write.
     pub(crate) write: Fate,
     pub(crate) reason: String,
-    pub(crate) why: Why,
+    pub(crate) kind: FailureKind,
 }
 
-/// What a request without an answer says about the node.
+/// How a request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Why {
-    /// It was silent until the time was over.
-    Late,
-    /// It has refused or broken the connection.
+pub(crate) enum FailureKind {
+    /// The node did not respond before the deadline.
+    Timeout,
+    /// The node refused or broke the connection.
     Broken,
-    /// Nothing: nodes close connections that nobody has used for a while.
+    /// A pooled connection broke. Nodes close idle connections, so this does not count against the
+    /// node.
     Idle,
 }
 
-impl Failed {
-    fn late(write: Fate) -> Self {
+impl Failure {
+    fn timeout(write: Fate) -> Self {
         Self {
             write,
             reason: "no answer in time".to_owned(),
-            why: Why::Late,
+            kind: FailureKind::Timeout,
         }
     }
 
@@ -62,39 +63,44 @@ impl Failed {
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
         };
-        let why = Why::Broken;
-        Self { write, reason, why }
+        let kind = FailureKind::Broken;
+        Self {
+            write,
+            reason,
+            kind,
+        }
     }
 }
 
 impl Connection {
-    /// Opens one, or fails after `until`.
-    pub(crate) async fn open(to: &str, until: Instant) -> Result<Self, Failed> {
+    /// Connects to `to`; fails if that takes beyond `deadline`.
+    pub(crate) async fn open(to: &str, deadline: Instant) -> Result<Self, Failure> {
         let opened = async {
             let stream = TcpStream::connect(to).await?;
             stream.set_nodelay(true)?;
-            // Closed before the answer has come, it is cut off at once: the system sends nothing more of a request that was given up.
+            // With zero linger, closing resets the connection, so the kernel does not send the rest
+            // of an abandoned request.
             stream.set_zero_linger()?;
             let opened = http1::handshake(TokioIo::new(stream)).await;
             opened.map_err(io::Error::other)
         };
-        match timeout_at(until, opened).await {
+        match timeout_at(deadline, opened).await {
             Ok(Ok((sender, driver))) => Ok(Self { sender, driver }),
-            Ok(Err(error)) => Err(Failed::broken(Fate::DidNotHappen, &error)),
-            Err(_) => Err(Failed::late(Fate::DidNotHappen)),
+            Ok(Err(error)) => Err(Failure::broken(Fate::DidNotHappen, &error)),
+            Err(_) => Err(Failure::timeout(Fate::DidNotHappen)),
         }
     }
 
-    /// Sends a request and waits for the whole answer, or fails after `until`.
-    pub(crate) async fn ask(
+    /// Sends a request and waits for the whole response until `deadline`.
+    pub(crate) async fn send(
         &mut self,
         request: Request,
-        until: Instant,
-    ) -> Result<Received, Failed> {
+        deadline: Instant,
+    ) -> Result<RawResponse, Failure> {
         let Self { sender, driver } = self;
         let mut exchange = pin!(exchange(sender, request));
         let mut driver = Some(driver);
-        let answered = poll_fn(|context| {
+        let result = poll_fn(|context| {
             let ended = driver
                 .as_mut()
                 .map(|open| Pin::new(&mut **open).poll(context));
@@ -103,39 +109,39 @@ impl Connection {
             }
             exchange.as_mut().poll(context)
         });
-        let answered = timeout_at(until, answered).await;
-        answered.unwrap_or_else(|_| Err(Failed::late(Fate::MayHaveHappened)))
+        let result = timeout_at(deadline, result).await;
+        result.unwrap_or_else(|_| Err(Failure::timeout(Fate::MayHaveHappened)))
     }
 }
 
 async fn exchange(
     sender: &mut SendRequest<Full<Bytes>>,
     request: Request,
-) -> Result<Received, Failed> {
+) -> Result<RawResponse, Failure> {
     let ready = sender.ready().await;
-    ready.map_err(|error| Failed::broken(Fate::DidNotHappen, &error))?;
-    let answer = sender.send_request(request).await.map_err(|error| {
-        // So hyper calls what was not sent.
+    ready.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
+    let response = sender.send_request(request).await.map_err(|error| {
+        // hyper reports a request that it never sent as canceled.
         let write = if error.is_canceled() {
             Fate::DidNotHappen
         } else {
             Fate::MayHaveHappened
         };
-        Failed::broken(write, &error)
+        Failure::broken(write, &error)
     })?;
-    let status = answer.status();
-    let retry = answer.headers().contains_key(RETRY_AFTER);
-    let body = answer.into_body().collect().await.map_err(|error| {
+    let status = response.status();
+    let has_retry_after = response.headers().contains_key(RETRY_AFTER);
+    let body = response.into_body().collect().await.map_err(|error| {
         let write = if status.is_success() {
             Fate::Happened
         } else {
             Fate::MayHaveHappened
         };
-        Failed::broken(write, &error)
+        Failure::broken(write, &error)
     })?;
-    Ok(Received {
+    Ok(RawResponse {
         status,
-        retry,
+        has_retry_after,
         body: body.to_bytes().into(),
     })
 }

@@ -1,4 +1,4 @@
-//! What a key has, and the version by which it is compared.
+//! The result of a read, and the version that conditional writes compare.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,23 +9,26 @@ use serde_json::value::RawValue;
 
 use crate::Error;
 
-/// A key as a replica has shown it.
+/// A key's value, expiry and version, as returned by a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry<T> {
-    /// Its value.
+    /// The value.
     pub value: T,
-    /// After so long it will be gone; `None` if it stays.
+    /// The remaining time to live; `None` if the key does not expire.
     pub expires_in: Option<Duration>,
-    /// For `if_unchanged` of a write that must not undo somebody else's.
+    /// Pass this to `if_unchanged` to write only if the key has not changed since this read.
     pub version: Version,
 }
 
-/// How a key was when the session read or wrote it. Opaque; as text it can be handed on, to a browser for example.
+/// Identifies the state of a key when a session read or wrote it.
+///
+/// A version is opaque. It converts to and from text, so it can be passed on, for example to a
+/// browser.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Version(Arc<str>);
 
 impl Version {
-    /// The key does not exist.
+    /// Returns the version of a key that does not exist, for writes that must create the key.
     pub fn absent() -> Self {
         Self("null".into())
     }
@@ -53,7 +56,7 @@ impl FromStr for Version {
         let is_version = |json: &&RawValue| json.get() == "null" || json.get().starts_with('{');
         json.filter(is_version)
             .map(Self::new)
-            .ok_or_else(|| Error::Input(format!("{text:?} is no version of a key")))
+            .ok_or_else(|| Error::Input(format!("{text:?} is not a version of a key")))
     }
 }
 
@@ -62,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_is_handed_on_as_text() {
+    fn a_version_round_trips_through_text() {
         for text in ["null", r#"{"stamp":7}"#] {
             assert_eq!(text.parse::<Version>().unwrap().to_string(), text);
         }
@@ -70,7 +73,7 @@ mod tests {
             let error = text.parse::<Version>().unwrap_err();
             assert_eq!(
                 error.to_string(),
-                format!("{text:?} is no version of a key")
+                format!("{text:?} is not a version of a key")
             );
         }
     }

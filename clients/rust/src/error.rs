@@ -1,4 +1,4 @@
-//! Why a call has failed, and what has become of a write.
+//! The errors of a call, and the outcome of a failed write.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use serde_json::value::RawValue;
 
 use crate::Version;
 
-/// What has become of a write whose call has failed.
+/// Whether a write took effect although its call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fate {
-    /// It was not done, and will not be.
+    /// The write was not applied and never will be.
     DidNotHappen,
-    /// A node may have received it. Read the key to find out.
+    /// A node may have received the write. Read the key to find out.
     MayHaveHappened,
-    /// It was done, but the rest of the answer was lost.
+    /// The write was applied, but the rest of the response was lost.
     Happened,
 }
 
@@ -29,56 +29,58 @@ impl fmt::Display for Fate {
     }
 }
 
-/// Why a call has failed. [`Error::write`] says what has become of a write.
+/// The reason why a call failed. [`Error::write`] tells whether a write took effect anyway.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// What was given cannot be sent. The text says what is wrong with it.
+    /// An argument is invalid, as the text explains. Nothing was sent.
     #[error("{0}")]
     Input(String),
 
-    /// The key is not as `if_unchanged` has it. Nothing was written.
+    /// The key no longer has the version passed to `if_unchanged`. Nothing was written.
     #[error("{:?} has changed", .0.key)]
     Changed(Changed),
 
-    /// A node has refused the request for what it is, so no other node was asked.
-    #[error("{node} answers {status} {reason}{}", and(*write))]
+    /// A node rejected the request itself, so no further node was tried.
+    #[error("{node} answers {status} {reason}{}", fate_suffix(*write))]
     Refused {
         /// The node, as `http://HOST:PORT`.
         node: String,
         /// The HTTP status.
         status: u16,
-        /// The node's own words.
+        /// The error text of the node.
         reason: String,
-        /// What has become of a write: an earlier attempt may have reached another node. `None` for a read.
+        /// The fate of a write, which an earlier attempt may have delivered to another node; `None`
+        /// for a read.
         write: Option<Fate>,
     },
 
-    /// No node has answered in time, or none that could.
-    #[error("no answer{}: {}", and(*write), said.join("; "))]
+    /// No node completed the request before the deadline, or a conditional write lost its response
+    /// and could not be retried.
+    #[error("no answer{}: {}", fate_suffix(*write), said.join("; "))]
     NoAnswer {
-        /// What has become of a write; `None` for a read.
+        /// The fate of a write; `None` for a read.
         write: Option<Fate>,
-        /// What each node that was asked has said last, as `http://HOST:PORT: …`.
+        /// The latest error of each node that was tried, as `http://HOST:PORT: …`.
         said: Vec<String>,
     },
 
-    /// The value is not of the type that was asked for. The session has seen it all the same.
-    #[error("the value of {key:?} is not of the type asked for: {reason}")]
+    /// The value does not deserialize into the requested type. The session still counts it as read.
+    #[error("the value of {key:?} is not of the type requested: {reason}")]
     OtherType {
-        /// The key.
+        /// The key that was read.
         key: String,
-        /// What does not fit.
+        /// The deserializer's error message.
         reason: String,
     },
 }
 
-fn and(write: Option<Fate>) -> String {
+fn fate_suffix(write: Option<Fate>) -> String {
     write.map_or_else(String::new, |fate| format!(", and {fate}"))
 }
 
 impl Error {
-    /// What has become of the write that has failed with this.
+    /// Returns whether the write that failed with this error took effect.
     pub fn write(&self) -> Fate {
         match self {
             Self::Refused { write, .. } | Self::NoAnswer { write, .. } => {
@@ -89,29 +91,29 @@ impl Error {
     }
 }
 
-/// How a key is that was to be unchanged.
+/// The current state of a key whose conditional write was rejected.
 #[derive(Debug, Clone)]
 pub struct Changed {
-    /// How it is now: for `if_unchanged` of the next attempt.
+    /// The key's current version; pass it to `if_unchanged` to try again.
     pub version: Version,
-    /// The key.
+    /// The key that has changed.
     pub key: String,
     pub(crate) value: Option<Arc<RawValue>>,
 }
 
 impl Changed {
-    /// Its value now, `None` if it does not exist.
+    /// Returns the key's current value, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error::OtherType`].
+    /// [`Error::OtherType`] if the value does not deserialize into `T`.
     pub fn value<T: DeserializeOwned>(&self) -> Result<Option<T>, Error> {
         let value = self.value.as_deref();
-        value.map(|value| typed(&self.key, value)).transpose()
+        value.map(|value| parse_value(&self.key, value)).transpose()
     }
 }
 
-/// The value of a key as the caller wants it.
-pub(crate) fn typed<T: DeserializeOwned>(key: &str, value: &RawValue) -> Result<T, Error> {
+/// Deserializes a value; `key` is only used in the error.
+pub(crate) fn parse_value<T: DeserializeOwned>(key: &str, value: &RawValue) -> Result<T, Error> {
     serde_json::from_str(value.get()).map_err(|error| Error::OtherType {
         key: key.to_owned(),
         reason: error.to_string(),

@@ -1,8 +1,8 @@
-//! A client of causet, the causally consistent key-value store.
+//! A client for causet, the causally consistent key-value store.
 //!
-//! A [`Session`] is one reader and writer. It reads its own writes, and is never shown anything older than what it has
-//! seen, whichever node answers. It goes to the next node when one fails, so that a call fails only where no node can
-//! answer before its deadline.
+//! A [`Session`] reads its own writes and never reads a version older than one that it has already
+//! seen, whichever node responds. When a node fails, the session tries the next one until the
+//! call's deadline.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), causet_client::Error> {
@@ -16,9 +16,9 @@
 //! # }
 //! ```
 //!
-//! # Changing what others may change, too
+//! # Conditional writes
 //!
-//! A write with `if_unchanged` is done only if the key is as it was read:
+//! A write with `if_unchanged` is applied only if the key has not changed since it was read:
 //!
 //! ```no_run
 //! # async fn example(session: causet_client::Session) -> Result<(), causet_client::Error> {
@@ -28,7 +28,7 @@
 //!     let entry = session.get::<u64>("visitors").await?;
 //!     let (count, version) = entry.map_or((0, Version::absent()), |e| (e.value, e.version));
 //!     match session.put("visitors", &(count + 1)).if_unchanged(&version).await {
-//!         Err(Error::Changed(_)) => {} // Somebody was faster: look again.
+//!         Err(Error::Changed(_)) => {} // Another client wrote first: read again.
 //!         put => {
 //!             put?;
 //!             break;
@@ -39,29 +39,31 @@
 //! # }
 //! ```
 //!
-//! # Handing on what was seen
+//! # Passing causal context to another session
 //!
-//! Whoever is told about a write by other means than the store, such as a message, may ask a replica that does not have
-//! it yet. [`Session::save`] gives a text to send along; after [`Session::restore`] the receiver sees all that the
-//! sender has seen.
+//! A program that learns of a write outside the store, for example through a message queue, may
+//! read from a replica that does not have the write yet. To prevent this, send the text from
+//! [`Session::save`] with the message. After [`Session::restore`], the receiver sees everything
+//! that the sender has seen.
 //!
 //! # When a call fails
 //!
-//! [`Error::write`] says whether a write did not happen, or may have happened. Reads and plain writes are repeated
-//! until the deadline; a write with `if_unchanged` only where the failed attempt did nothing.
+//! [`Error::write`] tells whether a failed write may have taken effect. Reads and unconditional
+//! writes are retried until the deadline. A write with `if_unchanged` is retried only if the failed
+//! attempt is known to have had no effect.
 //!
-//! It needs a tokio runtime with I/O and time enabled, of either flavor, and starts no tasks.
+//! The client needs a tokio runtime of either flavor with I/O and time enabled. It spawns no tasks.
 
-mod answer;
 mod call;
 mod cluster;
 mod connection;
+mod context;
 mod entry;
 mod error;
 mod list;
 mod nodes;
 mod request;
-mod seen;
+mod response;
 mod session;
 mod write;
 

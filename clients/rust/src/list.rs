@@ -1,4 +1,4 @@
-//! Keys in their order, page by page.
+//! Lists keys in sorted order, fetching one page at a time.
 
 use std::collections::VecDeque;
 
@@ -6,15 +6,16 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use crate::call::call;
-use crate::error::typed;
-use crate::request::Ask;
+use crate::error::parse_value;
+use crate::request::Operation;
 use crate::{Error, Session};
 
-/// The keys of a list, sorted by their bytes in UTF-8. Nothing is asked for before the first [`Keys::next`].
+/// A cursor over keys, sorted by their UTF-8 bytes. Nothing is fetched before the first call of
+/// [`Keys::next`].
 #[derive(Debug)]
 pub struct Keys(Pages);
 
-/// The same with their values.
+/// A cursor like [`Keys`] that also returns each key's value.
 #[derive(Debug)]
 pub struct Entries(Pages);
 
@@ -24,7 +25,7 @@ struct Pages {
     prefix: String,
     limit: Option<usize>,
     values: bool,
-    /// Where the next page begins; `None` after the last one.
+    /// The key after which the next page starts; `None` once the last page has been fetched.
     after: Option<String>,
     page: VecDeque<(String, Option<Box<RawValue>>)>,
 }
@@ -41,45 +42,46 @@ impl Keys {
         })
     }
 
-    /// Begins behind this key, whether it exists or not.
+    /// Starts the list after this key, which need not exist.
     #[must_use]
     pub fn after(mut self, key: &str) -> Self {
         self.0.after = Some(key.to_owned());
         self
     }
 
-    /// Asks for so many at a time, 1 to 1,000, instead of 100.
+    /// Sets the number of keys fetched per request: 1 to 1,000, by default 100.
     #[must_use]
     pub fn page_size(mut self, keys: usize) -> Self {
         self.0.limit = Some(keys);
         self
     }
 
-    /// Asks for the values, too.
+    /// Returns a cursor that also fetches the values.
     pub fn with_values(mut self) -> Entries {
         self.0.values = true;
         Entries(self.0)
     }
 
-    /// The next key, `None` after the last one.
+    /// Returns the next key, or `None` after the last one.
     ///
     /// # Errors
-    /// [`Error::NoAnswer`] and [`Error::Refused`]. It may be called again, and goes on where it was.
+    /// [`Error::NoAnswer`] or [`Error::Refused`]. Calling again resumes at the same position.
     pub async fn next(&mut self) -> Result<Option<String>, Error> {
         Ok(self.0.next().await?.map(|(key, _)| key))
     }
 }
 
 impl Entries {
-    /// The next key with its value, `None` after the last one.
+    /// Returns the next key and its value, or `None` after the last one.
     ///
     /// # Errors
-    /// As [`Keys::next`]; and [`Error::OtherType`], after which it goes on with the key behind that one.
+    /// The errors of [`Keys::next`], or [`Error::OtherType`]. After the latter, the next call
+    /// continues with the following key.
     pub async fn next<T: DeserializeOwned>(&mut self) -> Result<Option<(String, T)>, Error> {
         let Some((key, value)) = self.0.next().await? else {
             return Ok(None);
         };
-        let value = typed(&key, value.as_deref().unwrap_or(RawValue::NULL))?;
+        let value = parse_value(&key, value.as_deref().unwrap_or(RawValue::NULL))?;
         Ok(Some((key, value)))
     }
 }
@@ -95,7 +97,7 @@ impl Pages {
             query.extend(limit.as_deref().map(|limit| ("limit", limit)));
             query.extend(self.values.then_some(("values", "true")));
             query.retain(|(_, value)| !value.is_empty());
-            let listed = call(&self.session, &Ask::list(&query)).await?.body;
+            let listed = call(&self.session, &Operation::list(&query)).await?.body;
             let values = listed.values.into_iter().map(Some);
             let values = values.chain(std::iter::repeat_with(|| None));
             self.page = listed.keys.into_iter().zip(values).collect();

@@ -1,4 +1,4 @@
-//! Which node is asked next. Time is an argument.
+//! Node addresses, and the choice of the node to try next.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use crate::Error;
 
-/// A node that has failed is asked last for so long.
+/// For this long after a failure, a node is tried only if all other nodes have failed too.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
-/// Where all have failed, none is asked again sooner.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The least time between a node's failure and the next attempt at that node.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Where a node takes requests: `HOST:PORT`.
+/// The `HOST:PORT` of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Address(Authority);
 
@@ -34,48 +34,53 @@ impl FromStr for Address {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let wrong =
-            |what| Error::Input(format!("node {text:?}: {what}; expected http://HOST:PORT"));
+        let invalid = |reason| {
+            Error::Input(format!(
+                "node {text:?}: {reason}; expected http://HOST:PORT"
+            ))
+        };
         let rest = text.trim();
         let rest = match rest.split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => rest,
-            Some(_) => return Err(wrong("only http is spoken")),
+            Some(_) => return Err(invalid("only http is supported")),
             None => rest,
         };
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.contains(['/', '?', '#']) {
-            return Err(wrong("it has a path"));
+            return Err(invalid("it has a path"));
         }
         if rest.contains('@') {
-            return Err(wrong("it has a user"));
+            return Err(invalid("it has a user name"));
         }
-        let authority: Authority = rest.parse().map_err(|_| wrong("it is no address"))?;
+        let authority: Authority = rest.parse().map_err(|_| invalid("it is not an address"))?;
         match authority.port_u16() {
-            None | Some(0) => Err(wrong("it has no port")),
-            Some(_) if authority.host().is_empty() => Err(wrong("it has no host")),
+            None | Some(0) => Err(invalid("it has no port")),
+            Some(_) if authority.host().is_empty() => Err(invalid("it has no host")),
             Some(_) => Ok(Self(authority)),
         }
     }
 }
 
-/// When each node has failed last, if it has not answered since. The first one is preferred.
+/// Chooses the first node that has not failed recently. Holds the time of each node's last failure,
+/// or `None` if the node has responded since.
 #[derive(Debug)]
-pub(crate) struct Failures(Vec<Option<Instant>>);
+pub(crate) struct NodeSelector(Vec<Option<Instant>>);
 
-impl Failures {
-    pub(crate) fn none_of(nodes: usize) -> Self {
+impl NodeSelector {
+    pub(crate) fn new(nodes: usize) -> Self {
         Self(vec![None; nodes])
     }
 
-    /// Whom to ask, and from when on.
+    /// Returns the node to try next and the earliest time to try it. If all nodes have failed
+    /// recently, this is the one that failed longest ago.
     pub(crate) fn next(&self, now: Instant) -> (usize, Instant) {
-        let works = |failed: &Option<Instant>| failed.is_none_or(|at| now >= at + AVOIDED_FOR);
-        if let Some(first) = self.0.iter().position(works) {
+        let is_usable = |failed: &Option<Instant>| failed.is_none_or(|at| now >= at + AVOIDED_FOR);
+        if let Some(first) = self.0.iter().position(is_usable) {
             return (first, now);
         }
         let longest_ago = self.0.iter().enumerate().min_by_key(|(_, failed)| **failed);
         longest_ago.map_or((0, now), |(node, failed)| {
-            (node, failed.map_or(now, |at| at + PAUSE).max(now))
+            (node, failed.map_or(now, |at| at + RETRY_PAUSE).max(now))
         })
     }
 
@@ -93,34 +98,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_that_works_is_asked_and_one_that_has_failed_is_left_alone_for_a_while() {
+    fn the_first_working_node_is_chosen_and_a_failed_one_is_avoided_for_a_while() {
         let start = Instant::now();
         let after = |ms| start + Duration::from_millis(ms);
-        let mut failures = Failures::none_of(3);
-        assert_eq!(failures.next(start), (0, start));
-        failures.failed(0, start);
-        assert_eq!(failures.next(after(1)), (1, after(1)));
-        failures.answered(1);
-        assert_eq!(failures.next(after(29_999)), (1, after(29_999)));
-        assert_eq!(failures.next(after(30_000)), (0, after(30_000)));
+        let mut selector = NodeSelector::new(3);
+        assert_eq!(selector.next(start), (0, start));
+        selector.failed(0, start);
+        assert_eq!(selector.next(after(1)), (1, after(1)));
+        selector.answered(1);
+        assert_eq!(selector.next(after(29_999)), (1, after(29_999)));
+        assert_eq!(selector.next(after(30_000)), (0, after(30_000)));
     }
 
     #[test]
-    fn where_all_have_failed_they_are_asked_in_turn_after_a_pause() {
+    fn when_all_nodes_have_failed_they_are_tried_in_turn_after_a_pause() {
         let start = Instant::now();
         let after = |ms| start + Duration::from_millis(ms);
-        let mut failures = Failures::none_of(2);
-        failures.failed(0, start);
-        failures.failed(1, after(10));
-        assert_eq!(failures.next(after(20)), (0, after(100)));
-        failures.failed(0, after(100));
-        assert_eq!(failures.next(after(2_000)), (1, after(2_000)));
-        failures.answered(1);
-        assert_eq!(failures.next(after(2_001)), (1, after(2_001)));
+        let mut selector = NodeSelector::new(2);
+        selector.failed(0, start);
+        selector.failed(1, after(10));
+        assert_eq!(selector.next(after(20)), (0, after(100)));
+        selector.failed(0, after(100));
+        assert_eq!(selector.next(after(2_000)), (1, after(2_000)));
+        selector.answered(1);
+        assert_eq!(selector.next(after(2_001)), (1, after(2_001)));
     }
 
     #[test]
-    fn addresses_are_taken_as_people_write_them() {
+    fn common_spellings_of_an_address_are_accepted() {
         for text in [
             "http://127.0.0.1:8090",
             "127.0.0.1:8090",
@@ -135,20 +140,20 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_with_an_address_is_said() {
-        for (text, what) in [
-            ("https://a:1", "only http is spoken"),
+    fn an_invalid_address_is_rejected_with_the_reason() {
+        for (text, reason) in [
+            ("https://a:1", "only http is supported"),
             ("http://a:1/kvs", "it has a path"),
             ("a:1?x", "it has a path"),
-            ("me@a:1", "it has a user"),
+            ("me@a:1", "it has a user name"),
             ("a", "it has no port"),
             ("http://a:0", "it has no port"),
             (":1", "it has no host"),
-            ("a b:1", "it is no address"),
-            ("", "it is no address"),
+            ("a b:1", "it is not an address"),
+            ("", "it is not an address"),
         ] {
             let error = text.parse::<Address>().unwrap_err().to_string();
-            let expected = format!("node {text:?}: {what}; expected http://HOST:PORT");
+            let expected = format!("node {text:?}: {reason}; expected http://HOST:PORT");
             assert_eq!(error, expected);
         }
     }

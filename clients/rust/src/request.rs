@@ -1,41 +1,41 @@
-//! What is asked of a cluster, and how that looks on the wire.
+//! Operations, and their encoding as HTTP requests.
 
 use hyper::Method;
 use hyper::header::HOST;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::connection::Request;
+use crate::context::Token;
 use crate::nodes::Address;
-use crate::seen::Piece;
 use crate::{Error, Version};
 
-/// A replica that lacks what the session has seen has so many seconds to catch up. After them, it also drops a write
-/// that has lain in it while it was paused.
-const WAIT: &str = "wait=1";
+/// Gives a replica one second to catch up with the session's dependencies. The replica also drops a
+/// write that has waited longer than this because its process was paused.
+const PREFER_WAIT: &str = "wait=1";
 
-/// What may be done where no answer comes.
+/// Determines whether an operation can be retried after an attempt with an unknown outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum OperationKind {
     Read,
-    /// Done twice, it has the same effect.
+    /// An unconditional write; repeating it has the same effect.
     Write,
-    /// Done twice, the second one would find what the first has written.
-    Comparing,
+    /// Not retried, because the retry would conflict with the first attempt's own write.
+    ConditionalWrite,
 }
 
-/// A request, but for what its session has seen.
+/// A request without the session's causal metadata, which each attempt adds.
 #[derive(Debug, Clone)]
-pub(crate) struct Ask {
-    pub(crate) kind: Kind,
+pub(crate) struct Operation {
+    pub(crate) kind: OperationKind,
     method: Method,
     target: String,
-    /// Members of the body, each with a comma behind it.
+    /// JSON members of the body, each followed by a comma.
     members: String,
 }
 
-impl Ask {
-    /// Of one key.
-    pub(crate) fn key(kind: Kind, method: Method, key: &str) -> Result<Self, Error> {
+impl Operation {
+    /// Creates an operation on one key; fails if the key is empty.
+    pub(crate) fn key(kind: OperationKind, method: Method, key: &str) -> Result<Self, Error> {
         if key.is_empty() {
             return Err(Error::Input("the key is empty".to_owned()));
         }
@@ -43,16 +43,20 @@ impl Ask {
         Ok(Self::new(kind, method, target))
     }
 
-    /// Of a list of keys, with these in its query.
+    /// Creates a list operation with these query parameters.
     pub(crate) fn list(query: &[(&str, &str)]) -> Self {
         let query = query.iter();
         let query: Vec<String> = query
             .map(|(name, value)| format!("{name}={}", encoded(value)))
             .collect();
-        Self::new(Kind::Read, Method::GET, format!("/kvs?{}", query.join("&")))
+        Self::new(
+            OperationKind::Read,
+            Method::GET,
+            format!("/kvs?{}", query.join("&")),
+        )
     }
 
-    fn new(kind: Kind, method: Method, target: String) -> Self {
+    fn new(kind: OperationKind, method: Method, target: String) -> Self {
         Self {
             kind,
             method,
@@ -67,29 +71,30 @@ impl Ask {
         self
     }
 
-    /// Only if the key is so.
+    /// Makes the write conditional on the key still having this version.
     pub(crate) fn if_unchanged(mut self, version: &Version) -> Self {
-        self.kind = Kind::Comparing;
+        self.kind = OperationKind::ConditionalWrite;
         self.with("if-unchanged", version.as_str())
     }
 
-    /// The request to a node, by a session that has seen this: the first piece goes into the body, where it may be of any length.
-    pub(crate) fn request(&self, to: &Address, seen: &[Piece]) -> Result<Request, Error> {
-        let (first, others) = match seen.split_first() {
+    /// Builds the HTTP request. The first token of `context` goes into the body, which allows any
+    /// length; the others go into `Causal-Metadata` headers.
+    pub(crate) fn request(&self, to: &Address, context: &[Token]) -> Result<Request, Error> {
+        let (first, others) = match context.split_first() {
             Some((first, others)) => (&**first, others),
-            None => ("null", seen),
+            None => ("null", context),
         };
         let body = format!(r#"{{{}"causal-metadata":{first}}}"#, self.members);
         let request = hyper::Request::builder()
             .method(&self.method)
             .uri(&self.target)
             .header(HOST, to.as_str())
-            .header("Prefer", WAIT);
-        let request = others.iter().fold(request, |request, piece| {
-            request.header("Causal-Metadata", piece.as_bytes())
+            .header("Prefer", PREFER_WAIT);
+        let request = others.iter().fold(request, |request, token| {
+            request.header("Causal-Metadata", token.as_bytes())
         });
         let request = request.body(body.into());
-        request.map_err(|error| Error::Input(format!("this cannot be sent: {error}")))
+        request.map_err(|error| Error::Input(format!("cannot build the request: {error}")))
     }
 }
 
@@ -105,15 +110,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_piece_goes_into_the_body_and_the_others_into_headers() {
-        let ask = Ask::key(Kind::Write, Method::PUT, "a/b ä").unwrap();
-        let ask = ask.with("value", "7").if_unchanged(&Version::absent());
-        let seen = [
+    async fn the_first_token_goes_into_the_body_and_the_others_into_headers() {
+        let operation = Operation::key(OperationKind::Write, Method::PUT, "a/b ä").unwrap();
+        let operation = operation
+            .with("value", "7")
+            .if_unchanged(&Version::absent());
+        let context = [
             r#"{"a":1}"#.into(),
             r#"{"b":1}"#.into(),
             r#"{"c":1}"#.into(),
         ];
-        let request = ask.request(&"a:1".parse().unwrap(), &seen).unwrap();
+        let request = operation
+            .request(&"a:1".parse().unwrap(), &context)
+            .unwrap();
         assert_eq!(request.uri(), "/kvs/a%2Fb%20%C3%A4");
         let headers = request.headers().get_all("causal-metadata");
         let headers: Vec<&[u8]> = headers.iter().map(HeaderValue::as_bytes).collect();
@@ -124,9 +133,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_seen_nothing_says_null() {
-        let ask = Ask::list(&[("prefix", "a&b="), ("limit", "7")]);
-        let request = ask.request(&"a:1".parse().unwrap(), &[]).unwrap();
+    async fn an_empty_context_is_sent_as_null() {
+        let operation = Operation::list(&[("prefix", "a&b="), ("limit", "7")]);
+        let request = operation.request(&"a:1".parse().unwrap(), &[]).unwrap();
         assert_eq!(request.uri(), "/kvs?prefix=a%26b%3D&limit=7");
         let body = request.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(body, br#"{"causal-metadata":null}"#[..]);

@@ -1,4 +1,4 @@
-//! What a program holds of a cluster.
+//! [`Session`], the entry point of the library.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -10,122 +10,131 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::call::call;
 use crate::cluster::Cluster;
-use crate::error::typed;
-use crate::request::{Ask, Kind};
-use crate::seen::Seen;
+use crate::context::CausalContext;
+use crate::error::parse_value;
+use crate::request::{Operation, OperationKind};
 use crate::{Delete, Entry, Error, Keys, Put};
 
-/// So many requests of a session are under way at once; others wait for their turn. Each may add a piece to what was seen.
-const UNDER_WAY_MAX: usize = 32;
+/// The most concurrent calls per session; further calls wait. This bounds the causal context, to
+/// which each concurrent call may add a token.
+const IN_FLIGHT_MAX: usize = 32;
 
-const DEADLINE: Duration = Duration::from_secs(10);
+const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
-/// One reader and writer, who is never shown anything older than what they have seen.
+/// A client session that never reads a version older than one that it has already seen.
 ///
-/// Clones are the same session: what one has seen, all have. For somebody else, such as another user of a web service,
-/// take [`Session::another`], which shares the connections alone.
+/// Clones share one causal context. For an independent session, such as for another user of a web
+/// service, call [`Session::another`], which shares only the connections.
 #[derive(Debug, Clone)]
 pub struct Session {
     cluster: Arc<Cluster>,
-    memory: Arc<Memory>,
+    state: Arc<SharedState>,
     deadline: Duration,
 }
 
 #[derive(Debug)]
-struct Memory {
-    seen: Mutex<Seen>,
-    turns: Semaphore,
+struct SharedState {
+    context: Mutex<CausalContext>,
+    permits: Semaphore,
 }
 
-impl Memory {
-    fn of(seen: Seen) -> Arc<Self> {
+impl SharedState {
+    fn new(context: CausalContext) -> Arc<Self> {
         Arc::new(Self {
-            seen: Mutex::new(seen),
-            turns: Semaphore::new(UNDER_WAY_MAX),
+            context: Mutex::new(context),
+            permits: Semaphore::new(IN_FLIGHT_MAX),
         })
     }
 }
 
 impl Session {
-    /// Begins with nothing seen. Nodes are given as `http://HOST:PORT` or `HOST:PORT`; the first one that works is
-    /// preferred. Connects to none yet.
+    /// Creates a session with an empty causal context, without connecting yet.
+    ///
+    /// Nodes are given as `http://HOST:PORT` or `HOST:PORT`. The first one that works is preferred.
     ///
     /// # Errors
-    /// [`Error::Input`] if no node is given, or one is not where a replica can be.
+    /// [`Error::Input`] if `nodes` is empty or an address is invalid.
     pub fn new<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> Result<Self, Error> {
         Ok(Self {
             cluster: Arc::new(Cluster::new(nodes)?),
-            memory: Memory::of(Seen::default()),
-            deadline: DEADLINE,
+            state: SharedState::new(CausalContext::default()),
+            deadline: DEFAULT_DEADLINE,
         })
     }
 
-    /// Every call ends after so long, instead of 10 s.
+    /// Sets the time limit of each call, retries included. The default is 10 s.
     #[must_use]
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// Reads a key; `None` if it does not exist.
+    /// Reads a key. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Any but [`Error::Changed`].
+    /// Any error except [`Error::Changed`].
     pub async fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<Entry<T>>, Error> {
-        let reply = call(self, &Ask::key(Kind::Read, Method::GET, key)?).await?;
+        let reply = call(
+            self,
+            &Operation::key(OperationKind::Read, Method::GET, key)?,
+        )
+        .await?;
         let Some(value) = &reply.body.value else {
             return Ok(None);
         };
         Ok(Some(Entry {
-            value: typed(key, value)?,
+            value: parse_value(key, value)?,
             expires_in: reply.body.expires_in(),
             version: reply.version,
         }))
     }
 
-    /// Writes a key, once it is awaited; gives the [`Version`](crate::Version) that it has by that.
+    /// Prepares a write. Awaiting it writes the key and returns the new
+    /// [`Version`](crate::Version).
     ///
-    /// The value may be anything that serde writes as JSON.
+    /// The value can be of any type that serializes to JSON.
     pub fn put<T: Serialize + ?Sized>(&self, key: &str, value: &T) -> Put<'_> {
         Put::new(self, key, value)
     }
 
-    /// Deletes a key, once it is awaited; gives whether it was there.
+    /// Prepares a delete. Awaiting it deletes the key and returns whether the key existed.
     pub fn delete(&self, key: &str) -> Delete<'_> {
         Delete::new(self, key)
     }
 
-    /// The keys that begin with `prefix`, sorted. They are asked for page by page, as they are taken.
+    /// Returns a cursor over the keys that start with `prefix`, in sorted order. Pages are fetched
+    /// on demand.
     pub fn list(&self, prefix: &str) -> Keys {
         Keys::new(self, prefix)
     }
 
-    /// From now on, this session has also seen all that the other one has by now.
+    /// Adds the other session's current causal context to this one, so that later calls see
+    /// everything that the other session has seen so far.
     pub fn merge(&self, other: &Self) {
-        let seen = other.seen().clone();
-        self.seen().merge(seen);
+        let context = other.context().clone();
+        self.context().merge(context);
     }
 
-    /// All that it has seen, as text: to go on with later, or elsewhere.
+    /// Returns the causal context as text, for [`Session::restore`] in a later or remote session.
     pub fn save(&self) -> String {
-        self.seen().to_text()
+        self.context().to_text()
     }
 
-    /// From now on, this session has also seen all that the saved one had.
+    /// Adds a saved causal context to this session's own.
     ///
     /// # Errors
-    /// [`Error::Input`] if the text is not from [`Session::save`]. The session is as before.
+    /// [`Error::Input`] if the text did not come from [`Session::save`]. The session is unchanged.
     pub fn restore(&self, saved: &str) -> Result<(), Error> {
-        let seen = Seen::from_text(saved)?;
-        self.seen().merge(seen);
+        let context = CausalContext::from_text(saved)?;
+        self.context().merge(context);
         Ok(())
     }
 
-    /// A session that has seen nothing, with the same nodes, connections and deadline.
+    /// Returns a session with an empty causal context and the same nodes, connections and deadline.
     #[must_use]
     pub fn another(&self) -> Self {
         Self {
-            memory: Memory::of(Seen::default()),
+            state: SharedState::new(CausalContext::default()),
             ..self.clone()
         }
     }
@@ -138,14 +147,14 @@ impl Session {
         self.deadline
     }
 
-    pub(crate) fn seen(&self) -> MutexGuard<'_, Seen> {
-        let seen = self.memory.seen.lock();
-        seen.expect("nobody panics while holding it")
+    pub(crate) fn context(&self) -> MutexGuard<'_, CausalContext> {
+        let context = self.state.context.lock();
+        context.expect("no code panics while holding the lock")
     }
 
-    /// Waits until this session may send one more request.
-    pub(crate) async fn turn(&self) -> SemaphorePermit<'_> {
-        let turn = self.memory.turns.acquire().await;
-        turn.expect("it is never closed")
+    /// Waits until the session may start another call.
+    pub(crate) async fn acquire_permit(&self) -> SemaphorePermit<'_> {
+        let permit = self.state.permits.acquire().await;
+        permit.expect("the semaphore is never closed")
     }
 }

@@ -1,4 +1,4 @@
-//! Writes, with what may be said about them before they are sent.
+//! Builders for writes, which send their request when they are awaited.
 
 use std::future::IntoFuture;
 use std::pin::Pin;
@@ -9,18 +9,17 @@ use serde::Serialize;
 
 use crate::call::{Reply, call};
 use crate::error::Changed;
-use crate::request::{Ask, Kind};
+use crate::request::{Operation, OperationKind};
 use crate::{Error, Session, Version};
 
-/// What awaiting a write runs.
-type Running<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+type WriteFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
-/// A write of a value: nothing is sent before it is awaited.
+/// A pending write of a value. Nothing is sent until it is awaited.
 #[derive(Debug)]
 #[must_use = "nothing is written before this is awaited"]
 pub struct Put<'a>(Write<'a>);
 
-/// A deletion: nothing is sent before it is awaited.
+/// A pending delete. Nothing is sent until it is awaited.
 #[derive(Debug)]
 #[must_use = "nothing is deleted before this is awaited"]
 pub struct Delete<'a>(Write<'a>);
@@ -29,18 +28,18 @@ pub struct Delete<'a>(Write<'a>);
 struct Write<'a> {
     session: &'a Session,
     key: String,
-    /// Or why it cannot be asked.
-    ask: Result<Ask, Error>,
+    /// An invalid argument is kept here as an error and returned when the write is awaited.
+    operation: Result<Operation, Error>,
 }
 
 impl Write<'_> {
-    fn map(mut self, change: impl FnOnce(Ask) -> Ask) -> Self {
-        self.ask = self.ask.map(change);
+    fn map(mut self, change: impl FnOnce(Operation) -> Operation) -> Self {
+        self.operation = self.operation.map(change);
         self
     }
 
-    async fn done(self) -> Result<Reply, Error> {
-        let reply = call(self.session, &self.ask?).await?;
+    async fn execute(self) -> Result<Reply, Error> {
+        let reply = call(self.session, &self.operation?).await?;
         if reply.status == StatusCode::CONFLICT {
             return Err(Error::Changed(Changed {
                 version: reply.version,
@@ -55,55 +54,65 @@ impl Write<'_> {
 impl<'a> Put<'a> {
     pub(crate) fn new<T: Serialize + ?Sized>(session: &'a Session, key: &str, value: &T) -> Self {
         let value = serde_json::to_string(value)
-            .map_err(|error| Error::Input(format!("the value of {key:?} is no JSON: {error}")));
-        let ask = Ask::key(Kind::Write, Method::PUT, key);
-        let ask = ask.and_then(|ask| Ok(ask.with("value", &value?)));
+            .map_err(|error| Error::Input(format!("the value of {key:?} is not JSON: {error}")));
+        let operation = Operation::key(OperationKind::Write, Method::PUT, key);
+        let operation = operation.and_then(|operation| Ok(operation.with("value", &value?)));
         let key = key.to_owned();
-        Self(Write { session, key, ask })
+        Self(Write {
+            session,
+            key,
+            operation,
+        })
     }
 
-    /// The key is gone after so long, as if it had been deleted then.
+    /// Makes the key expire after `ttl`, as if it were deleted at that time.
     pub fn ttl(self, ttl: Duration) -> Self {
         let seconds = ttl.as_secs_f64().to_string();
-        Self(self.0.map(|ask| ask.with("ttl", &seconds)))
+        Self(self.0.map(|operation| operation.with("ttl", &seconds)))
     }
 
-    /// Writes only if the key is still so, else fails with [`Error::Changed`].
+    /// Writes only if the key still has this version; otherwise fails with [`Error::Changed`].
     ///
-    /// The replica that is asked compares with what it knows. Where two do this at two replicas at the same time, both may succeed; the later one stays.
+    /// The replica compares with its own copy. Concurrent conditional writes at two replicas may
+    /// both succeed, in which case the later write wins.
     pub fn if_unchanged(self, version: &Version) -> Self {
-        Self(self.0.map(|ask| ask.if_unchanged(version)))
+        Self(self.0.map(|operation| operation.if_unchanged(version)))
     }
 }
 
 impl<'a> IntoFuture for Put<'a> {
     type Output = Result<Version, Error>;
-    type IntoFuture = Running<'a, Version>;
+    type IntoFuture = WriteFuture<'a, Version>;
 
-    fn into_future(self) -> Running<'a, Version> {
-        Box::pin(async { Ok(self.0.done().await?.version) })
+    fn into_future(self) -> WriteFuture<'a, Version> {
+        Box::pin(async { Ok(self.0.execute().await?.version) })
     }
 }
 
 impl<'a> Delete<'a> {
     pub(crate) fn new(session: &'a Session, key: &str) -> Self {
-        let ask = Ask::key(Kind::Write, Method::DELETE, key);
+        let operation = Operation::key(OperationKind::Write, Method::DELETE, key);
         let key = key.to_owned();
-        Self(Write { session, key, ask })
+        Self(Write {
+            session,
+            key,
+            operation,
+        })
     }
 
-    /// Deletes only if the key is still so, as [`Put::if_unchanged`] has it.
+    /// Deletes only if the key still has this version; see [`Put::if_unchanged`].
     pub fn if_unchanged(self, version: &Version) -> Self {
-        Self(self.0.map(|ask| ask.if_unchanged(version)))
+        Self(self.0.map(|operation| operation.if_unchanged(version)))
     }
 }
 
 impl<'a> IntoFuture for Delete<'a> {
-    /// Whether the key was there. Where an attempt had no answer and the next one finds nothing, this is `false`, though the first may have deleted it.
+    /// True if the key existed. If an attempt lost its response and the retry finds no key, this is
+    /// `false` even though the first attempt may have deleted it.
     type Output = Result<bool, Error>;
-    type IntoFuture = Running<'a, bool>;
+    type IntoFuture = WriteFuture<'a, bool>;
 
-    fn into_future(self) -> Running<'a, bool> {
-        Box::pin(async { Ok(self.0.done().await?.status.is_success()) })
+    fn into_future(self) -> WriteFuture<'a, bool> {
+        Box::pin(async { Ok(self.0.execute().await?.status.is_success()) })
     }
 }

@@ -1,0 +1,137 @@
+//! A session's causal context: a set of opaque `causal-metadata` tokens.
+//!
+//! A replica merges the tokens of a request, and the token in its response covers all of them. A
+//! response therefore replaces exactly the tokens that its request carried. Tokens that concurrent
+//! requests added in the meantime stay.
+
+use std::sync::Arc;
+
+use serde_json::value::RawValue;
+
+use crate::Error;
+
+/// One `causal-metadata` value, as JSON text that is valid in an HTTP header.
+pub(crate) type Token = Arc<str>;
+
+/// The tokens that together cover everything that a session has seen.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct CausalContext(Vec<Token>);
+
+impl CausalContext {
+    /// Returns up to `max` tokens for a request to carry.
+    pub(crate) fn first(&self, max: usize) -> Vec<Token> {
+        self.0.iter().take(max).cloned().collect()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Replaces the tokens that a request has `sent` with the one `received` in its response.
+    pub(crate) fn update(&mut self, sent: &[Token], received: &RawValue) {
+        self.0.retain(|token| !sent.contains(token));
+        self.add(token(received));
+    }
+
+    /// Adds the tokens of another context.
+    pub(crate) fn merge(&mut self, other: Self) {
+        other.0.into_iter().for_each(|token| self.add(token));
+    }
+
+    fn add(&mut self, token: Token) {
+        if !self.0.contains(&token) {
+            self.0.push(token);
+        }
+    }
+
+    /// Returns the tokens as a JSON array.
+    pub(crate) fn to_text(&self) -> String {
+        format!("[{}]", self.0.join(","))
+    }
+
+    /// Parses the output of [`CausalContext::to_text`], or a single `causal-metadata` value.
+    pub(crate) fn from_text(text: &str) -> Result<Self, Error> {
+        let malformed = |reason: &str| Error::Input(format!("not a saved session: {reason}"));
+        let whole: &RawValue =
+            serde_json::from_str(text).map_err(|error| malformed(&error.to_string()))?;
+        let tokens: Vec<&RawValue> = if whole.get().starts_with('[') {
+            serde_json::from_str(whole.get()).map_err(|error| malformed(&error.to_string()))?
+        } else {
+            vec![whole]
+        };
+        let mut context = Self::default();
+        for raw in tokens {
+            match raw.get().as_bytes().first() {
+                Some(b'{') => context.add(token(raw)),
+                _ if raw.get() == "null" => {}
+                _ => return Err(malformed("it contains a value that is not causal-metadata")),
+            }
+        }
+        Ok(context)
+    }
+}
+
+/// Replaces line breaks with spaces. This is safe because JSON escapes line breaks inside strings.
+fn token(raw: &RawValue) -> Token {
+    raw.get().replace(['\n', '\r'], " ").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn context(text: &str) -> CausalContext {
+        CausalContext::from_text(text).unwrap()
+    }
+
+    fn raw(text: &str) -> Box<RawValue> {
+        RawValue::from_string(text.to_owned()).unwrap()
+    }
+
+    #[test]
+    fn a_response_replaces_only_the_tokens_that_its_request_carried() {
+        let mut session = context(r#"[{"a":1}]"#);
+        let sent = session.first(9);
+        // Two requests were concurrent. The later response must not remove the earlier one's token.
+        session.update(&sent, &raw(r#"{"a":2}"#));
+        session.update(&sent, &raw(r#"{"a":1,"b":1}"#));
+        assert_eq!(session, context(r#"[{"a":2},{"a":1,"b":1}]"#));
+        let sent = session.first(9);
+        session.update(&sent, &raw(r#"{"a":2,"b":1}"#));
+        assert_eq!(session, context(r#"[{"a":2,"b":1}]"#));
+    }
+
+    #[test]
+    fn a_response_with_an_unchanged_token_keeps_the_context() {
+        let mut session = context(r#"{"a":1}"#);
+        let sent = session.first(9);
+        session.update(&sent, &raw(r#"{"a":1}"#));
+        session.update(&[], &raw(r#"{"a":1}"#));
+        assert_eq!(session, context(r#"{"a":1}"#));
+    }
+
+    #[test]
+    fn a_saved_context_can_be_restored_and_merged() {
+        let mut session = context("[]");
+        session.merge(context(r#"[{"stamp":1838338522152960},{"b":1}]"#));
+        session.merge(context(r#"{"b":1}"#));
+        assert_eq!(session.to_text(), r#"[{"stamp":1838338522152960},{"b":1}]"#);
+        assert_eq!(context(&session.to_text()), session);
+        assert_eq!(context("null"), CausalContext::default());
+        assert_eq!(context("[null]"), CausalContext::default());
+    }
+
+    #[test]
+    fn pretty_printed_json_still_fits_into_a_header() {
+        let session = context("[\n  {\n    \"a\": 1\r\n  }\n]\n");
+        assert!(!session.first(1)[0].contains(['\n', '\r']));
+    }
+
+    #[test]
+    fn text_that_is_not_a_saved_context_is_rejected() {
+        for text in ["", "{", "7", "\"x\"", "[7]", "[[]]", "{} {}"] {
+            let error = CausalContext::from_text(text).unwrap_err().to_string();
+            assert!(error.starts_with("not a saved session: "), "{error}");
+        }
+    }
+}
