@@ -1,14 +1,14 @@
-//! Simulates whole clusters, seed after seed, and judges each history:
+//! Runs the deterministic simulator on many seeds, or replays one:
 //!
 //! ```sh
 //! cargo run --release --example simulate -- --seeds 100000
 //! cargo run --release --example simulate -- --seed 4711
 //! ```
 //!
-//! The first runs seeds 1 to 100,000 on all cores, says what they came to, and writes
-//! `target/simulation-summary.json`. The second replays one seed; if it fails, the plan is shortened while it
-//! still fails, and printed with what broke. Exit code 1 if anything broke, or if something that must happen
-//! never did.
+//! The first command runs seeds 1 to 100,000 on all cores, prints a summary, and writes it to
+//! `target/simulation-summary.json`. The second replays one seed; if that fails, it minimizes the
+//! plan and prints it with the violations. The exit code is 1 after any violation, or if a required
+//! event never occurred in the batch.
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -25,22 +25,22 @@ use clap::Parser;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Simulates whole clusters under faults, and judges what their clients saw.
+/// Simulates whole clusters under faults, and checks the histories that their clients observe.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How many seeds to run
+    /// Number of seeds to run
     #[arg(long, default_value_t = 1_000)]
     seeds: u64,
-    /// The first of them
+    /// First seed to run
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Replay this seed alone, and shorten its plan if it fails
+    /// Replay only this seed, and minimize its plan if it fails
     #[arg(long)]
     seed: Option<u64>,
-    /// Threads; all cores if not given
+    /// Number of threads [default: one per core]
     #[arg(long)]
     threads: Option<usize>,
-    /// Stop after this many seconds, whatever is left
+    /// Stop after this many seconds, even if seeds remain
     #[arg(long)]
     seconds: Option<u64>,
     #[command(flatten)]
@@ -48,28 +48,30 @@ struct Arguments {
     /// Stop at the first seed that fails
     #[arg(long)]
     first: bool,
-    /// Trials to shorten a failing plan
+    /// Maximum number of runs spent on minimizing a failing plan
     #[arg(long, default_value_t = 400)]
     tries: usize,
 }
 
-/// Which plans; without any of these, those for clusters without shards.
+/// Selects the plans. The default is an unsharded cluster without disks.
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct PlanKind {
-    /// With faults about the life and end of origins on top: forgetting, long absences, isolated restarts, many restarts, many deletes, more deletes than are kept
+    /// Add lifecycle faults: forgetting, long absences, isolated restarts, many restarts, many
+    /// deletes, and tombstone overflow
     #[arg(long)]
     ends: bool,
-    /// Clusters with shards, and faults about these on top
+    /// Use sharded clusters, and add faults that involve shards
     #[arg(long, conflicts_with = "ends")]
     shards: bool,
-    /// With shards, and keys dealt anew under way
+    /// Use sharded clusters, and reshard them during the run
     #[arg(long)]
     reshard: bool,
-    /// Any of these with nodes that keep what they have on disks, and machines that lose their power
+    /// Give the nodes disks, and add power cuts and disk faults; combines with the flags above
     #[arg(long)]
     disks: bool,
-    /// Any of these with disks and accidents: empty starts, old snapshots, a forgotten shard, mutual forgetting, crashes during a merge, wrong clocks
+    /// Like --disks, plus accidents: empty starts, old snapshots, a forgotten shard, mutual
+    /// forgetting, crashes during a merge, and wrong clocks
     #[arg(long, conflicts_with = "disks")]
     accidents: bool,
 }
@@ -98,7 +100,7 @@ impl PlanKind {
         }
     }
 
-    /// As on the command line.
+    /// Returns the command-line flags that select this kind of cluster, with a leading space.
     fn flag(&self) -> &'static str {
         match self {
             Self {
@@ -119,12 +121,12 @@ fn paused() -> tokio::runtime::Runtime {
         .enable_time()
         .start_paused(true)
         .build()
-        .expect("a runtime without threads can be made")
+        .expect("a single-threaded runtime can always be built")
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    // With RUST_LOG set, the replicas say what they do.
+    // Set RUST_LOG to see the nodes' logs.
     env_logger::Builder::from_default_env()
         .format_timestamp(None)
         .init();
@@ -136,33 +138,36 @@ fn main() -> ExitCode {
 
 fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
     let (plan, tries) = (arguments.kind.plan(seed), arguments.tries);
-    let verdict = run(&plan, paused);
-    println!("{:#?}", verdict.counts);
-    println!("events {:?}, {:?}", verdict.events, verdict.network);
-    let Some(first) = verdict.violations.first() else {
-        println!("seed {seed}: all promises held");
+    let report = run(&plan, paused);
+    println!("{:#?}", report.counts);
+    println!("events {:?}, {:?}", report.events, report.network);
+    let Some(first) = report.violations.first() else {
+        println!("seed {seed}: no violations");
         return ExitCode::SUCCESS;
     };
     println!(
-        "seed {seed}: {} violations; shortening the plan …",
-        verdict.violations.len()
+        "seed {seed}: {} violations; minimizing the plan …",
+        report.violations.len()
     );
     let fails = |plan: &Plan| {
-        let verdict = run(plan, paused);
-        verdict.violations.iter().any(|v| v.name == first.name)
+        let report = run(plan, paused);
+        report.violations.iter().any(|v| v.name == first.name)
     };
-    // What the replicas say is of interest in the first run and in the last one.
+    // Only the logs of the original run and of the minimized run are of interest.
     let level = log::max_level();
     log::set_max_level(log::LevelFilter::Off);
     let short = shrink(&plan, tries, fails);
     log::set_max_level(level);
-    let shape = &short.cluster;
+    let cluster = &short.cluster;
     println!(
         "{} nodes, starts {:?} ms, skews {:?} ms",
-        shape.nodes, shape.starts_ms, shape.skews_ms
+        cluster.nodes, cluster.starts_ms, cluster.skews_ms
     );
-    println!("{:?}, tight: {}", short.network, shape.small_limits);
-    if let Some(shards) = &shape.shards {
+    println!(
+        "{:?}, small limits: {}",
+        short.network, cluster.small_limits
+    );
+    if let Some(shards) = &cluster.shards {
         println!("{shards:?}");
     }
     for fault in &short.faults {
@@ -171,9 +176,9 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
     for request in &short.operations {
         println!("  {:>6} ms  {:?}", request.at_ms, request.event);
     }
-    let verdict = run(&short, paused);
-    println!("{:#?}", verdict.counts);
-    for violation in &verdict.violations {
+    let report = run(&short, paused);
+    println!("{:#?}", report.counts);
+    for violation in &report.violations {
         println!("{}: {}", violation.name, violation.text);
     }
     ExitCode::FAILURE
@@ -184,8 +189,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
     let threads = arguments.threads.unwrap_or(cores).max(1);
     let (next, stop) = (AtomicU64::new(arguments.from), AtomicBool::new(false));
     let end = arguments.from + arguments.seeds;
-    let (done, verdicts) = mpsc::channel::<(Plan, RunReport)>();
-    let began = tokio::time::Instant::now();
+    let (done, reports) = mpsc::channel::<(Plan, RunReport)>();
+    let started = tokio::time::Instant::now();
     let mut batch = BatchSummary::default();
     std::thread::scope(|scope| {
         for _ in 0..threads {
@@ -197,8 +202,8 @@ fn run_all(arguments: &Arguments) -> ExitCode {
                         break;
                     }
                     let plan = arguments.kind.plan(seed);
-                    let verdict = run(&plan, paused);
-                    if done.send((plan, verdict)).is_err() {
+                    let report = run(&plan, paused);
+                    if done.send((plan, report)).is_err() {
                         break;
                     }
                 }
@@ -206,40 +211,40 @@ fn run_all(arguments: &Arguments) -> ExitCode {
         }
         drop(done);
         let mut reported = Duration::ZERO;
-        for (plan, verdict) in verdicts {
-            let plans = format!("{}{}", arguments.kind.flag(), arguments.kind.disk_flag());
-            report_failure(&plan, &verdict, &plans);
-            batch.add(&plan, verdict);
-            let elapsed = began.elapsed();
+        for (plan, report) in reports {
+            let flags = format!("{}{}", arguments.kind.flag(), arguments.kind.disk_flag());
+            report_failure(&plan, &report, &flags);
+            batch.add(&plan, report);
+            let elapsed = started.elapsed();
             if elapsed > reported + Duration::from_secs(10) {
                 reported = elapsed;
                 progress(&batch, elapsed, arguments.seeds);
             }
-            let late = arguments.seconds.is_some_and(|s| elapsed.as_secs() >= s);
-            if late || arguments.first && !batch.failures.is_empty() {
+            let is_out_of_time = arguments.seconds.is_some_and(|s| elapsed.as_secs() >= s);
+            if is_out_of_time || arguments.first && !batch.failures.is_empty() {
                 stop.store(true, Ordering::Relaxed);
             }
         }
     });
-    finish(&batch, began.elapsed(), threads)
+    finish(&batch, started.elapsed(), threads)
 }
 
-fn report_failure(plan: &Plan, verdict: &RunReport, plans: &str) {
-    if let Some(violation) = verdict.violations.first() {
+fn report_failure(plan: &Plan, report: &RunReport, flags: &str) {
+    if let Some(violation) = report.violations.first() {
         println!("seed {}: {}", plan.seed, violation.name);
         println!("  {}", violation.text.replace('\n', "\n  "));
         println!(
-            "  replay: cargo run --release --example simulate -- --seed {}{plans}",
+            "  replay: cargo run --release --example simulate -- --seed {}{flags}",
             plan.seed
         );
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "figures for a human")]
-fn progress(batch: &BatchSummary, elapsed: Duration, of: u64) {
+#[expect(clippy::cast_precision_loss, reason = "the figures are only displayed")]
+fn progress(batch: &BatchSummary, elapsed: Duration, total: u64) {
     let seconds = elapsed.as_secs_f64();
     println!(
-        "{:>6.0} s: {} of {of} seeds, {:.1}/s, {:.1} simulated hours, {:.0} simulated seconds per second, {} failed",
+        "{:>6.0} s: {} of {total} seeds, {:.1}/s, {:.1} simulated hours, {:.0} simulated seconds per second, {} failed",
         seconds,
         batch.seeds,
         batch.seeds as f64 / seconds,
@@ -247,23 +252,23 @@ fn progress(batch: &BatchSummary, elapsed: Duration, of: u64) {
         batch.simulated_ms as f64 / 1_000.0 / seconds,
         batch.failures.len()
     );
-    // Whoever watches a pipe sees progress too; if nobody does, the run goes on.
+    // Flush so that progress shows through a pipe. A failed flush must not end the run.
     let _ = std::io::stdout().flush();
 }
 
 fn finish(batch: &BatchSummary, elapsed: Duration, threads: usize) -> ExitCode {
     progress(batch, elapsed, batch.seeds);
-    println!("on {threads} threads; what happened:");
+    println!("on {threads} threads; events:");
     for (name, count) in batch.kinds.iter().chain(&batch.counts) {
         println!("  {count:>12}  {name}");
     }
     write_summary(batch);
-    let never = batch.coverage_gaps();
-    for name in &never {
-        println!("never happened, so nothing is known about it: {name}");
+    let gaps = batch.coverage_gaps();
+    for name in &gaps {
+        println!("not covered, because it never occurred: {name}");
     }
-    if batch.failures.is_empty() && never.is_empty() {
-        println!("all promises held");
+    if batch.failures.is_empty() && gaps.is_empty() {
+        println!("no violations");
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE

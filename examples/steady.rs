@@ -1,14 +1,14 @@
-//! Runs a simulated cluster for a long time and shows that nothing gathers in it:
+//! Runs a simulated cluster for a long time and checks that its state does not grow:
 //!
 //! ```sh
 //! cargo run --release --example steady -- month
 //! cargo run --release --example steady -- restarts
 //! ```
 //!
-//! The first is a month of three nodes under steady writes and deletes, one of which loses its memory every eight hours; what
-//! they keep is counted at the end of each week. The second restarts nodes a thousand times, counts after the tenth and after the
-//! last, and once more after a week of rest. Exit code 1 if anything is larger at a count than at
-//! one before, or a promise was broken.
+//! `month` runs three nodes under steady writes and deletes, restarts one of them empty every eight
+//! hours, and measures the size of their state every week. `restarts` restarts nodes a thousand
+//! times, and measures after the tenth restart, after the last, and after an idle week. The exit
+//! code is 1 if any size has grown since the first measurement, or after any violation.
 
 use std::process::ExitCode;
 
@@ -19,44 +19,44 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static ALLOCATED: PeakAlloc = PeakAlloc;
 
-/// Simulates a cluster for a long time, and counts what gathers in it.
+/// Simulates a cluster for a long time, and checks that its state does not grow.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
-    what: What,
-    /// All choices follow from it
+    scenario: Scenario,
+    /// Seed for all random choices
     #[arg(long, default_value_t = 1, global = true)]
     seed: u64,
 }
 
 #[derive(Debug, Clone, Copy, Subcommand)]
-enum What {
-    /// 30 days, each node restarted every day
+enum Scenario {
+    /// Simulate 30 days, restarting each node once a day
     Month {
-        /// Milliseconds from one request of a client to its next; there are four clients
+        /// Milliseconds between the requests of each of the four clients
         #[arg(long, default_value_t = 5_000)]
         every_ms: u64,
-        /// Days
+        /// Number of days to simulate
         #[arg(long, default_value_t = 30)]
         days: u32,
-        /// Days from one count to the next
+        /// Days between measurements
         #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
         count_days: u32,
     },
-    /// A restart every 20 seconds
+    /// Restart a node every 20 seconds
     Restarts {
-        /// How many
+        /// Number of restarts
         #[arg(long, default_value_t = 1_000)]
         restarts: u32,
-        /// Without the week of rest at the end
+        /// Skip the idle week at the end
         #[arg(long)]
         hasty: bool,
     },
 }
 
-impl What {
-    fn course(self, seed: u64) -> SteadyPlan {
-        let course = SteadyPlan {
+impl Scenario {
+    fn plan(self, seed: u64) -> SteadyPlan {
+        let plan = SteadyPlan {
             nodes: 3,
             seed,
             clients: 4,
@@ -81,13 +81,13 @@ impl What {
                     restart_every_ms: 8 * 3_600_000,
                     down_ms: 60_000,
                     measure_after: whole.chain(rest).map(|day| day * 3).collect(),
-                    ..course
+                    ..plan
                 }
             }
             Self::Restarts { restarts, hasty } => SteadyPlan {
                 measure_after: vec![10, restarts],
                 idle_week: !hasty,
-                ..course
+                ..plan
             },
         }
     }
@@ -98,12 +98,12 @@ fn paused() -> tokio::runtime::Runtime {
         .enable_time()
         .start_paused(true)
         .build()
-        .expect("a runtime without threads can be made")
+        .expect("a single-threaded runtime can always be built")
 }
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "how long the run takes, not how long it pretends to"
+    reason = "measures the real duration of the run, not virtual time"
 )]
 fn now() -> std::time::Instant {
     std::time::Instant::now()
@@ -118,54 +118,59 @@ fn main() -> ExitCode {
     env_logger::Builder::from_default_env()
         .format_timestamp(None)
         .init();
-    let began = now();
-    let course = arguments.what.course(arguments.seed);
-    let outcome = run(&course, paused, allocated, move |figures| {
-        let (days, seconds) = (figures.after.as_secs_f64() / 86_400.0, began.elapsed());
+    let started = now();
+    let plan = arguments.scenario.plan(arguments.seed);
+    let report = run(&plan, paused, allocated, move |measurement| {
+        let (days, seconds) = (
+            measurement.after.as_secs_f64() / 86_400.0,
+            started.elapsed(),
+        );
         println!(
-            "{days:.2} simulated days, {} restarts: counted after {:.0} s",
-            figures.restarts,
+            "{days:.2} simulated days, {} restarts: measured after {:.0} s",
+            measurement.restarts,
             seconds.as_secs_f64()
         );
     });
     println!();
-    print_table(&outcome.measurements);
-    println!("\nwhat happened:");
-    for (name, count) in &outcome.counts {
+    print_table(&report.measurements);
+    println!("\nevents:");
+    for (name, count) in &report.counts {
         println!("  {count:>10}  {name}");
     }
-    let mut fails = false;
-    for violation in &outcome.violations {
-        fails = true;
-        println!("broken: {}: {}", violation.name, violation.text);
+    let mut failed = false;
+    for violation in &report.violations {
+        failed = true;
+        println!("violation: {}: {}", violation.name, violation.text);
     }
-    for (at, later) in outcome.measurements.iter().enumerate().skip(1) {
-        for name in grown(&outcome.measurements[0], later) {
-            let of = &later.sizes[&name];
-            println!("count {}: {name} has grown to {of}", at + 1);
-            fails = true;
+    for (at, later) in report.measurements.iter().enumerate().skip(1) {
+        for name in grown(&report.measurements[0], later) {
+            let size = &later.sizes[&name];
+            println!("measurement {}: {name} has grown to {size}", at + 1);
+            failed = true;
         }
     }
-    println!("took {:.0} s", began.elapsed().as_secs_f64());
-    if fails {
+    println!("took {:.0} s", started.elapsed().as_secs_f64());
+    if failed {
         return ExitCode::FAILURE;
     }
     println!("nothing has grown");
     ExitCode::SUCCESS
 }
 
-fn print_table(figures: &[Measurement]) {
-    let Some(last) = figures.last() else { return };
-    let head = |name: &str, cells: Vec<String>| {
+fn print_table(measurements: &[Measurement]) {
+    let Some(last) = measurements.last() else {
+        return;
+    };
+    let print_row = |name: &str, cells: Vec<String>| {
         let cells: Vec<String> = cells.iter().map(|cell| format!("{cell:>12}")).collect();
         println!("{name:<52}{}", cells.concat());
     };
     let day = |f: &Measurement| format!("day {:.2}", f.after.as_secs_f64() / 86_400.0);
-    head("after", figures.iter().map(day).collect());
+    print_row("after", measurements.iter().map(day).collect());
     let restarts = |f: &Measurement| f.restarts.to_string();
-    head("restarts", figures.iter().map(restarts).collect());
+    print_row("restarts", measurements.iter().map(restarts).collect());
     for name in last.sizes.keys() {
         let cell = |f: &Measurement| f.sizes.get(name).map_or("-".to_owned(), u64::to_string);
-        head(name, figures.iter().map(cell).collect());
+        print_row(name, measurements.iter().map(cell).collect());
     }
 }

@@ -1,14 +1,15 @@
-//! Many seeds: what they came to together, and whether they were worth running.
+//! Sums up many simulation runs, and checks that they exercised the events that matter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
 use super::plan::{FaultKind, Plan};
-use super::run::{RunReport, Violation};
+use super::run::RunReport;
+use super::violation::Violation;
 
-/// What must have happened somewhere in a batch for its silence to mean anything: a name in
-/// [`Verdict::counts`], or the beginning of one.
+/// Events that must occur at least once in every batch, as keys of [`RunReport::counts`]. If one
+/// never occurs, the absence of violations proves nothing about the code that handles it.
 const BASE_EVENTS: [&str; 14] = [
     "requests_refused reason=\"unmet\"",
     "requests_refused reason=\"starting\"",
@@ -26,7 +27,7 @@ const BASE_EVENTS: [&str; 14] = [
     "pushes result=\"unsteady\"",
 ];
 
-/// The same for a batch with faults about the life and end of nodes.
+/// Events that must also occur if the batch has lifecycle faults.
 const LIFECYCLE_EVENTS: [&str; 6] = [
     "answers that told of lost writes",
     "tombstones_collected",
@@ -36,7 +37,7 @@ const LIFECYCLE_EVENTS: [&str; 6] = [
     "members_forgotten reason=\"operator\"",
 ];
 
-/// The same for a batch of clusters with shards.
+/// Events that must also occur if the batch has sharded clusters.
 const SHARD_EVENTS: [&str; 5] = [
     "forwards outcome=\"answered\"",
     "forwards outcome=\"unanswered\"",
@@ -45,47 +46,47 @@ const SHARD_EVENTS: [&str; 5] = [
     "members added",
 ];
 
-/// The same for a batch in which keys are dealt anew.
-const RESHARD_EVENTS: [&str; 1] = ["shards dealt anew"];
+/// Events that must also occur if the batch has reshards.
+const RESHARD_EVENTS: [&str; 1] = ["reshards completed"];
 
-/// The same for a batch with disks.
+/// Events that must also occur if the batch has disks.
 const DISK_EVENTS: [&str; 1] = ["requests_refused reason=\"store_full\""];
 
-/// The same for a batch with accidents.
+/// Events that must also occur if the batch has accidents.
 const ACCIDENT_EVENTS: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
 
-/// The sum of many runs.
+/// The totals of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct BatchSummary {
-    /// Seeds run.
+    /// The number of runs.
     pub seeds: u64,
-    /// Simulated milliseconds.
+    /// The total virtual time, in milliseconds.
     pub simulated_ms: u64,
-    /// How often what happened.
+    /// The number of occurrences of each event, by name.
     pub counts: BTreeMap<String, u64>,
-    /// In how many plans each kind of fault was.
+    /// For each kind of fault, the number of plans that contained it.
     pub kinds: BTreeMap<String, u64>,
-    /// The seeds that broke a promise, and which.
+    /// The violations of each failed run, by seed.
     pub failures: BTreeMap<u64, Vec<Violation>>,
 }
 
 impl BatchSummary {
-    /// Adds one run.
-    pub fn add(&mut self, plan: &Plan, verdict: RunReport) {
+    /// Adds the result of one run.
+    pub fn add(&mut self, plan: &Plan, report: RunReport) {
         self.seeds += 1;
-        self.simulated_ms += verdict.simulated_ms;
-        for (name, value) in verdict.counts {
+        self.simulated_ms += report.simulated_ms;
+        for (name, value) in report.counts {
             *self.counts.entry(name).or_default() += value;
         }
         for kind in &plan.kinds {
             *self.kinds.entry(format!("{kind:?}")).or_default() += 1;
         }
-        if !verdict.violations.is_empty() {
-            self.failures.insert(plan.seed, verdict.violations);
+        if !report.violations.is_empty() {
+            self.failures.insert(plan.seed, report.violations);
         }
     }
 
-    /// Adds another batch.
+    /// Adds the totals of another batch.
     pub fn merge(&mut self, other: Self) {
         self.seeds += other.seeds;
         self.simulated_ms += other.simulated_ms;
@@ -98,43 +99,28 @@ impl BatchSummary {
         self.failures.extend(other.failures);
     }
 
-    /// What never happened in the whole batch, though it must: then it has proved less than it seems to.
+    /// Returns the required events and fault kinds that never occurred in the batch. A group of
+    /// faults is required only if at least one of its kinds occurred.
     pub fn coverage_gaps(&self) -> Vec<String> {
-        let count = |name: &str| self.counts.get(name).copied().unwrap_or(0);
-        let had = |kind: &FaultKind| self.kinds.contains_key(&format!("{kind:?}"));
-        let (ends, shards) = (
-            FaultKind::LIFECYCLE.iter().any(had),
-            FaultKind::SHARDING.iter().any(had),
-        );
-        let of_ends = FaultKind::LIFECYCLE.iter().filter(|_| ends);
-        let of_shards = FaultKind::SHARDING.iter().filter(|_| shards);
-        let disks = FaultKind::DISK.iter().any(had);
-        let of_disks = FaultKind::DISK.iter().filter(|_| disks);
-        let accidents = FaultKind::ACCIDENTS.iter().any(had);
-        let of_accidents = FaultKind::ACCIDENTS.iter().filter(|_| accidents);
-        let kinds = FaultKind::BASE
-            .iter()
-            .chain(of_ends)
-            .chain(of_shards)
-            .chain(of_disks)
-            .chain(of_accidents);
-        let kinds: BTreeSet<String> = kinds.map(|kind| format!("{kind:?}")).collect();
-        let ends = LIFECYCLE_EVENTS.into_iter().filter(|_| ends);
-        let shards = SHARD_EVENTS.into_iter().filter(|_| shards);
-        let deals = RESHARD_EVENTS
-            .into_iter()
-            .filter(|_| had(&FaultKind::Reshard));
-        let events = BASE_EVENTS
-            .into_iter()
-            .chain(ends)
-            .chain(shards)
-            .chain(deals)
-            .chain(DISK_EVENTS.into_iter().filter(|_| disks))
-            .chain(ACCIDENT_EVENTS.into_iter().filter(|_| accidents));
-        let events = events.filter(|name| count(name) == 0);
-        let kinds = kinds
-            .into_iter()
-            .filter(|kind| !self.kinds.contains_key(kind));
-        events.map(str::to_owned).chain(kinds).collect()
+        let occurred = |kind: &FaultKind| self.kinds.contains_key(&format!("{kind:?}"));
+        let mut kinds = FaultKind::BASE.to_vec();
+        let mut events = BASE_EVENTS.to_vec();
+        let groups: [(&[FaultKind], &[&str]); 5] = [
+            (&FaultKind::LIFECYCLE, &LIFECYCLE_EVENTS),
+            (&FaultKind::SHARDING, &SHARD_EVENTS),
+            (&[FaultKind::Reshard], &RESHARD_EVENTS),
+            (&FaultKind::DISK, &DISK_EVENTS),
+            (&FaultKind::ACCIDENTS, &ACCIDENT_EVENTS),
+        ];
+        for (group_kinds, group_events) in groups {
+            if group_kinds.iter().any(occurred) {
+                kinds.extend(group_kinds);
+                events.extend(group_events);
+            }
+        }
+        events.retain(|name| self.counts.get(*name).is_none_or(|count| *count == 0));
+        kinds.retain(|kind| !occurred(kind));
+        let kinds: BTreeSet<String> = kinds.iter().map(|kind| format!("{kind:?}")).collect();
+        events.into_iter().map(str::to_owned).chain(kinds).collect()
     }
 }

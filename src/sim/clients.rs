@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::clock::EPOCH_MS;
 use super::plan::{Action, CLIENTS, MetadataSource, PlannedRequest};
-use super::run::Violation;
+use super::violation::Violation;
 use crate::checker::{self, Absence, OperationId, Outcome};
 use crate::core::causality::metadata::{Metadata, read_token};
 use crate::core::id::Key;

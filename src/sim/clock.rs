@@ -1,4 +1,4 @@
-//! Wall clocks that follow virtual time, each with an offset of its own that may jump.
+//! Wall clocks that follow virtual time, each with its own adjustable offset.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::time::WallClock;
 
-/// The wall clock at the start of every simulation: some day in 2027.
+/// Unix time in milliseconds at the start of every simulation, in January 2027.
 pub(super) const EPOCH_MS: i64 = 1_800_000_000_000;
 
 /// One node's wall clock. Clones share the offset, so that it can be set while the node runs.
@@ -18,21 +18,18 @@ pub struct SkewedClock {
 }
 
 impl SkewedClock {
-    /// A clock that reads the epoch plus `offset_ms` at `began`.
-    pub fn new(began: Instant, offset_ms: i64) -> Self {
+    /// Creates a clock that reads the simulation's epoch plus `offset_ms` at the instant `started`.
+    pub fn new(started: Instant, offset_ms: i64) -> Self {
         let offset_ms = Arc::new(AtomicI64::new(offset_ms));
-        Self {
-            started: began,
-            offset_ms,
-        }
+        Self { started, offset_ms }
     }
 
-    /// By how much it is ahead of the simulation's clock.
+    /// Returns how many milliseconds the clock is ahead of virtual time.
     pub fn offset_ms(&self) -> i64 {
         self.offset_ms.load(Ordering::Relaxed)
     }
 
-    /// From now on it reads `by_ms` more, or less.
+    /// Moves the clock forward by `by_ms`, or back if that is negative.
     pub fn jump(&self, by_ms: i64) {
         self.offset_ms.fetch_add(by_ms, Ordering::Relaxed);
     }

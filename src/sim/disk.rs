@@ -1,4 +1,4 @@
-//! Disks that take their time, fill up, fail, and lose what was not synced when the power goes.
+//! Simulated disks. They have latency, can fill up or fail, and lose unsynced data in a power cut.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -18,22 +18,23 @@ use crate::core::sharding::placement::SLOTS;
 use crate::core::store::Store;
 use crate::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};
 
-/// What a machine keeps while it has no power, and what its operating system has yet to write.
+/// The storage of one machine: its disk, and the writes that its operating system has not synced.
 #[derive(Debug)]
 pub(super) struct Machine(Rc<RefCell<DiskImage>>);
 
 #[derive(Debug)]
 struct DiskImage {
-    /// What was synced, or outlived the last process.
+    /// The keys that were synced, or that survived the end of the last process.
     store: Store,
     collected: Clock,
     checkpoint: Option<ReplicaCheckpoint>,
     generation: Generation,
+    /// Saves that have completed but are not yet durable, oldest first.
     unsynced: VecDeque<PersistBatch>,
-    /// The save that is under way, or has failed.
+    /// The save that is in progress or has failed.
     in_flight: Option<PersistBatch>,
     state: DiskState,
-    /// How often a process has begun with it: an ended one writes nothing more.
+    /// Increases whenever a process starts or ends, so that late saves of an ended process fail.
     process_number: u64,
     rng: ChaCha8Rng,
 }
@@ -43,14 +44,14 @@ impl DiskImage {
         &mut self,
         PersistBatch {
             changes,
-            checkpoint: memory,
+            checkpoint,
             ..
         }: PersistBatch,
     ) {
         let read = self.store.replay(&changes.bytes, |_| true);
-        read.expect("what was written is read");
+        read.expect("the store can decode its own changes");
         self.collected = changes.collected;
-        self.checkpoint = Some(memory);
+        self.checkpoint = Some(checkpoint);
     }
 
     /// Returns a copy of the synced keys.
@@ -64,8 +65,8 @@ impl DiskImage {
     }
 
     fn sync(&mut self) {
-        while let Some(save) = self.unsynced.pop_front() {
-            self.write(save);
+        while let Some(batch) = self.unsynced.pop_front() {
+            self.write(batch);
         }
     }
 }
@@ -85,7 +86,7 @@ impl Machine {
         })))
     }
 
-    /// What a process begins with that starts here.
+    /// Starts a process on this machine, and returns the state that it recovers from the disk.
     pub(super) fn start_process(&self, wall_ms: u64) -> RecoveredState {
         let mut image = self.0.borrow_mut();
         image.sync();
@@ -93,8 +94,8 @@ impl Machine {
         image.state = DiskState::Healthy;
         let random = image.rng.next_u64();
         image.generation = image.generation.successor(wall_ms, random);
-        let mut winners = image.copy_store();
-        winners.start_change_log(image.rng.random_range(0..SLOTS));
+        let mut versions = image.copy_store();
+        versions.start_change_log(image.rng.random_range(0..SLOTS));
         RecoveredState {
             disk: Rc::new(SimulatedDisk {
                 image: self.0.clone(),
@@ -103,19 +104,19 @@ impl Machine {
             directory_id: String::new(),
             generation: image.generation,
             checkpoint: image.checkpoint.clone(),
-            versions: winners,
+            versions,
         }
     }
 
-    /// The process has ended, perhaps for want of power: then any part of what was not synced is gone, the last first.
+    /// Ends the process. A power cut also drops a random number of the newest unsynced saves.
     pub(super) fn end_process(&self, power_cut: bool) {
         let mut image = self.0.borrow_mut();
         image.process_number += 1;
-        // It is whole, or torn: then the log ends before it.
-        if let Some(save) = image.in_flight.take()
+        // A save in progress is either complete or torn. The log ends before a torn save.
+        if let Some(batch) = image.in_flight.take()
             && image.rng.random_bool(0.5)
         {
-            image.unsynced.push_back(save);
+            image.unsynced.push_back(batch);
         }
         if power_cut {
             let unsynced = image.unsynced.len();
@@ -140,11 +141,13 @@ impl Machine {
         self.0.borrow_mut().state = state;
     }
 
-    /// What a process would have that starts here now.
+    /// Returns the range states in the last synced checkpoint.
     pub(super) fn range_states(&self) -> Vec<RangeState> {
         let image = self.0.borrow();
-        let memory = image.checkpoint.as_ref();
-        memory.map_or_else(Vec::new, |memory| memory.report.range_states.clone())
+        let checkpoint = image.checkpoint.as_ref();
+        checkpoint.map_or_else(Vec::new, |checkpoint| {
+            checkpoint.report.range_states.clone()
+        })
     }
 }
 
@@ -155,26 +158,26 @@ struct SimulatedDisk {
 }
 
 impl Disk for SimulatedDisk {
-    fn save(&self, save: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
-        let (image, start) = (self.image.clone(), self.process_number);
-        let sync = save.sync;
-        if image.borrow().process_number == start {
-            image.borrow_mut().in_flight = Some(save);
+    fn save(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
+        let (image, process_number) = (self.image.clone(), self.process_number);
+        let sync = batch.sync;
+        if image.borrow().process_number == process_number {
+            image.borrow_mut().in_flight = Some(batch);
         }
-        let takes = {
+        let latency = {
             let rng = &mut image.borrow_mut().rng;
-            // Now and then a disk is busy with something else.
-            let most = if rng.random_bool(0.01) {
+            // One save in a hundred may take much longer, as on a busy disk.
+            let latency_max_us = if rng.random_bool(0.01) {
                 400_000
             } else {
                 3_000
             };
-            Duration::from_micros(rng.random_range(50..most))
+            Duration::from_micros(rng.random_range(50..latency_max_us))
         };
         Box::pin(async move {
-            tokio::time::sleep(takes).await;
+            tokio::time::sleep(latency).await;
             let mut image = image.borrow_mut();
-            if image.process_number != start || image.state == DiskState::Failing {
+            if image.process_number != process_number || image.state == DiskState::Failing {
                 return PersistOutcome::Failed;
             }
             let written = image.in_flight.take();
@@ -182,8 +185,8 @@ impl Disk for SimulatedDisk {
             if sync {
                 image.sync();
             }
-            let full = image.state == DiskState::Full;
-            PersistOutcome::Persisted { disk_full: full }
+            let disk_full = image.state == DiskState::Full;
+            PersistOutcome::Persisted { disk_full }
         })
     }
 

@@ -15,28 +15,28 @@ use crate::core::id::writer::{Generation, Member, Writer};
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 
-/// The members that one running node waits for, by their places.
+/// The indexes of the members that one running node waits for.
 type MemberSet = BTreeSet<usize>;
 
 /// The range states in the whole cluster at one moment.
 #[derive(Debug)]
 pub(super) struct CopyCensus {
-    /// Those of each node: in memory if it runs, otherwise on its disk.
+    /// The range states of each node: from its memory if it is running, otherwise from its disk.
     by_node: Vec<Vec<RangeState>>,
-    /// Those on disks that are not mounted and will return.
+    /// The range states on unmounted disks, which will return.
     unmounted: Vec<RangeState>,
     member_sets: BTreeSet<MemberSet>,
 }
 
 impl CopyCensus {
     pub(super) async fn take(cluster: &Cluster) -> Self {
-        let mut of_nodes = Vec::new();
+        let mut by_node = Vec::new();
         for at in 0..cluster.addresses.len() {
             let digest = cluster.digest(at).await;
-            of_nodes.push(digest.map_or_else(|| cluster.on_disk(at), |it| it.range_states));
+            by_node.push(digest.map_or_else(|| cluster.on_disk(at), |it| it.range_states));
         }
         Self {
-            by_node: of_nodes,
+            by_node,
             unmounted: cluster.on_unmounted_disks(),
             member_sets: member_sets(cluster).await,
         }
@@ -47,8 +47,8 @@ impl CopyCensus {
     }
 
     fn has_all_slots(&self) -> bool {
-        let joined = self.all().filter(|it| it.bootstrapped);
-        joined.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots)) == SlotSet::all()
+        let bootstrapped = self.all().filter(|it| it.bootstrapped);
+        bootstrapped.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots)) == SlotSet::all()
     }
 
     fn has_copy(&self, write: &AcknowledgedWrite) -> bool {
@@ -71,15 +71,15 @@ fn covers<'a>(
 
 /// Returns the member sets of the running nodes, and the set of all nodes.
 async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
-    let places = || 0..cluster.addresses.len();
-    let mut sets = BTreeSet::from([places().collect()]);
-    for gateway in places().filter_map(|at| cluster.handle(at)) {
-        if let Ok(members) = gateway.standing().await {
+    let indexes = || 0..cluster.addresses.len();
+    let mut sets = BTreeSet::from([indexes().collect()]);
+    for handle in indexes().filter_map(|at| cluster.handle(at)) {
+        if let Ok(members) = handle.standing().await {
             let is_member = |at: &usize| {
                 let member = Member::new(cluster.addresses[*at]);
                 members.iter().any(|it| it.member == member)
             };
-            sets.insert(places().filter(is_member).collect());
+            sets.insert(indexes().filter(is_member).collect());
         }
     }
     sets
@@ -89,7 +89,7 @@ async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
 #[derive(Debug)]
 struct Destruction {
     at_ms: u64,
-    /// The last writer of each node that had ended by then.
+    /// For each member, the generation of its last writer that had ended by then.
     ended: BTreeMap<Member, Generation>,
     remaining: CopyCensus,
 }
@@ -99,7 +99,7 @@ struct Destruction {
 pub(super) struct LossTracker {
     lost: BTreeSet<OperationId>,
     missing: BTreeSet<OperationId>,
-    /// True if some slot has lost all its copies since the first write, with keys in it or without.
+    /// True if some slot, empty or not, has lost all its copies since the first write.
     slot_lost: bool,
     /// The member sets and the number of acknowledged writes at the last check.
     checked: (BTreeSet<MemberSet>, usize),
@@ -119,19 +119,19 @@ impl LossTracker {
         &mut self,
         (before, after): (&CopyCensus, CopyCensus),
         at_ms: u64,
-        made: &BTreeMap<OperationId, AcknowledgedWrite>,
+        acknowledged: &BTreeMap<OperationId, AcknowledgedWrite>,
     ) {
         let existed = |write: &AcknowledgedWrite| {
             // The writer may have made it between the reading of `before` and the fault.
             let writer = write.id.writer;
             before.has_copy(write) || self.ended.get(&writer.member) == Some(&writer.generation)
         };
-        let lost = made
+        let lost = acknowledged
             .iter()
             .filter(|(_, it)| !after.has_copy(it) && existed(it));
         self.lost.extend(lost.map(|(id, _)| *id));
-        self.slot_lost |= !made.is_empty() && !after.has_all_slots();
-        self.check(&after, made);
+        self.slot_lost |= !acknowledged.is_empty() && !after.has_all_slots();
+        self.check(&after, acknowledged);
         self.destructions.push(Destruction {
             at_ms,
             ended: self.ended.clone(),
@@ -143,10 +143,12 @@ impl LossTracker {
     pub(super) fn check(
         &mut self,
         copies: &CopyCensus,
-        made: &BTreeMap<OperationId, AcknowledgedWrite>,
+        acknowledged: &BTreeMap<OperationId, AcknowledgedWrite>,
     ) {
-        self.lost.retain(|id| !copies.has_copy(&made[id]));
-        let unchecked = made.iter().filter(|(id, _)| !self.missing.contains(id));
+        self.lost.retain(|id| !copies.has_copy(&acknowledged[id]));
+        let unchecked = acknowledged
+            .iter()
+            .filter(|(id, _)| !self.missing.contains(id));
         let missing = unchecked.filter(|(_, write)| !copies.is_reachable(write));
         let missing: Vec<OperationId> = missing.map(|(id, _)| *id).collect();
         self.missing.extend(missing);
@@ -156,20 +158,20 @@ impl LossTracker {
     pub(super) fn record_late_responses(
         &mut self,
         operations: &[Operation],
-        made: &BTreeMap<OperationId, AcknowledgedWrite>,
+        acknowledged: &BTreeMap<OperationId, AcknowledgedWrite>,
     ) {
         for operation in operations {
-            let Some(write) = made.get(&operation.id) else {
+            let Some(write) = acknowledged.get(&operation.id) else {
                 continue;
             };
-            let under_way = operation.start_ms..=operation.end_ms.unwrap_or(u64::MAX);
+            let in_flight = operation.start_ms..=operation.end_ms.unwrap_or(u64::MAX);
             let writer = write.id.writer;
             for destruction in &self.destructions {
                 let has_ended = destruction.ended.get(&writer.member) >= Some(&writer.generation);
-                if has_ended && under_way.contains(&destruction.at_ms) {
-                    let left = &destruction.remaining;
-                    (self.lost).extend((!left.has_copy(write)).then_some(operation.id));
-                    (self.missing).extend((!left.is_reachable(write)).then_some(operation.id));
+                if has_ended && in_flight.contains(&destruction.at_ms) {
+                    let remaining = &destruction.remaining;
+                    (self.lost).extend((!remaining.has_copy(write)).then_some(operation.id));
+                    (self.missing).extend((!remaining.is_reachable(write)).then_some(operation.id));
                 }
             }
         }

@@ -1,13 +1,13 @@
-//! Whole clusters of the real actors in one thread, under virtual time, on a simulated network.
+//! Deterministic simulation: whole clusters of the real actors in one thread, in virtual time.
 //!
-//! A [`plan::Plan`] is made from one seed: how many nodes with which limits, what the network does, which
-//! faults happen when, and what clients ask whom. Nothing else decides anything, so the same plan gives the
-//! same history, event for event. Parts of a plan can be left out and the rest still means the same, which
-//! is how a failing one is shortened ([`shrink`]).
+//! A [`plan::Plan`] is generated from one seed. It fixes the number of nodes and their limits, the
+//! behavior of the network, the faults, and the clients' requests. Nothing else influences a run,
+//! so the same plan always produces the same history, event for event. Removing an event from a
+//! plan does not change the meaning of the others, which lets [`shrink`] minimize a failing plan.
 //!
-//! What is simulated: the transport and both clocks. What is real: everything that `Node::start` wires.
-//! A paused node is one whose messages and requests stand still in both directions; its timers go on, unlike
-//! those of a stopped process.
+//! The transport, the disks and both clocks are simulated. Everything that `Node::start` wires
+//! together is real. Pausing a node holds back its messages and requests in both directions, but
+//! its timers keep running, unlike those of a stopped process.
 
 pub mod batch;
 pub mod clients;
@@ -17,8 +17,9 @@ mod disk;
 mod losses;
 pub mod network;
 pub mod plan;
-mod rest;
+mod propagation;
 pub mod run;
 mod samples;
 pub mod shrink;
 pub mod steady;
+pub mod violation;

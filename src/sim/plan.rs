@@ -1,11 +1,11 @@
-//! What one seed means: the cluster's shape, its weather, its faults, its clients.
+//! The plan of a simulation: the cluster, the network, the faults and the clients' requests.
 //!
-//! A plan is plain data. Every choice that a run makes is in it or follows from its seed, so leaving out
-//! an event leaves the others what they were.
+//! A plan is plain data. Every choice in a run is either in the plan or derived from its seed, so
+//! removing one event does not change the others.
 
 mod accidents;
+mod builder;
 mod disks;
-mod draft;
 mod kind;
 mod sharded;
 
@@ -23,90 +23,94 @@ use crate::core::sharding::map::ShardMap;
 /// Everything that happens in one simulation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Plan {
-    /// Where it came from; also seeds the network and the nodes.
+    /// The seed that generated the plan. It also seeds the network and the nodes.
     pub seed: u64,
-    /// The kinds of faults that it was made of.
+    /// The kinds of faults in the plan.
     pub kinds: BTreeSet<FaultKind>,
-    /// The cluster.
+    /// The nodes and their settings.
     pub cluster: ClusterConfig,
-    /// What the network does to every message until the quiet.
+    /// The delay, loss and duplication of messages until the faults end.
     pub network: NetworkConditions,
-    /// When the quiet begins: all faults end, everybody runs. In milliseconds from the start.
+    /// The time at which all faults end and all nodes are started, in milliseconds from the start.
     pub faults_end_ms: u64,
-    /// Faults, by time.
+    /// The faults, sorted by time.
     pub faults: Vec<Timed<Fault>>,
-    /// What clients do, by time.
+    /// The clients' requests, sorted by time.
     pub operations: Vec<Timed<PlannedRequest>>,
 }
 
-/// Something at a time, in milliseconds from the start.
+/// An event and the time at which it happens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Timed<T> {
-    /// When.
+    /// Milliseconds of virtual time since the start of the run.
     pub at_ms: u64,
-    /// What.
+    /// The fault or request.
     pub event: T,
 }
 
-/// The cluster before anything happens to it.
+/// The initial configuration of a simulated cluster. Nodes are identified by their index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ClusterConfig {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u8,
-    /// When each node starts.
+    /// The start time of each node, in milliseconds from the start of the run.
     pub starts_ms: Vec<u64>,
-    /// By how much each node's wall clock is off.
+    /// The offset of each node's wall clock from virtual time, in milliseconds.
     pub skews_ms: Vec<i64>,
-    /// Whether queues, buffers and pages are so small that they overflow.
+    /// True if queues, buffers and batches are made so small that they overflow.
     pub small_limits: bool,
-    /// After how many milliseconds a member that is not up is forgotten; `None` if not within a simulation.
+    /// How long a member may be down before it is forgotten, in milliseconds; `None` keeps the
+    /// default, which no planned run reaches.
     pub forget_after_ms: Option<u64>,
-    /// From how many tombstones members that are down are forgotten; `None` if there are never as many.
+    /// The tombstone count at which members that are down are forgotten; `None` keeps the default,
+    /// which no planned run reaches.
     pub tombstones_max: Option<u64>,
-    /// Who keeps what; `None` for a cluster without shards.
+    /// The initial shards; `None` for an unsharded cluster.
     pub shards: Option<ShardLayout>,
-    /// What outlives its nodes' processes; `None` for nothing.
+    /// The sync mode of the nodes' disks; `None` if the nodes have no disks.
     pub disks: Option<Durability>,
 }
 
-/// When an answer to a write means that it outlives a power cut.
+/// When an acknowledged write becomes safe from a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Durability {
-    /// Always.
+    /// Before it is acknowledged.
     Always,
-    /// A little later.
+    /// At the next periodic sync.
     Interval,
 }
 
-/// How a disk is.
+/// The condition of a simulated disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum DiskState {
-    /// As it should be.
+    /// Saves succeed.
     Healthy,
-    /// With hardly any room left.
+    /// Saves succeed, but report that the disk is nearly full.
     Full,
-    /// It refuses every save.
+    /// Every save fails.
     Failing,
 }
 
-/// How a sharded cluster begins.
+/// The initial sharding of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ShardLayout {
-    /// How many there are.
+    /// The number of shards.
     pub count: u8,
-    /// What each node is told of that: `SHARD_COUNT`, which one of them may have wrong; `None` for a node that keeps no shard, and
-    /// that the others are not told of.
+    /// The `SHARD_COUNT` setting of each node, which may be wrong for one of them. `None` marks a
+    /// node that owns no shard and is not in the owners' `VIEW`.
     pub configured_counts: Vec<Option<u8>>,
 }
 
 impl ShardLayout {
-    /// The nodes that keep a shard, by place.
+    /// Returns the indexes of the nodes that own a shard.
     pub fn owners(&self) -> impl Iterator<Item = usize> + '_ {
-        let told = self.configured_counts.iter().enumerate();
-        told.filter(|(_, told)| told.is_some()).map(|(at, _)| at)
+        let counts = self.configured_counts.iter().enumerate();
+        counts
+            .filter(|(_, counts)| counts.is_some())
+            .map(|(at, _)| at)
     }
 
-    /// Those that keep this one: nodes are dealt in turn.
+    /// Returns the owners of one shard. Nodes are assigned to shards round-robin.
     pub fn members(&self, shard: u8) -> impl Iterator<Item = usize> + '_ {
         let skipped = usize::from(shard);
         self.owners().skip(skipped).step_by(usize::from(self.count))
@@ -117,37 +121,35 @@ impl ShardLayout {
         ShardMap::initial(owners, usize::from(count)).ok()
     }
 
-    /// Another `SHARD_COUNT`, by which a node would find another map than the others, which gives way to theirs. Not 1: by that one it
-    /// would pass nothing on.
+    /// Returns a wrong `SHARD_COUNT` whose shard map loses against the correct one, if one exists.
+    /// It is never 1, because a node with a single shard would forward nothing.
     pub(super) fn wrong_count(&self) -> Option<u8> {
-        let places = u8::try_from(self.configured_counts.len()).ok()?;
-        let addresses: Vec<Address> = (0..places).map(node_address).collect();
+        let nodes = u8::try_from(self.configured_counts.len()).ok()?;
+        let addresses: Vec<Address> = (0..nodes).map(node_address).collect();
         let id = |count| Some(self.first_map(&addresses, count)?.id());
-        let gives_way = |count: &u8| id(*count).is_some_and(|other| Some(other) < id(self.count));
-        (2..=places / 2).find(gives_way)
+        let loses = |count: &u8| id(*count).is_some_and(|other| Some(other) < id(self.count));
+        (2..=nodes / 2).find(loses)
     }
 }
 
-/// The address of a node, by its place.
-///
-/// # Panics
-/// Never: what it makes up is an address.
-pub(super) fn node_address(place: u8) -> Address {
-    let ip = std::net::Ipv4Addr::new(10, 10, 0, place + 2);
+/// Returns the address of the node with this index.
+pub(super) fn node_address(index: u8) -> Address {
+    let ip = std::net::Ipv4Addr::new(10, 10, 0, index + 2);
     let address = Address::try_from(std::net::SocketAddr::from((ip, 8090)));
-    address.expect("10.10.0.x:8090 is an address")
+    address.expect("10.10.0.x:8090 is a valid address")
 }
 
 impl ClusterConfig {
-    /// The settings of a node.
-    pub(super) fn settings(&self, addresses: &[Address], at: usize) -> Settings {
-        let mut settings = Settings::new(addresses[at], addresses.to_vec());
-        if let Some((shards, told)) = self.shards.as_ref().zip(self.configured_shard_count(at)) {
-            settings.view = shards.owners().map(|at| addresses[at]).collect();
-            settings.shard_count = Some(usize::from(told));
+    /// Returns the settings of the node with this index.
+    pub(super) fn settings(&self, addresses: &[Address], node: usize) -> Settings {
+        let mut settings = Settings::new(addresses[node], addresses.to_vec());
+        if let Some((shards, counts)) = self.shards.as_ref().zip(self.configured_shard_count(node))
+        {
+            settings.view = shards.owners().map(|node| addresses[node]).collect();
+            settings.shard_count = Some(usize::from(counts));
         }
         if self.shards.is_some() {
-            // So that joins take several answers, few as the keys are.
+            // Small batches make a repair take several responses even with few keys.
             settings.replication.batch_max_bytes = 2_000;
         }
         if self.small_limits {
@@ -164,130 +166,133 @@ impl ClusterConfig {
         if let Some(ms) = self.forget_after_ms {
             settings.membership.forget_after_ms = ms;
         }
-        if let Some(most) = self.tombstones_max {
-            settings.limits.tombstones_max = most;
+        if let Some(max) = self.tombstones_max {
+            settings.limits.tombstones_max = max;
         }
         settings
     }
 
-    fn configured_shard_count(&self, at: usize) -> Option<u8> {
+    fn configured_shard_count(&self, node: usize) -> Option<u8> {
         self.shards
             .as_ref()
-            .and_then(|shards| shards.configured_counts[at])
+            .and_then(|shards| shards.configured_counts[node])
     }
 }
 
-/// One thing that goes wrong, or is put right. Nodes are named by their places.
+/// A fault, or the end of one. Nodes are identified by their index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Fault {
-    /// Nothing passes from the first to the second.
+    /// Drops all messages from the first node to the second.
     BlockLink(usize, usize),
-    /// It passes again.
+    /// Lets messages from the first node to the second pass again.
     UnblockLink(usize, usize),
-    /// Nothing passes between nodes of different groups; each node's group by its place.
+    /// Drops all messages between different groups. Holds the group number of each node.
     Partition(Vec<u8>),
-    /// Every cut is mended, nobody is slow.
+    /// Unblocks all links and ends all slowdowns.
     Heal,
-    /// The node ends with its memory.
+    /// Kills the node's process, which loses its memory.
     Crash(usize),
-    /// Its machine ends, with what its disk has not written.
+    /// Kills the node's process, and may lose the saves that its disk has not synced.
     PowerCut(usize),
-    /// Its disk is so from now on, until the node starts again.
+    /// Sets the condition of the node's disk until the node starts again.
     Disk(usize, DiskState),
-    /// The node crashes, and has an empty disk from now on.
+    /// Crashes the node and replaces its disk with an empty one.
     Unmount(usize),
-    /// The node crashes, and has its own disk again.
+    /// Crashes the node and gives it its original disk back.
     Remount(usize),
-    /// A snapshot of the node's disk is taken.
+    /// Takes a snapshot of the node's disk.
     Snapshot(usize),
-    /// The node crashes, and its disk is replaced by the snapshot.
+    /// Crashes the node and replaces its disk with the snapshot.
     Restore(usize),
-    /// It starts, if it does not run.
+    /// Starts the node unless it is running.
     Start(usize),
-    /// It is stopped in order.
+    /// Stops the node gracefully.
     Stop(usize),
-    /// Nothing moves at the node for this many milliseconds.
+    /// Holds back the node's messages and requests for this many milliseconds.
     Pause(usize, u64),
-    /// The node's ways take this many milliseconds longer.
+    /// Delays all messages from and to the node by this many milliseconds.
     SlowDown(usize, u64),
-    /// The node's wall clock jumps by this many milliseconds.
+    /// Moves the node's wall clock by this many milliseconds.
     ClockJump(usize, i64),
-    /// The first node is asked to take the second out of the view.
+    /// Asks the first node to remove the second from the view.
     Remove(usize, usize),
-    /// The first node is asked to take the second in.
+    /// Asks the first node to add the second to the view.
     Add(usize, usize),
-    /// The first node is asked to have the second forgotten.
+    /// Asks the first node to forget the second.
     Forget(usize, usize),
-    /// The next join is cut in the middle.
+    /// Blocks the link of the next repair in both directions, in the middle of that repair.
     InterruptNextRepair,
-    /// The first node is asked to add the second to this shard.
+    /// Asks the first node to add the second to the shard with this number.
     AddMember(usize, usize, usize),
-    /// The node is asked to deal the nodes to so many shards.
+    /// Asks the node to reshard the cluster to this many shards.
     Reshard(usize, usize),
 }
 
-/// What one client does at one time.
+/// One request of a simulated client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PlannedRequest {
-    /// Which client.
+    /// The index of the client, below [`CLIENTS`].
     pub client: usize,
-    /// Whom it asks.
+    /// The index of the node that receives the request.
     pub node: usize,
-    /// Which key, by number.
+    /// The number of the key.
     pub key: u32,
-    /// What for.
+    /// The operation on the key.
     pub action: Action,
-    /// With which metadata.
+    /// The causal metadata that the request carries.
     pub metadata: MetadataSource,
-    /// How long it is willing to wait, in seconds; `None` if it does not say.
+    /// The value of `Prefer: wait`, in seconds; `None` if the request has no such header.
     pub wait_s: Option<u64>,
-    /// The client has just read in another shard, where hybrid time is ahead of virtual time by this many
-    /// milliseconds; `None` if it has not. There is no such shard: its metadata's stamp is all that comes of it.
+    /// If set, the client acts as if it had just read from a shard whose hybrid clock is this many
+    /// milliseconds ahead of virtual time. That shard is not simulated; only the timestamp in the
+    /// client's metadata is raised.
     pub foreign_read_ahead_ms: Option<u64>,
 }
 
-/// What a request is for.
+/// The operation of a planned request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Action {
-    /// Write a value that nobody else writes.
+    /// Writes a value that is unique within the run.
     Put,
-    /// Read.
+    /// Reads the key.
     Get,
-    /// Delete.
+    /// Deletes the key.
     Delete,
 }
 
-/// Where a request's metadata comes from.
+/// Selects the causal metadata that a request carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum MetadataSource {
-    /// The client's own newest.
+    /// The client's own latest metadata.
     Own,
-    /// None: a fresh start.
+    /// No metadata, as from a new client.
     Fresh,
-    /// Another client's newest, instead of its own.
+    /// The latest metadata of the client with this index.
     Borrowed(usize),
-    /// Another client's newest and its own.
+    /// The client's own latest metadata, merged with that of the client with this index.
     Merged(usize),
-    /// One that was handed out long ago: the n-th, counted modulo how many there were.
+    /// Metadata from an earlier response: the n-th of the run, modulo the number of responses so
+    /// far.
     Replayed(usize),
 }
 
 impl Plan {
     /// True if members may be forgotten in this plan.
     pub fn may_forget(&self) -> bool {
-        let by_nodes = self.cluster.forget_after_ms.or(self.cluster.tombstones_max);
+        let automatic = self.cluster.forget_after_ms.or(self.cluster.tombstones_max);
         let mut faults = self.faults.iter();
-        by_nodes.is_some() || faults.any(|it| matches!(it.event, Fault::Forget(..)))
+        automatic.is_some() || faults.any(|it| matches!(it.event, Fault::Forget(..)))
     }
 
-    /// True if a disk is discarded in this plan, with whatever only it has.
+    /// True if the plan discards a disk, and with it any data that has no other copy.
     pub fn discards_disks(&self) -> bool {
         let mut faults = self.faults.iter();
         faults.any(|it| matches!(it.event, Fault::Unmount(_) | Fault::Restore(_)))
     }
 
-    /// Returns the most by which the time that a node goes by is ever ahead of the simulation's, as
-    /// far as it can reach closed timestamps: these also follow most of the other clocks.
+    /// Returns how many milliseconds the clock behind a node's closed timestamp can be ahead of
+    /// virtual time: the node's highest clock offset, capped by the median of all nodes' highest
+    /// offsets, because a majority of clocks overrules a fast one.
     pub fn closed_offset_ms(&self, node: usize) -> i64 {
         let highest_offset = |node: usize| {
             let jumps = self.faults.iter().filter_map(|fault| match fault.event {
@@ -308,49 +313,49 @@ impl Plan {
         highest_offset(node).min(all[all.len() / 2])
     }
 
-    /// The plan of a seed.
+    /// Generates a plan for an unsharded cluster without disks.
     pub fn from_seed(seed: u64) -> Self {
-        draft::plan(seed)
+        builder::plan(seed)
     }
 
-    /// The same with faults about the life and end of origins on top.
+    /// Generates the plan of [`Plan::from_seed`] plus some of [`FaultKind::LIFECYCLE`].
     pub fn with_lifecycle_faults(seed: u64) -> Self {
-        draft::plan_with_lifecycle_faults(seed)
+        builder::plan_with_lifecycle_faults(seed)
     }
 
-    /// The plan of a seed for a cluster with shards.
+    /// Generates a plan for a sharded cluster.
     pub fn with_shards(seed: u64) -> Self {
         sharded::plan(seed)
     }
 
-    /// The same with shards that are dealt anew on top.
+    /// Generates the plan of [`Plan::with_shards`] plus reshards.
     pub fn with_reshards(seed: u64) -> Self {
         sharded::plan_with_reshards(seed)
     }
 
-    /// The same with faults about the life and end of origins on top.
+    /// Generates the plan of [`Plan::with_reshards`] plus some of [`FaultKind::LIFECYCLE`].
     pub fn with_reshards_and_lifecycle_faults(seed: u64) -> Self {
         sharded::plan_with_reshards_and_lifecycle_faults(seed)
     }
 
-    /// The same for nodes that keep what they have on disks, and machines that lose their power.
+    /// Gives the nodes disks, and adds power cuts and disk faults.
     #[must_use]
     pub fn on_disks(self) -> Self {
         disks::on_disks(self)
     }
 
-    /// The same with disks, and with accidents after which data returns.
+    /// Applies [`Plan::on_disks`] and adds some of [`FaultKind::ACCIDENTS`].
     #[must_use]
     pub fn with_accidents(self) -> Self {
         accidents::with_accidents(self.on_disks())
     }
 }
 
-/// A stamp that is as many milliseconds ahead of virtual time is further ahead of every node's wall clock than may
-/// be (mechanism 3).
+/// A timestamp this many milliseconds ahead of virtual time exceeds the allowed clock drift at
+/// every node (protocol §3).
 pub const FAR_FUTURE_MS: u64 = 600_000;
 
-/// How many clients there are.
+/// The number of simulated clients.
 pub const CLIENTS: usize = 10;
 
 #[cfg(test)]
@@ -358,13 +363,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_always_means_the_same_and_another_seed_something_else() {
+    fn the_same_seed_gives_the_same_plan_and_another_seed_a_different_one() {
         assert_eq!(Plan::from_seed(7), Plan::from_seed(7));
         assert_ne!(Plan::from_seed(7), Plan::from_seed(8));
     }
 
     #[test]
-    fn every_plan_has_enough_in_it_and_all_kinds_of_faults_come_up() {
+    fn every_plan_is_substantial_and_all_base_fault_kinds_occur() {
         let mut seen = BTreeSet::new();
         for seed in 0..200 {
             let plan = Plan::from_seed(seed);

@@ -1,8 +1,12 @@
-//! Runs a plan and judges what came of it.
+//! Executes a plan and judges the result.
+//!
+//! A run has three phases. First it injects the plan's faults and requests at their times. Then it
+//! ends all faults and waits for the cluster to converge. Finally it checks the clients' history
+//! and the nodes' state.
 
+mod convergence;
 mod judge;
-mod price;
-mod quiet;
+mod merge_anomalies;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,46 +21,33 @@ use super::cluster::Cluster;
 use super::losses::{CopyCensus, LossTracker};
 use super::network::{Network, NetworkStats};
 use super::plan::{Fault, Plan, PlannedRequest, Timed};
+use super::violation::Violation;
 use crate::core::id::{Address, ShardId};
 use crate::messages::view::MapOutcome;
 
-/// How often it is looked whether somebody was forgotten.
+/// How often a run checks whether a member has been forgotten.
 const MEMBER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What came of a plan.
+/// The result of running one plan.
 #[derive(Debug, Clone, Serialize)]
 pub struct RunReport {
-    /// What was wrong; empty if all held.
+    /// The violations found; empty if the run passed.
     pub violations: Vec<Violation>,
-    /// How often what happened, summed over all nodes.
+    /// The number of occurrences of each event, summed over all nodes and clients.
     pub counts: BTreeMap<String, u64>,
-    /// What happened on the network.
+    /// The message counts of the network.
     pub network: NetworkStats,
-    /// How many events there were, and the hash of them all.
+    /// The number of network events and a hash over all of them. Runs of the same plan give the
+    /// same pair.
     pub events: (u64, u64),
-    /// Simulated milliseconds.
+    /// The virtual duration of the run, in milliseconds.
     pub simulated_ms: u64,
 }
 
-/// A promise that was broken.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Violation {
-    /// Which one, in a word or two.
-    pub name: String,
-    /// How, for a human.
-    pub text: String,
-}
-
-impl Violation {
-    /// Of this promise.
-    pub fn new(name: &str, text: String) -> Self {
-        let name = name.to_owned();
-        Self { name, text }
-    }
-}
-
-/// Runs a plan on this thread, in a runtime that `paused` makes: single-threaded, its clock paused. The caller makes
-/// it, since only builds for tests and examples can.
+/// Runs a plan on the current thread.
+///
+/// `paused` must build a single-threaded runtime with a paused clock. The caller supplies it
+/// because tokio's `test-util` feature is enabled only for tests and examples.
 pub fn run(plan: &Plan, paused: fn() -> tokio::runtime::Runtime) -> RunReport {
     let plan = plan.clone();
     let system = actix_rt::System::with_tokio_rt(paused);
@@ -72,7 +63,7 @@ struct Run {
     losses: LossTracker,
     /// When the member sets were last checked.
     members_checked: Instant,
-    /// How often the shard map was changed on request.
+    /// The number of completed shard map changes, by counter name.
     map_changes: Rc<RefCell<BTreeMap<&'static str, u64>>>,
     violations: Vec<Violation>,
 }
@@ -133,10 +124,10 @@ impl Run {
                 Step::Request(request) => requests.push(self.request(request)),
             }
         }
-        let quiet = self.started + Duration::from_millis(self.plan.faults_end_ms);
-        self.wait_until(quiet).await;
+        let faults_end = self.started + Duration::from_millis(self.plan.faults_end_ms);
+        self.wait_until(faults_end).await;
         self.end_all_faults().await;
-        self.wait_for_convergence(quiet).await;
+        self.wait_for_convergence(faults_end).await;
         for request in requests {
             if request.await.is_err() {
                 self.violation("panic", "a client's request panicked".to_owned());
@@ -145,7 +136,7 @@ impl Run {
         self.judge().await
     }
 
-    /// Where members may be forgotten, it is looked for that meanwhile.
+    /// Sleeps until `time`. If the plan may forget members, checks for that periodically meanwhile.
     async fn wait_until(&mut self, time: Instant) {
         let may_forget = self.plan.may_forget();
         while may_forget && Instant::now() < time {
@@ -159,40 +150,39 @@ impl Run {
 
     async fn check_forgotten_members(&mut self) {
         self.members_checked = Instant::now();
-        let made = self.clients.borrow().acknowledged().len();
-        if self.losses.is_check_due(&self.cluster, made).await {
+        let acknowledged = self.clients.borrow().acknowledged().len();
+        if self.losses.is_check_due(&self.cluster, acknowledged).await {
             self.check_copies().await;
         }
     }
 
     async fn check_copies(&mut self) {
-        let made = self.clients.borrow().acknowledged().clone();
+        let acknowledged = self.clients.borrow().acknowledged().clone();
         self.losses
-            .check(&CopyCensus::take(&self.cluster).await, &made);
+            .check(&CopyCensus::take(&self.cluster).await, &acknowledged);
     }
 
-    // --- what happens ---
-
     fn request(&self, request: PlannedRequest) -> actix_rt::task::JoinHandle<()> {
-        let (network, clients, began) = (self.network.clone(), self.clients.clone(), self.started);
+        let (network, clients, started) =
+            (self.network.clone(), self.clients.clone(), self.started);
         let address = self.cluster.addresses[request.node];
-        let now_ms = move || u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let now_ms = move || u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         actix_rt::spawn(async move {
             let sent = clients.borrow_mut().send(&request, now_ms());
             network.until_resumed(address).await;
             let nodes = network.node(address).zip(network.router(address));
-            let Some((node, forwarder)) = nodes else {
+            let Some((node, router)) = nodes else {
                 return clients.borrow_mut().record_refusal(&sent);
             };
-            let answer = tokio::select! {
+            let response = tokio::select! {
                 biased;
-                answer = forwarder.kvs(sent.request.clone()) => answer,
+                response = router.kvs(sent.request.clone()) => response,
                 () = network.until_ended(address, &node) => return,
             };
             network.until_resumed(address).await;
             clients
                 .borrow_mut()
-                .record_response(&sent, &answer, now_ms());
+                .record_response(&sent, &response, now_ms());
         })
     }
 
@@ -220,68 +210,72 @@ impl Run {
                 self.network.slow_down(address(node), by);
             }
             Fault::ClockJump(node, by_ms) => self.cluster.jump_clock(node, by_ms),
-            Fault::Remove(asked, target) => self.change_view(asked, target, false).await,
-            Fault::Add(asked, target) => self.change_view(asked, target, true).await,
-            Fault::Forget(asked, target) => self.forget(asked, target).await,
+            Fault::Remove(via, target) => self.change_view(via, target, false).await,
+            Fault::Add(via, target) => self.change_view(via, target, true).await,
+            Fault::Forget(via, target) => self.forget(via, target).await,
             Fault::InterruptNextRepair => self.network.interrupt_next_repair(),
-            Fault::AddMember(asked, node, shard) => self.add_member(asked, node, shard),
-            Fault::Reshard(asked, shards) => self.reshard(asked, shards),
+            Fault::AddMember(via, node, shard) => self.add_member(via, node, shard),
+            Fault::Reshard(via, shards) => self.reshard(via, shards),
         }
     }
 
     fn partition(&self, group_of: &[u8]) {
         let nodes = || self.cluster.addresses.iter().zip(group_of);
-        for (one, its_group) in nodes() {
+        for (one, one_group) in nodes() {
             for (other, other_group) in nodes() {
-                if its_group != other_group {
+                if one_group != other_group {
                     self.network.block(*one, *other);
                 }
             }
         }
     }
 
-    async fn change_view(&self, asked: usize, target: usize, add: bool) {
+    async fn change_view(&self, via: usize, target: usize, add: bool) {
         let target = self.cluster.addresses[target];
-        let Some(gateway) = self.cluster.handle(asked) else {
+        let Some(handle) = self.cluster.handle(via) else {
             return;
         };
-        // An operator who meets a stopping node has to try elsewhere; the quiet puts all right.
+        // Errors are ignored: the node may be stopping, and `end_all_faults` restores the view
+        // later.
         if add {
-            let _ = gateway.add(target).await;
+            let _ = handle.add(target).await;
         } else {
-            let _ = gateway.remove(target, false).await;
+            let _ = handle.remove(target, false).await;
         }
     }
 
-    async fn forget(&mut self, asked: usize, target: usize) {
-        if let Some(gateway) = self.cluster.handle(asked) {
-            let _ = gateway.remove(self.cluster.addresses[target], true).await;
+    async fn forget(&mut self, via: usize, target: usize) {
+        if let Some(handle) = self.cluster.handle(via) {
+            let _ = handle.remove(self.cluster.addresses[target], true).await;
             self.check_forgotten_members().await;
         }
     }
 
-    /// Whoever asks waits until it is so everywhere; nobody waits for them.
-    fn add_member(&self, asked: usize, node: usize, shard: usize) {
+    /// Runs in the background, because the response comes only when all nodes have the new map.
+    fn add_member(&self, via: usize, node: usize, shard: usize) {
         let shard = ShardId(u32::try_from(shard).unwrap_or(u32::MAX));
         let node: Address = self.cluster.addresses[node];
-        let made = self.map_changes.clone();
-        if let Some(gateway) = self.cluster.handle(asked) {
+        let changes = self.map_changes.clone();
+        if let Some(handle) = self.cluster.handle(via) {
             actix_rt::spawn(async move {
-                let added = gateway.add_member(node, shard).await;
+                let added = handle.add_member(node, shard).await;
                 if matches!(added, Some(MapOutcome::AlreadyMember(_))) {
-                    *made.borrow_mut().entry("members added").or_default() += 1;
+                    *changes.borrow_mut().entry("members added").or_default() += 1;
                 }
             });
         }
     }
 
-    fn reshard(&self, asked: usize, shards: usize) {
-        let made = self.map_changes.clone();
-        if let Some(gateway) = self.cluster.handle(asked) {
+    fn reshard(&self, via: usize, shards: usize) {
+        let changes = self.map_changes.clone();
+        if let Some(handle) = self.cluster.handle(via) {
             actix_rt::spawn(async move {
-                let dealt = gateway.reshard(shards).await;
-                if matches!(dealt, Some(MapOutcome::Created(_))) {
-                    *made.borrow_mut().entry("shards dealt anew").or_default() += 1;
+                let outcome = handle.reshard(shards).await;
+                if matches!(outcome, Some(MapOutcome::Created(_))) {
+                    *changes
+                        .borrow_mut()
+                        .entry("reshards completed")
+                        .or_default() += 1;
                 }
             });
         }
@@ -290,12 +284,12 @@ impl Run {
     async fn crash(&mut self, node: usize, power_cut: bool) {
         if self.cluster.node(node).is_some() {
             let digest = self.cluster.digest(node).await;
-            if let Some(stream) = digest.and_then(|digest| digest.writer) {
-                self.losses.record_writer_end(stream);
+            if let Some(writer) = digest.and_then(|digest| digest.writer) {
+                self.losses.record_writer_end(writer);
             }
             let before = CopyCensus::take(&self.cluster).await;
             self.cluster.crash(node, power_cut);
-            // Its last answers are still on their way to its clients.
+            // Let the node's last responses reach their clients.
             tokio::time::sleep(Duration::from_millis(1)).await;
             self.note_destruction(&before).await;
         }
@@ -309,10 +303,10 @@ impl Run {
     }
 
     async fn note_destruction(&mut self, before: &CopyCensus) {
-        let (made, at_ms) = (self.clients.borrow().acknowledged().clone(), self.now_ms());
+        let (acknowledged, at_ms) = (self.clients.borrow().acknowledged().clone(), self.now_ms());
         let after = CopyCensus::take(&self.cluster).await;
         self.losses
-            .record_destruction((before, after), at_ms, &made);
+            .record_destruction((before, after), at_ms, &acknowledged);
     }
 
     async fn stop(&mut self, node: usize) {

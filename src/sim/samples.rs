@@ -1,6 +1,6 @@
-//! What nodes count, read from their metrics.
+//! Reads the nodes' metrics from the Prometheus text format.
 
-/// The samples of a text in Prometheus' format, those with whole values.
+/// Returns the name and value of each sample whose value is a non-negative integer.
 pub(super) fn parse_samples(text: &str) -> impl Iterator<Item = (&str, u64)> {
     let lines = text.lines().filter(|line| !line.starts_with('#'));
     lines.filter_map(|line| {
@@ -9,12 +9,13 @@ pub(super) fn parse_samples(text: &str) -> impl Iterator<Item = (&str, u64)> {
     })
 }
 
-/// A sample's name without its labels.
+/// Returns a sample's name without its labels.
 pub(super) fn metric_family(name: &str) -> &str {
     name.split('{').next().unwrap_or(name)
 }
 
-/// The name under which a counter is summed up, without the peer; `None` for what is no counter.
+/// Returns the name under which a counter is summed, or `None` if the sample is not a counter. For
+/// example, `causet_repairs_total{peer="…",result="ok"}` becomes `repairs result="ok"`.
 pub(super) fn counter_name(name: &str) -> Option<String> {
     let family = metric_family(name);
     let plain = family.strip_prefix("causet_")?.strip_suffix("_total")?;

@@ -1,19 +1,19 @@
-//! Shortens a failing plan: leaves out faults and requests while the failure persists.
+//! Minimizes a failing plan by removing faults and requests for as long as the failure persists.
 //!
-//! Delta debugging (Zeller & Hildebrandt 2002): first halves are left out, then smaller and smaller parts,
-//! down to single events. What remains is not the smallest plan that fails, but none of its events can be
-//! left out alone.
+//! This is delta debugging (Zeller and Hildebrandt, 2002): it removes halves first, then ever
+//! smaller chunks, down to single events. The result need not be the smallest failing plan, but no
+//! single event can be removed from it.
 
 use super::plan::Plan;
 
-/// The parts of a plan that are left out piece by piece.
+/// The lists of a plan from which events are removed.
 #[derive(Debug, Clone, Copy)]
 enum Part {
     Faults,
     Operations,
 }
 
-/// The shortest plan found that `fails` like `plan`, after at most `tries_max` trials.
+/// Returns the shortest plan for which `fails` is true that it finds in at most `tries_max` calls.
 pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
     let mut best = plan.clone();
     let mut tries = 0;
@@ -46,19 +46,19 @@ fn shrink_part(
     tries: &mut usize,
     fails: &mut impl FnMut(&Plan) -> bool,
 ) {
-    let mut piece = len(best, part).div_ceil(2);
-    while piece > 0 {
+    let mut chunk = len(best, part).div_ceil(2);
+    while chunk > 0 {
         let mut from = 0;
         while from < len(best, part) && *tries < tries_max {
-            let shorter = without(best, part, from, piece);
+            let shorter = without(best, part, from, chunk);
             *tries += 1;
             if fails(&shorter) {
                 *best = shorter;
             } else {
-                from += piece;
+                from += chunk;
             }
         }
-        piece /= 2;
+        chunk /= 2;
     }
 }
 
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_failure_needs_remains() {
+    fn shrinking_keeps_only_the_events_that_the_failure_needs() {
         let plan = Plan::from_seed(3);
         let (first, last) = (plan.operations[17].clone(), plan.operations[401].clone());
         let needed = |p: &Plan| p.operations.contains(&first) && p.operations.contains(&last);

@@ -18,8 +18,8 @@ use self::worker::{Shift, Worker};
 use super::cluster::Cluster;
 use super::network::NetworkConditions;
 use super::plan::ClusterConfig;
-use super::run::Violation;
 use super::samples::{counter_name, parse_samples};
+use super::violation::Violation;
 
 /// Before a count, clients end their round of four requests and pause. This long after that every tombstone is
 /// collected, and nothing is on its way.

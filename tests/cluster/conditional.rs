@@ -1,4 +1,4 @@
-//! Conditional writes that one node forwards meet at one owner.
+//! Conditional writes that one node forwards are all decided by the same owner.
 //!
 //! In these clusters node 0 is the entry node, and nodes 1, 3 and 5 own the other shard.
 
@@ -11,7 +11,7 @@ use futures::future::join_all;
 use crate::keys::{keys_of, settle, with_keys};
 use crate::simulation::{Cluster, request, run};
 
-/// A PUT that is done only if the key is as it was `read`.
+/// Builds a PUT that is conditional on the version `read`.
 fn put_if(key: &str, read: &str) -> KvsRequest {
     KvsRequest {
         body: format!(r#"{{"value":2,"if-unchanged":{read}}}"#).into(),
@@ -51,18 +51,18 @@ fn a_refusal_by_the_first_owner_is_final_only_for_conditional_writes() {
     run(async {
         let (cluster, _) = with_keys(2).await;
         let key = keys_of(&cluster, 1).remove(0);
-        cluster.part(1, 3);
-        cluster.part(1, 5);
-        let (_, written) = cluster.ask_for(3, KvsMethod::Put, &key, "null").await;
-        let (status, body) = cluster.answer(0, put_if(&key, &written)).await;
+        cluster.block_link(1, 3);
+        cluster.block_link(1, 5);
+        let (_, written) = cluster.send_simple(3, KvsMethod::Put, &key, "null").await;
+        let (status, body) = cluster.send(0, put_if(&key, &written)).await;
         assert_eq!(status, 503, "{body}");
         assert!(body.get("missing").is_some(), "{body}");
-        let (status, written) = cluster.ask_for(0, KvsMethod::Put, &key, &written).await;
+        let (status, written) = cluster.send_simple(0, KvsMethod::Put, &key, &written).await;
         assert_eq!(status, 200);
 
         cluster.network.heal();
         settle().await;
-        assert_eq!(cluster.answer(0, put_if(&key, &written)).await.0, 200);
+        assert_eq!(cluster.send(0, put_if(&key, &written)).await.0, 200);
     });
 }
 
@@ -73,12 +73,12 @@ fn a_conditional_write_waits_for_a_push_in_flight_unless_the_client_declines() {
         let key = keys_of(&cluster, 1).remove(0);
         let delay = Duration::from_millis(40);
         cluster.network.slow_down(cluster.addresses[3], delay);
-        let (_, written) = cluster.ask_for(3, KvsMethod::Put, &key, "null").await;
+        let (_, written) = cluster.send_simple(3, KvsMethod::Put, &key, "null").await;
         let impatient = KvsRequest {
             wait_ms: Some(0),
             ..put_if(&key, &written)
         };
-        assert_eq!(cluster.answer(0, impatient).await.0, 503);
-        assert_eq!(cluster.answer(0, put_if(&key, &written)).await.0, 200);
+        assert_eq!(cluster.send(0, impatient).await.0, 503);
+        assert_eq!(cluster.send(0, put_if(&key, &written)).await.0, 200);
     });
 }

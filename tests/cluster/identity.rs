@@ -1,4 +1,4 @@
-//! Messages that reach another cluster or another node than intended have no effect.
+//! A message that reaches the wrong cluster or the wrong node has no effect (protocol §16).
 
 use std::fmt::Display;
 
@@ -13,9 +13,9 @@ use causet::transport::Call;
 use crate::keys::{keys_of, settle, with_keys};
 use crate::simulation::{Cluster, run, until};
 
-/// Starts one node for each name, and waits until they have met.
+/// Starts one node for each cluster name, and waits until the nodes have contacted each other.
 async fn named(names: &[Option<&str>]) -> Cluster {
-    let mut cluster = Cluster::planned(names.len().try_into().unwrap(), 5);
+    let mut cluster = Cluster::unstarted(names.len().try_into().unwrap(), 5);
     for (at, name) in names.iter().enumerate() {
         cluster.settings[at].storage.cluster_name = name.map(str::to_owned);
         cluster.start_next();
@@ -75,7 +75,7 @@ fn a_cluster_that_reuses_a_retired_address_stays_apart() {
         let expected = [0, 1].map(|at| series(addresses[at], "cluster", "prod"));
         assert_eq!(refusals(&cluster, 2), expected);
 
-        cluster.cut_off(2);
+        cluster.isolate(2);
         let cleared = async || (0..3).all(|at| refusals(&cluster, at).is_empty());
         until(30_000, "the gauges are cleared", cleared).await;
     });
@@ -87,20 +87,20 @@ fn a_node_without_a_name_replicates_with_a_named_cluster() {
         let cluster = named(&[Some("prod"), None]).await;
         put(&cluster, 0, "a", "1").await;
         put(&cluster, 1, "b", "2").await;
-        until(10_000, "they agree", async || cluster.agrees().await).await;
+        until(10_000, "they agree", async || cluster.has_converged().await).await;
         assert_eq!(get(&cluster, 1, "a").await.unwrap(), "1");
     });
 }
 
 #[test]
-fn a_stale_name_that_leads_to_a_stranger_does_not_merge_unnamed_clusters() {
+fn a_stale_address_that_leads_to_a_foreign_node_does_not_merge_unnamed_clusters() {
     run(async {
-        let mut cluster = Cluster::planned(3, 5);
-        let [own, stale, stranger] = cluster.addresses.clone().try_into().unwrap();
+        let mut cluster = Cluster::unstarted(3, 5);
+        let [own, stale, foreign_node] = cluster.addresses.clone().try_into().unwrap();
         cluster.settings = vec![
             Settings::new(own, vec![stale]),
             Settings::new(stale, vec![own]),
-            Settings::new(stranger, Vec::new()),
+            Settings::new(foreign_node, Vec::new()),
         ];
         (0..3).for_each(|_| cluster.start_next());
         put(&cluster, 0, "ours", "1").await;
@@ -113,8 +113,11 @@ fn a_stale_name_that_leads_to_a_stranger_does_not_merge_unnamed_clusters() {
         assert_eq!(get(&cluster, 0, "theirs").await, None);
         assert_eq!(get(&cluster, 2, "ours").await, None);
         assert_eq!(cluster.view(0).await, [own]);
-        assert_eq!(cluster.view(2).await, [stranger]);
-        assert_eq!(refusals(&cluster, 0), [series(stale, "receiver", stranger)]);
+        assert_eq!(cluster.view(2).await, [foreign_node]);
+        assert_eq!(
+            refusals(&cluster, 0),
+            [series(stale, "receiver", foreign_node)]
+        );
         assert_eq!(refusals(&cluster, 2), [series(own, "receiver", stale)]);
     });
 }
@@ -122,13 +125,15 @@ fn a_stale_name_that_leads_to_a_stranger_does_not_merge_unnamed_clusters() {
 #[test]
 fn a_forwarded_write_that_reaches_the_wrong_node_moves_on_to_the_next_owner() {
     run(async {
-        let (mut cluster, seen) = with_keys(2).await;
+        let (mut cluster, metadata) = with_keys(2).await;
         let key = keys_of(&cluster, 1).remove(0);
         cluster.crash(1);
         let wrong = cluster.nodes[5].clone();
         cluster.network.attach(cluster.addresses[1], wrong);
         let before = cluster.forwards(0, "unreachable");
-        let (status, _) = cluster.ask_for(0, KvsMethod::Put, &key, &seen).await;
+        let (status, _) = cluster
+            .send_simple(0, KvsMethod::Put, &key, &metadata)
+            .await;
         assert_eq!(status, 200);
         assert_eq!(cluster.forwards(0, "unreachable"), before + 1);
     });
@@ -138,7 +143,7 @@ fn a_forwarded_write_that_reaches_the_wrong_node_moves_on_to_the_next_owner() {
 fn the_sender_of_a_refused_datagram_learns_why_and_does_not_respond() {
     run(async {
         let mut cluster = Cluster::start(2, 5);
-        cluster.cut_off(0);
+        cluster.isolate(0);
         restart_alone(&mut cluster, 0, Some("prod"));
         restart_alone(&mut cluster, 1, Some("staging"));
         let (from, to) = (cluster.addresses[0], cluster.addresses[1]);
@@ -154,14 +159,14 @@ fn the_sender_of_a_refused_datagram_learns_why_and_does_not_respond() {
 fn every_call_checks_the_protocol_version_and_then_the_envelope() {
     run(async {
         let cluster = named(&[Some("prod")]).await;
-        let (gateway, own) = (cluster.nodes[0].handle(), cluster.addresses[0]);
+        let (handle, own) = (cluster.nodes[0].handle(), cluster.addresses[0]);
         let other = "10.10.9.9:8090".parse().unwrap();
         let foreign = EnvelopeIdentity::new(Some("staging"), other).seal(own, b"");
         let old = wire::PROTOCOL - 1;
         for call in Call::ALL {
-            let refused = gateway.peer_call(call, &foreign).await;
+            let refused = handle.peer_call(call, &foreign).await;
             assert!(matches!(refused, Err(PeerProblem::Rejected(_))), "{call:?}");
-            let refused = gateway.peer_call(call, &[old, 1, 2]).await;
+            let refused = handle.peer_call(call, &[old, 1, 2]).await;
             assert_eq!(refused, Err(WireError::Version(Some(old)).into()));
         }
     });

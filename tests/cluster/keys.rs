@@ -1,4 +1,4 @@
-//! A cluster with a dozen keys, what operators do to it, and what a client is told of these keys.
+//! A cluster preloaded with a dozen keys, and helpers to reshard it, restart nodes and check reads.
 
 use std::time::Duration;
 
@@ -11,37 +11,41 @@ use crate::simulation::{Cluster, request, request_with, until};
 
 pub(crate) const KEYS: usize = 12;
 
-/// Six nodes, so many shards, and keys that all who are to have them have. Returns also the metadata of who has written them.
+/// Starts six nodes in `shards` shards, writes the keys, and waits for them to replicate. Also
+/// returns the writing client's metadata.
 pub(crate) async fn with_keys(shards: usize) -> (Cluster, String) {
-    with_keys_at(6, Some(shards)).await
+    with_keys_on(6, Some(shards)).await
 }
 
-/// The same with so many nodes.
-pub(crate) async fn with_keys_at(size: u8, shards: Option<usize>) -> (Cluster, String) {
+/// Like [`with_keys`], with `size` nodes. `None` for `shards` gives an unsharded cluster.
+pub(crate) async fn with_keys_on(size: u8, shards: Option<usize>) -> (Cluster, String) {
     let cluster = Cluster::start_with_shards(size, shards, 11);
     let full = async || cluster.views_are_full().await;
-    until(10_000, "all see all", full).await;
-    let mut seen = "null".to_owned();
+    until(10_000, "full views", full).await;
+    let mut metadata = "null".to_owned();
     for n in 0..KEYS {
         let key = format!("key{n}");
-        seen = loop {
+        metadata = loop {
             match cluster
-                .ask_for(n % usize::from(size), KvsMethod::Put, &key, &seen)
+                .send_simple(n % usize::from(size), KvsMethod::Put, &key, &metadata)
                 .await
             {
-                (201, seen) => break seen,
+                (201, metadata) => break metadata,
                 (503, _) => sleep(Duration::from_millis(10)).await,
                 other => panic!("{other:?}"),
             }
         };
     }
     sleep(Duration::from_secs(3)).await;
-    (cluster, seen)
+    (cluster, metadata)
 }
 
-pub(crate) async fn deal_at(cluster: &Cluster, at: usize, count: usize) {
-    let answer = cluster.nodes[at].handle().reshard(count).await;
-    assert!(matches!(answer, Some(MapOutcome::Created(_))), "{answer:?}");
+pub(crate) async fn reshard_at(cluster: &Cluster, at: usize, count: usize) {
+    let outcome = cluster.nodes[at].handle().reshard(count).await;
+    assert!(
+        matches!(outcome, Some(MapOutcome::Created(_))),
+        "{outcome:?}"
+    );
 }
 
 pub(crate) async fn restart(cluster: &mut Cluster, at: usize) {
@@ -50,7 +54,7 @@ pub(crate) async fn restart(cluster: &mut Cluster, at: usize) {
     sleep(Duration::from_secs(5)).await;
 }
 
-/// Long enough, in virtual time, for views, links and floors to get as far as they can.
+/// Sleeps long enough in virtual time for views, links and watermarks to settle.
 pub(crate) async fn settle() {
     sleep(Duration::from_secs(10)).await;
 }
@@ -59,71 +63,84 @@ pub(crate) fn all_keys() -> Vec<String> {
     (0..KEYS).map(|n| format!("key{n}")).collect()
 }
 
-/// Those that this node keeps now.
+/// Returns the keys that this node currently owns.
 pub(crate) fn keys_of(cluster: &Cluster, at: usize) -> Vec<String> {
     let map = cluster.nodes[at].handle().topology().map.clone();
     let own = map.shard_of_node(cluster.addresses[at]);
     let mut keys = all_keys();
     keys.retain(|key| Some(map.shard_of(&Key::new(key).unwrap())) == own);
-    assert!(!keys.is_empty(), "node {at} keeps some");
+    assert!(!keys.is_empty(), "node {at} owns no key");
     keys
 }
 
-/// Writes 2 over the 1 of these keys. Returns the writer's metadata.
+/// Sets these keys to 2, and returns the writing client's metadata.
 pub(crate) async fn overwrite(cluster: &Cluster, at: usize, keys: &[String]) -> String {
-    let mut seen = "null".to_owned();
+    let mut metadata = "null".to_owned();
     for key in keys {
-        let put = request_with(KvsMethod::Put, key, Some("2"), &seen);
-        let (status, body) = cluster.answer(at, put).await;
+        let put = request_with(KvsMethod::Put, key, Some("2"), &metadata);
+        let (status, body) = cluster.send(at, put).await;
         assert!(matches!(status, 200 | 201), "{key} at node {at}: {body}");
-        seen = body["causal-metadata"].to_string();
+        metadata = body["causal-metadata"].to_string();
     }
-    seen
+    metadata
 }
 
-/// Both forms that metadata has of the same writes: with their names, and after `base` has taken the place of these.
-pub(crate) async fn named_and_settled(cluster: &Cluster, named: String) -> [String; 2] {
+/// Returns two forms of the same metadata: as given, with one entry per writer, and after the
+/// stable watermark has replaced these entries with `base`.
+pub(crate) async fn metadata_forms(cluster: &Cluster, with_entries: String) -> [String; 2] {
     settle().await;
-    let (_, settled) = cluster.ask_for(0, KvsMethod::Get, "key0", &named).await;
-    assert!(named.contains('@') && !settled.contains('@'), "{settled}");
-    [named, settled]
+    let (_, with_base) = cluster
+        .send_simple(0, KvsMethod::Get, "key0", &with_entries)
+        .await;
+    assert!(
+        with_entries.contains('@') && !with_base.contains('@'),
+        "{with_base}"
+    );
+    [with_entries, with_base]
 }
 
-/// What a GET is answered.
+/// The response to a GET, in summary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum ReadResult {
     Value(u64),
     Absent,
-    /// Anything with `"lost"`.
+    /// A 200 or 404 with a `"lost"` member.
     Lost,
-    /// 503.
+    /// A 503.
     Refused,
 }
 
-pub(crate) async fn told(cluster: &Cluster, at: usize, key: &str, seen: &str) -> Told {
-    let (status, body) = cluster.answer(at, request(KvsMethod::Get, key, seen)).await;
+pub(crate) async fn read_key(
+    cluster: &Cluster,
+    at: usize,
+    key: &str,
+    metadata: &str,
+) -> ReadResult {
+    let (status, body) = cluster
+        .send(at, request(KvsMethod::Get, key, metadata))
+        .await;
     match status {
-        200 | 404 if body.get("lost").is_some() => Told::Lost,
-        200 => Told::Value(body["value"].as_u64().unwrap()),
-        404 => Told::Absent,
-        503 => Told::Refused,
+        200 | 404 if body.get("lost").is_some() => ReadResult::Lost,
+        200 => ReadResult::Value(body["value"].as_u64().unwrap()),
+        404 => ReadResult::Absent,
+        503 => ReadResult::Refused,
         _ => panic!("{status} {body}"),
     }
 }
 
-/// Each of these nodes tells each of these clients the same of each of these keys.
-pub(crate) async fn expect(
+/// Asserts that reading each key at each node, with each client's metadata, gives `expected`.
+pub(crate) async fn expect_reads(
     cluster: &Cluster,
     nodes: &[usize],
     keys: &[String],
     clients: &[String],
-    expected: Told,
+    expected: ReadResult,
 ) {
     for &at in nodes {
         for key in keys {
-            for seen in clients {
-                let told = told(cluster, at, key, seen).await;
-                assert_eq!(told, expected, "{key} at node {at}, after {seen}");
+            for metadata in clients {
+                let result = read_key(cluster, at, key, metadata).await;
+                assert_eq!(result, expected, "{key} at node {at}, after {metadata}");
             }
         }
     }

@@ -1,13 +1,13 @@
-//! Whole clusters of the real actors in one thread: simulated network, virtual time, one seed.
+//! Tests of whole clusters: the real actors in one thread, on a simulated network, in virtual time.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod conditional;
-mod cut_and_heal;
+mod fabricated_metadata;
 mod identity;
 mod keys;
-mod killed;
-mod made_up;
+mod node_failures;
+mod partitions;
 mod seeds;
 mod several_faults;
 mod simulation;

@@ -1,4 +1,4 @@
-//! Plans from seeds: some that every run begins with, and some that were never run before.
+//! Runs the simulator on pinned seeds, which are the same in every test run, and on fresh ones.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -9,10 +9,10 @@ use tokio::time::{Duration, Instant};
 
 use crate::simulation::paused;
 
-/// How long fresh seeds are run.
-const FRESH: Duration = Duration::from_secs(20);
+/// The real time spent on fresh seeds.
+const FRESH_SEEDS_BUDGET: Duration = Duration::from_secs(20);
 
-/// Runs these, which must break no promise.
+/// Runs the plans of these seeds, and asserts that none has a violation.
 fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {
@@ -24,18 +24,18 @@ fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
 }
 
 #[test]
-fn pinned_seeds_break_no_promise_and_between_them_everything_happens() {
+fn pinned_seeds_pass_and_together_cover_all_required_events() {
     let batch = run_all(1..41, Plan::from_seed);
     assert_eq!(batch.coverage_gaps(), [""; 0]);
 }
 
 #[test]
-fn pinned_seeds_with_ends_of_lives_break_no_promise() {
+fn pinned_seeds_with_lifecycle_faults_pass() {
     run_all(1..16, Plan::with_lifecycle_faults);
 }
 
 #[test]
-fn floors_get_their_time_for_a_parked_write_that_is_done_after_the_last_fault() {
+fn the_judge_waits_for_watermarks_to_pass_a_parked_write_applied_after_the_last_fault() {
     run_all(260..261, Plan::with_lifecycle_faults);
 }
 
@@ -45,29 +45,29 @@ fn writes_that_only_a_forgotten_node_has_are_noted_as_missing_in_time() {
 }
 
 #[test]
-fn a_node_gets_back_into_all_views_though_only_swim_knew_a_later_life_of_it() {
+fn a_node_returns_to_all_views_even_if_only_swim_knew_a_later_generation_of_it() {
     for seed in [36_701_148, 36_900_288] {
         run_all(seed..seed + 1, Plan::with_lifecycle_faults);
     }
 }
 
 #[test]
-fn pinned_seeds_with_shards_break_no_promise() {
+fn pinned_seeds_with_shards_pass() {
     run_all(1..9, Plan::with_shards);
 }
 
 #[test]
-fn pinned_seeds_with_reshards_break_no_promise() {
+fn pinned_seeds_with_reshards_pass() {
     run_all(1..11, Plan::with_reshards);
 }
 
 #[test]
-fn pinned_seeds_with_disks_break_no_promise() {
+fn pinned_seeds_with_disks_pass() {
     run_all(1..13, |seed| Plan::from_seed(seed).on_disks());
 }
 
 #[test]
-fn pinned_seeds_with_accidents_break_no_promise() {
+fn pinned_seeds_with_accidents_pass() {
     let mut batch = run_all(1..13, |seed| Plan::from_seed(seed).with_accidents());
     batch.merge(run_all(1..5, |seed| {
         Plan::with_reshards(seed).with_accidents()
@@ -88,11 +88,11 @@ fn replicas_converge_after_a_node_with_a_fast_clock_has_forgotten_all_others() {
 }
 
 #[test]
-fn fresh_seeds_break_no_promise() {
-    let (began, mut batch) = (Instant::now(), BatchSummary::default());
+fn fresh_seeds_pass() {
+    let (started, mut batch) = (Instant::now(), BatchSummary::default());
     let mut seed = fresh_seed();
     println!("fresh seeds from {seed}");
-    while began.elapsed() < FRESH {
+    while started.elapsed() < FRESH_SEEDS_BUDGET {
         let plan = match seed % 3 {
             0 => Plan::from_seed(seed),
             1 => Plan::with_shards(seed),
@@ -103,7 +103,8 @@ fn fresh_seeds_break_no_promise() {
     }
     assert!(
         batch.failures.is_empty(),
-        "replay with `cargo run --release --example simulate -- --seed N`, and `--shards` if N leaves 1 when divided by 3, `--reshard` if 2: {:#?}",
+        "replay with `cargo run --release --example simulate -- --seed N`; \
+         add `--shards` if N % 3 is 1, or `--reshard` if it is 2: {:#?}",
         batch.failures
     );
 }
@@ -119,7 +120,7 @@ fn the_same_plan_gives_the_same_events_twice() {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "to start where no run has started before"
+    reason = "the current time gives seeds that no earlier run has used"
 )]
 fn fresh_seed() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();

@@ -1,6 +1,8 @@
-//! Reshards that meet lost memory, cuts and wrong clocks: who has seen a write reads it, is refused, or is told that it is lost.
+//! Reshards combined with crashes, partitions and wrong clocks. A client that has seen a write must
+//! read it, be refused, or get a report that the write is lost.
 //!
-//! Two shards are kept by the nodes 0, 2, 4 and 1, 3, 5. Dealt to three, these are kept by 0, 2 and 1, 3 and 4, 5.
+//! With two shards, the owners are nodes {0, 2, 4} and {1, 3, 5}. After a reshard to three, they
+//! are {0, 2}, {1, 3} and {4, 5}.
 
 use std::time::Duration;
 
@@ -8,29 +10,29 @@ use causet::core::wire::KvsMethod;
 use tokio::time::sleep;
 
 use crate::keys::{
-    Told, all_keys, deal_at, expect, keys_of, named_and_settled, overwrite, restart, settle, told,
-    with_keys,
+    ReadResult, all_keys, expect_reads, keys_of, metadata_forms, overwrite, read_key, reshard_at,
+    restart, settle, with_keys,
 };
 use crate::simulation::{Cluster, run};
 
 const ALL: &[usize] = &[0, 1, 2, 3, 4, 5];
 
-/// Two shards at rest, and clients that have seen all keys.
+/// Returns a settled cluster of two shards, and the metadata of clients that have seen all keys.
 async fn two_shards() -> (Cluster, [String; 2]) {
-    let (cluster, seen) = with_keys(2).await;
-    let clients = named_and_settled(&cluster, seen).await;
+    let (cluster, metadata) = with_keys(2).await;
+    let clients = metadata_forms(&cluster, metadata).await;
     (cluster, clients)
 }
 
-/// The same, dealt to three and at rest again.
+/// Like [`two_shards`], after a reshard to three shards has settled.
 async fn resharded() -> (Cluster, [String; 2]) {
     let (cluster, clients) = two_shards().await;
-    deal_at(&cluster, 0, 3).await;
+    reshard_at(&cluster, 0, 3).await;
     settle().await;
     (cluster, clients)
 }
 
-/// These nodes lose their memory in the same moment.
+/// Crashes and restarts these nodes at the same instant, so that they all lose their memory.
 async fn restart_together(cluster: &mut Cluster, nodes: &[usize]) {
     for &at in nodes {
         cluster.crash(at);
@@ -40,21 +42,24 @@ async fn restart_together(cluster: &mut Cluster, nodes: &[usize]) {
 }
 
 async fn forget(cluster: &Cluster, at: usize, nodes: &[usize]) {
-    for &whom in nodes {
-        let gateway = cluster.nodes[at].handle();
-        gateway.remove(cluster.addresses[whom], true).await.unwrap();
+    for &target in nodes {
+        let handle = cluster.nodes[at].handle();
+        handle
+            .remove(cluster.addresses[target], true)
+            .await
+            .unwrap();
     }
     settle().await;
 }
 
 #[test]
-fn metadata_holds_after_every_life_that_it_names_and_every_later_one_has_ended() {
+fn metadata_stays_satisfiable_after_every_node_has_restarted_twice() {
     run(async {
         let (mut cluster, clients) = resharded().await;
         for &at in ALL.iter().chain(ALL) {
             restart(&mut cluster, at).await;
         }
-        expect(&cluster, ALL, &all_keys(), &clients, Told::Value(1)).await;
+        expect_reads(&cluster, ALL, &all_keys(), &clients, ReadResult::Value(1)).await;
     });
 }
 
@@ -62,135 +67,154 @@ fn metadata_holds_after_every_life_that_it_names_and_every_later_one_has_ended()
 fn forgotten_nodes_bring_back_no_value_that_was_overwritten() {
     run(async {
         let (cluster, _) = with_keys(1).await;
-        cluster.split(&[4, 5]);
+        cluster.partition(&[4, 5]);
         settle().await;
         forget(&cluster, 0, &[4, 5]).await;
         let writer = [overwrite(&cluster, 0, &all_keys()).await];
         forget(&cluster, 4, &[0, 1, 2, 3]).await;
         cluster.network.heal();
         settle().await;
-        // An operator has removed each of them. The larger side is taken back first.
+        // Forgetting removed every node from some view. Add the larger side back first.
         for address in &cluster.addresses {
             cluster.nodes[0].handle().add(*address).await.unwrap();
         }
         settle().await;
-        expect(&cluster, ALL, &all_keys(), &writer, Told::Value(2)).await;
+        expect_reads(&cluster, ALL, &all_keys(), &writer, ReadResult::Value(2)).await;
     });
 }
 
 #[test]
-fn a_write_that_was_lost_before_a_reshard_is_told_to_be_lost_after_it() {
+fn a_write_lost_before_a_reshard_is_reported_lost_after_it() {
     run(async {
         let (mut cluster, _) = two_shards().await;
         let keys = keys_of(&cluster, 0);
-        cluster.cut_off(0);
+        cluster.isolate(0);
         let writer = [overwrite(&cluster, 0, &keys).await];
         restart(&mut cluster, 0).await;
         cluster.network.heal();
         settle().await;
-        deal_at(&cluster, 1, 3).await;
+        reshard_at(&cluster, 1, 3).await;
         settle().await;
-        expect(&cluster, ALL, &keys, &writer, Told::Lost).await;
+        expect_reads(&cluster, ALL, &keys, &writer, ReadResult::Lost).await;
     });
 }
 
 #[test]
-fn a_write_whose_only_copy_ends_before_the_new_keepers_have_it_is_told_to_be_lost() {
+fn a_write_whose_only_copy_is_destroyed_before_the_handoff_is_reported_lost() {
     run(async {
         let (mut cluster, _) = two_shards().await;
         let keys = keys_of(&cluster, 0);
-        cluster.cut_off(0);
+        cluster.isolate(0);
         let writer = [overwrite(&cluster, 0, &keys).await];
-        deal_at(&cluster, 1, 1).await;
-        expect(&cluster, &ALL[1..], &keys, &writer, Told::Refused).await;
+        reshard_at(&cluster, 1, 1).await;
+        expect_reads(&cluster, &ALL[1..], &keys, &writer, ReadResult::Refused).await;
         restart(&mut cluster, 0).await;
         cluster.network.heal();
         settle().await;
-        expect(&cluster, ALL, &keys, &writer, Told::Lost).await;
+        expect_reads(&cluster, ALL, &keys, &writer, ReadResult::Lost).await;
     });
 }
 
 #[test]
-fn what_all_new_keepers_of_a_shard_lose_at_once_is_told_to_be_lost() {
+fn keys_whose_new_owners_all_crash_at_once_are_reported_lost() {
     run(async {
         let (mut cluster, clients) = resharded().await;
         restart_together(&mut cluster, &[4, 5]).await;
-        expect(&cluster, ALL, &keys_of(&cluster, 4), &clients, Told::Lost).await;
-        expect(
+        expect_reads(
+            &cluster,
+            ALL,
+            &keys_of(&cluster, 4),
+            &clients,
+            ReadResult::Lost,
+        )
+        .await;
+        expect_reads(
             &cluster,
             ALL,
             &keys_of(&cluster, 0),
             &clients,
-            Told::Value(1),
+            ReadResult::Value(1),
         )
         .await;
     });
 }
 
 #[test]
-fn clients_of_a_map_that_all_nodes_have_lost_are_told_of_the_loss_and_go_on() {
+fn after_all_nodes_lose_the_shard_map_clients_get_a_loss_report_and_can_continue() {
     run(async {
         let (mut cluster, _) = resharded().await;
         let writer = overwrite(&cluster, 0, &all_keys()).await;
-        let clients = named_and_settled(&cluster, writer).await;
+        let clients = metadata_forms(&cluster, writer).await;
         restart_together(&mut cluster, ALL).await;
-        expect(&cluster, ALL, &all_keys(), &clients, Told::Lost).await;
-        for seen in clients {
-            let (_, seen) = cluster.ask_for(0, KvsMethod::Put, "key0", &seen).await;
-            assert_eq!(told(&cluster, 0, "key0", &seen).await, Told::Value(1));
+        expect_reads(&cluster, ALL, &all_keys(), &clients, ReadResult::Lost).await;
+        for metadata in clients {
+            let (_, metadata) = cluster
+                .send_simple(0, KvsMethod::Put, "key0", &metadata)
+                .await;
+            assert_eq!(
+                read_key(&cluster, 0, "key0", &metadata).await,
+                ReadResult::Value(1)
+            );
         }
     });
 }
 
 #[test]
-fn keys_that_are_dealt_anew_without_their_keepers_are_refused_until_one_of_these_is_back() {
+fn keys_resharded_without_their_old_owners_are_refused_until_one_owner_returns() {
     run(async {
         let (mut cluster, clients) = two_shards().await;
         let keys = keys_of(&cluster, 1);
-        cluster.split(&[1, 3, 5]);
+        cluster.partition(&[1, 3, 5]);
         settle().await;
-        deal_at(&cluster, 0, 1).await;
+        reshard_at(&cluster, 0, 1).await;
         settle().await;
-        expect(&cluster, &[0, 2, 4], &keys, &clients, Told::Refused).await;
+        expect_reads(&cluster, &[0, 2, 4], &keys, &clients, ReadResult::Refused).await;
         cluster.crash(3);
         cluster.crash(5);
         cluster.network.heal();
         settle().await;
-        expect(&cluster, &[0, 1, 2, 4], &keys, &clients, Told::Value(1)).await;
+        expect_reads(
+            &cluster,
+            &[0, 1, 2, 4],
+            &keys,
+            &clients,
+            ReadResult::Value(1),
+        )
+        .await;
     });
 }
 
 #[test]
-fn the_last_keeper_that_is_up_serves_what_was_written_since_it_lost_its_memory() {
+fn the_only_reachable_owner_serves_the_writes_made_since_it_lost_its_memory() {
     run(async {
         let (mut cluster, clients) = resharded().await;
         let keys = keys_of(&cluster, 4);
-        cluster.cut_off(5);
+        cluster.isolate(5);
         restart(&mut cluster, 4).await;
-        expect(&cluster, &ALL[..5], &keys, &clients, Told::Refused).await;
+        expect_reads(&cluster, &ALL[..5], &keys, &clients, ReadResult::Refused).await;
         let writer = [overwrite(&cluster, 4, &keys).await];
-        expect(&cluster, &ALL[..5], &keys, &writer, Told::Value(2)).await;
+        expect_reads(&cluster, &ALL[..5], &keys, &writer, ReadResult::Value(2)).await;
         cluster.network.heal();
         settle().await;
-        expect(&cluster, ALL, &keys, &clients, Told::Value(2)).await;
+        expect_reads(&cluster, ALL, &keys, &clients, ReadResult::Value(2)).await;
     });
 }
 
 #[test]
-fn the_loss_of_a_shard_is_told_once_no_other_node_is_waited_for() {
+fn the_loss_of_a_shard_is_reported_once_no_other_node_is_awaited() {
     run(async {
         let (mut cluster, clients) = resharded().await;
         let keys = keys_of(&cluster, 4);
         cluster.crash(0);
         restart_together(&mut cluster, &[4, 5]).await;
-        expect(&cluster, &ALL[1..], &keys, &clients, Told::Refused).await;
+        expect_reads(&cluster, &ALL[1..], &keys, &clients, ReadResult::Refused).await;
         forget(&cluster, 1, &[0]).await;
-        expect(&cluster, &ALL[1..], &keys, &clients, Told::Lost).await;
+        expect_reads(&cluster, &ALL[1..], &keys, &clients, ReadResult::Lost).await;
     });
 }
 
 #[test]
-fn keys_whose_keepers_were_all_forgotten_before_a_reshard_are_told_to_be_lost() {
+fn keys_whose_owners_were_all_forgotten_before_a_reshard_are_reported_lost() {
     run(async {
         let (mut cluster, clients) = two_shards().await;
         let keys = keys_of(&cluster, 1);
@@ -199,95 +223,110 @@ fn keys_whose_keepers_were_all_forgotten_before_a_reshard_are_told_to_be_lost() 
         }
         settle().await;
         forget(&cluster, 0, &[1, 3, 5]).await;
-        deal_at(&cluster, 0, 1).await;
+        reshard_at(&cluster, 0, 1).await;
         settle().await;
-        expect(&cluster, &[0, 2, 4], &keys, &clients, Told::Lost).await;
+        expect_reads(&cluster, &[0, 2, 4], &keys, &clients, ReadResult::Lost).await;
     });
 }
 
 #[test]
-fn no_key_reads_as_absent_while_the_map_of_nodes_that_restarted_beyond_a_cut_takes_over() {
+fn no_key_reads_as_absent_while_a_map_from_partitioned_restarted_nodes_takes_over() {
     run(async {
         let (mut cluster, clients) = resharded().await;
-        cluster.split(&[0, 1]);
+        cluster.partition(&[0, 1]);
         restart_together(&mut cluster, &[0, 1]).await;
-        deal_at(&cluster, 0, 1).await;
+        reshard_at(&cluster, 0, 1).await;
         cluster.network.heal();
         for at in (0..6).cycle().take(100) {
             for key in all_keys() {
-                for seen in &clients {
-                    let told = told(&cluster, at, &key, seen).await;
+                for metadata in &clients {
+                    let result = read_key(&cluster, at, &key, metadata).await;
                     assert!(
-                        matches!(told, Told::Value(1) | Told::Refused),
-                        "{key}: {told:?}"
+                        matches!(result, ReadResult::Value(1) | ReadResult::Refused),
+                        "{key}: {result:?}"
                     );
                 }
             }
             sleep(Duration::from_millis(100)).await;
         }
         assert_eq!(cluster.nodes[5].handle().topology().map.shard_count(), 1);
-        expect(&cluster, ALL, &all_keys(), &clients, Told::Value(1)).await;
+        expect_reads(&cluster, ALL, &all_keys(), &clients, ReadResult::Value(1)).await;
     });
 }
 
 #[test]
-fn a_node_that_has_missed_two_reshards_brings_the_keys_that_it_alone_has() {
+fn a_node_that_missed_two_reshards_hands_off_the_keys_that_only_it_has() {
     run(async {
         let (mut cluster, clients) = resharded().await;
         cluster.crash(5);
-        cluster.cut_off(4);
+        cluster.isolate(4);
         settle().await;
-        deal_at(&cluster, 0, 1).await;
-        deal_at(&cluster, 0, 2).await;
+        reshard_at(&cluster, 0, 1).await;
+        reshard_at(&cluster, 0, 2).await;
         cluster.network.heal();
         settle().await;
-        expect(&cluster, &ALL[..5], &all_keys(), &clients, Told::Value(1)).await;
+        expect_reads(
+            &cluster,
+            &ALL[..5],
+            &all_keys(),
+            &clients,
+            ReadResult::Value(1),
+        )
+        .await;
     });
 }
 
 #[test]
-fn nodes_that_restart_beyond_a_cut_refuse_what_they_lack_though_a_fast_clock_made_the_map() {
+fn partitioned_restarted_nodes_refuse_keys_they_lack_even_if_a_fast_clock_made_the_map() {
     run(async {
         let (mut cluster, clients) = two_shards().await;
         cluster.clocks[0].jump(50_000);
-        deal_at(&cluster, 0, 3).await;
+        reshard_at(&cluster, 0, 3).await;
         settle().await;
-        cluster.split(&[2, 3]);
+        cluster.partition(&[2, 3]);
         restart_together(&mut cluster, &[2, 3]).await;
-        expect(&cluster, &[2, 3], &all_keys(), &clients, Told::Refused).await;
+        expect_reads(
+            &cluster,
+            &[2, 3],
+            &all_keys(),
+            &clients,
+            ReadResult::Refused,
+        )
+        .await;
         cluster.network.heal();
         settle().await;
-        expect(&cluster, ALL, &all_keys(), &clients, Told::Value(1)).await;
+        expect_reads(&cluster, ALL, &all_keys(), &clients, ReadResult::Value(1)).await;
     });
 }
 
-/// The writer dies at each stage of the reshard, a new keeper is paused meanwhile, and another reshard may follow at once.
+/// The writer crashes at each stage of a reshard while one new owner is paused. A second reshard
+/// may follow at once.
 #[test]
-fn a_write_that_one_survivor_has_reaches_all_new_keepers() {
+fn a_write_that_one_survivor_has_reaches_all_new_owners() {
     for after_ms in [0, 3, 30, 300, 600, 1_000] {
         for next in [None, Some(2)] {
             run(async move {
                 let (mut cluster, _) = with_keys(2).await;
                 let keys = keys_of(&cluster, 0);
-                let gateway = cluster.nodes[1].handle().clone();
-                actix_rt::spawn(async move { gateway.reshard(3).await });
+                let handle = cluster.nodes[1].handle().clone();
+                actix_rt::spawn(async move { handle.reshard(3).await });
                 cluster
                     .network
                     .pause(cluster.addresses[5], Duration::from_secs(3));
                 sleep(Duration::from_millis(after_ms)).await;
-                cluster.part(0, 2);
-                cluster.part(0, 5);
+                cluster.block_link(0, 2);
+                cluster.block_link(0, 5);
                 let writer = [overwrite(&cluster, 0, &keys).await];
                 sleep(Duration::from_millis(20)).await;
                 cluster.crash(0);
                 cluster.restart(0);
                 if let Some(count) = next {
-                    deal_at(&cluster, 1, count).await;
+                    reshard_at(&cluster, 1, count).await;
                 }
                 settle().await;
                 cluster.network.heal();
                 settle().await;
-                expect(&cluster, ALL, &keys, &writer, Told::Value(2)).await;
+                expect_reads(&cluster, ALL, &keys, &writer, ReadResult::Value(2)).await;
             });
         }
     }

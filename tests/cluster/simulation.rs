@@ -1,4 +1,4 @@
-//! Nodes under virtual time, and the clients that talk to them.
+//! A scripted cluster in virtual time, with helpers to send it requests and inject faults.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -17,7 +17,7 @@ use causet::sim::clock::SkewedClock;
 use causet::sim::network::Network;
 use tokio::time::Instant;
 
-/// A single-threaded runtime whose clock moves when nothing else can.
+/// Builds a single-threaded runtime whose clock advances only when all tasks are idle.
 pub(crate) fn paused() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread()
         .enable_time()
@@ -26,19 +26,19 @@ pub(crate) fn paused() -> tokio::runtime::Runtime {
         .unwrap()
 }
 
-/// Runs `story` in one thread under a paused clock that moves when nothing else can.
-pub(crate) fn run<T: 'static>(story: impl Future<Output = T> + 'static) -> T {
-    // By one type for all stories: else the whole runtime would be compiled anew for each.
-    let story: Pin<Box<dyn Future<Output = T>>> = Box::pin(story);
-    actix_rt::System::with_tokio_rt(paused).block_on(story)
+/// Runs `scenario` to completion in virtual time.
+pub(crate) fn run<T: 'static>(scenario: impl Future<Output = T> + 'static) -> T {
+    // Boxing erases the future's type, so the runtime is compiled once instead of once per test.
+    let scenario: Pin<Box<dyn Future<Output = T>>> = Box::pin(scenario);
+    actix_rt::System::with_tokio_rt(paused).block_on(scenario)
 }
 
-/// A cluster on a network of its own.
+/// A cluster on its own simulated network. Nodes are identified by their index.
 pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) addresses: Vec<Address>,
     pub(crate) nodes: Vec<Rc<Node>>,
-    /// What each node is told whenever it starts.
+    /// The settings that each node gets at every start.
     pub(crate) settings: Vec<Settings>,
     pub(crate) clocks: Vec<SkewedClock>,
     seed: u64,
@@ -51,9 +51,9 @@ impl Cluster {
         Self::start_with_shards(size, None, seed)
     }
 
-    /// As [`Cluster::start`], with keys dealt to so many shards.
+    /// Like [`Cluster::start`], with this `SHARD_COUNT`.
     pub(crate) fn start_with_shards(size: u8, shards: Option<usize>, seed: u64) -> Self {
-        let mut cluster = Self::planned(size, seed);
+        let mut cluster = Self::unstarted(size, seed);
         for settings in &mut cluster.settings {
             settings.shard_count = shards;
         }
@@ -63,8 +63,8 @@ impl Cluster {
         cluster
     }
 
-    /// None of its nodes has been started; what they will be told can still be changed.
-    pub(crate) fn planned(size: u8, seed: u64) -> Self {
+    /// Creates a cluster without starting any node, so that a test can change the settings first.
+    pub(crate) fn unstarted(size: u8, seed: u64) -> Self {
         let address = |n: u8| format!("10.10.0.{}:8090", n + 2).parse().unwrap();
         let addresses: Vec<Address> = (0..size).map(address).collect();
         let settings = |address: &Address| Settings::new(*address, addresses.clone());
@@ -81,7 +81,7 @@ impl Cluster {
         }
     }
 
-    /// Starts the first one that has never been started.
+    /// Starts the first node that has never been started.
     pub(crate) fn start_next(&mut self) {
         let node = self.start_node(self.nodes.len());
         self.nodes.push(node);
@@ -103,58 +103,62 @@ impl Cluster {
         node
     }
 
-    /// From now on nothing passes between this node and the others, in both directions.
-    pub(crate) fn cut_off(&self, at: usize) {
-        self.split(&[at]);
+    /// Blocks all links between this node and the others.
+    pub(crate) fn isolate(&self, at: usize) {
+        self.partition(&[at]);
     }
 
-    /// From now on these nodes reach each other alone.
-    pub(crate) fn split(&self, side: &[usize]) {
+    /// Blocks all links between these nodes and the others.
+    pub(crate) fn partition(&self, side: &[usize]) {
         for other in (0..self.addresses.len()).filter(|other| !side.contains(other)) {
             for at in side {
-                self.part(*at, other);
+                self.block_link(*at, other);
             }
         }
     }
 
-    /// From now on nothing passes between these two, in both directions.
-    pub(crate) fn part(&self, one: usize, other: usize) {
+    /// Blocks the link between two nodes in both directions.
+    pub(crate) fn block_link(&self, one: usize, other: usize) {
         let (one, other) = (self.addresses[one], self.addresses[other]);
         self.network.block(one, other);
         self.network.block(other, one);
     }
 
-    /// Ends a node with its memory.
+    /// Kills a node, which loses its memory.
     pub(crate) fn crash(&mut self, at: usize) {
         if let Some(node) = self.network.detach(self.addresses[at]) {
             node.halt();
         }
     }
 
-    /// Starts a node that has crashed, with nothing in its memory.
+    /// Starts a crashed node again, empty.
     pub(crate) fn restart(&mut self, at: usize) {
         self.nodes[at] = self.start_node(at);
     }
 
-    /// Asks a node as HTTP does, for any key: the status, and the client's metadata from now on.
-    pub(crate) async fn ask_for(
+    /// Sends the [`request`] with these arguments to a node, which forwards it if necessary.
+    /// Returns the status and the metadata of the response.
+    pub(crate) async fn send_simple(
         &self,
         at: usize,
         method: KvsMethod,
         key: &str,
-        seen: &str,
+        metadata: &str,
     ) -> (u16, String) {
-        let (status, body) = self.answer(at, request(method, key, seen)).await;
+        let (status, body) = self.send(at, request(method, key, metadata)).await;
         (status, body["causal-metadata"].to_string())
     }
 
-    /// The status and the body of a node's answer.
-    pub(crate) async fn answer(&self, at: usize, request: KvsRequest) -> (u16, serde_json::Value) {
-        let answer = self.nodes[at].router().kvs(request).await;
-        (answer.status, serde_json::from_slice(&answer.body).unwrap())
+    /// Sends a request to a node, and returns the status and the JSON body of the response.
+    pub(crate) async fn send(&self, at: usize, request: KvsRequest) -> (u16, serde_json::Value) {
+        let response = self.nodes[at].router().kvs(request).await;
+        (
+            response.status,
+            serde_json::from_slice(&response.body).unwrap(),
+        )
     }
 
-    /// How many answers of other members, of this kind, the node has got to what it passed on.
+    /// Returns how many requests the node has forwarded with this outcome, from its metrics.
     pub(crate) fn forwards(&self, at: usize, outcome: &str) -> u64 {
         let metrics = self.nodes[at].handle().metrics_text();
         let name = format!("causet_forwards_total{{outcome=\"{outcome}\"}} ");
@@ -162,20 +166,21 @@ impl Cluster {
         counts.next().map_or(0, |count| count.parse().unwrap())
     }
 
-    async fn operate(&self, at: usize, operation: Operation, seen: &Metadata) -> ClientOutcome {
-        let gateway = self.nodes[at].handle().clone();
-        let answer = gateway.client(operation, seen.clone(), None).await;
-        answer.expect("the node runs").outcome
+    async fn execute(&self, at: usize, operation: Operation, metadata: &Metadata) -> ClientOutcome {
+        let handle = self.nodes[at].handle().clone();
+        let response = handle.client(operation, metadata.clone(), None).await;
+        response.expect("the node runs").outcome
     }
 
-    /// Writes, as soon as the node takes it, and notes it in `seen`.
-    pub(crate) async fn put(&self, at: usize, key: &str, value: &str, seen: &mut Metadata) {
+    /// Writes a key at this node without forwarding, retrying while the node refuses. Adds the
+    /// write to `metadata`.
+    pub(crate) async fn put(&self, at: usize, key: &str, value: &str, metadata: &mut Metadata) {
         let value = Value::new(&format!("{value:?}")).unwrap();
         let operation = Operation::Write(ClientWrite::put(Key::new(key).unwrap(), value));
         loop {
-            match self.operate(at, operation.clone(), seen).await {
-                ClientOutcome::Created(made) | ClientOutcome::Replaced(made) => {
-                    return seen.observe(&made);
+            match self.execute(at, operation.clone(), metadata).await {
+                ClientOutcome::Created(version) | ClientOutcome::Replaced(version) => {
+                    return metadata.observe(&version);
                 }
                 ClientOutcome::Refused(_) => tokio::time::sleep(Duration::from_millis(10)).await,
                 other => panic!("{other:?}"),
@@ -183,18 +188,19 @@ impl Cluster {
         }
     }
 
-    /// What a GET gives: the value, `None` if absent, or the refusal.
+    /// Reads a key at this node without forwarding. Returns the value, `None` if the key is absent,
+    /// or the refusal.
     pub(crate) async fn get(
         &self,
         at: usize,
         key: &str,
-        seen: &mut Metadata,
+        metadata: &mut Metadata,
     ) -> Result<Option<String>, causet::messages::causality::ClientRefusal> {
         let key = Key::new(key).unwrap();
-        match self.operate(at, Operation::Get { key }, seen).await {
+        match self.execute(at, Operation::Get { key }, metadata).await {
             ClientOutcome::Found(found) => {
-                seen.observe(&found);
-                let value = found.content.value().expect("it is found");
+                metadata.observe(&found);
+                let value = found.content.value().expect("a found version has a value");
                 Ok(Some(serde_json::from_str(value.json()).unwrap()))
             }
             ClientOutcome::Absent(_) => Ok(None),
@@ -211,8 +217,8 @@ impl Cluster {
         self.nodes[at].handle().digest().await.unwrap()
     }
 
-    /// Whether all nodes have the same winners and the same clock.
-    pub(crate) async fn agrees(&self) -> bool {
+    /// True if all nodes have the same digest summary, and so the same current versions.
+    pub(crate) async fn has_converged(&self) -> bool {
         let first = self.digest(0).await;
         for at in 1..self.nodes.len() {
             let other = self.digest(at).await;
@@ -223,7 +229,7 @@ impl Cluster {
         true
     }
 
-    /// Whether every node sees every node.
+    /// True if every node has every node in its view.
     pub(crate) async fn views_are_full(&self) -> bool {
         for at in 0..self.nodes.len() {
             if self.view(at).await != self.addresses {
@@ -234,24 +240,24 @@ impl Cluster {
     }
 }
 
-/// What a client asks for; a PUT writes 1.
-pub(crate) fn request(method: KvsMethod, key: &str, seen: &str) -> KvsRequest {
+/// Builds a client request. A PUT writes the value 1.
+pub(crate) fn request(method: KvsMethod, key: &str, metadata: &str) -> KvsRequest {
     let value = (method == KvsMethod::Put).then_some("1");
-    request_with(method, key, value, seen)
+    request_with(method, key, value, metadata)
 }
 
-/// As [`request`], with this value.
+/// Like [`request`], with this JSON text as the value.
 pub(crate) fn request_with(
     method: KvsMethod,
     key: &str,
     value: Option<&str>,
-    seen: &str,
+    metadata: &str,
 ) -> KvsRequest {
     let value = value.map_or_else(String::new, |value| format!(r#""value":{value},"#));
     KvsRequest {
         method,
         key: Key::new(key).unwrap(),
-        body: format!(r#"{{{value}"causal-metadata":{seen}}}"#).into(),
+        body: format!(r#"{{{value}"causal-metadata":{metadata}}}"#).into(),
         metadata: Vec::new(),
         wait_ms: None,
         replicas: 1,
@@ -259,18 +265,22 @@ pub(crate) fn request_with(
     }
 }
 
-/// Milliseconds of virtual time until `holds`.
+/// Polls `holds` until it is true, and returns the elapsed milliseconds of virtual time.
 ///
 /// # Panics
-/// After `at_most` of them.
-pub(crate) async fn until(at_most: u64, what: &str, mut holds: impl AsyncFnMut() -> bool) -> u64 {
-    let began = Instant::now();
+/// If `holds` is still false after `timeout_ms`.
+pub(crate) async fn until(
+    timeout_ms: u64,
+    what: &str,
+    mut holds: impl AsyncFnMut() -> bool,
+) -> u64 {
+    let started = Instant::now();
     loop {
-        let took = u64::try_from(began.elapsed().as_millis()).unwrap();
+        let took = u64::try_from(started.elapsed().as_millis()).unwrap();
         if holds().await {
             return took;
         }
-        assert!(took < at_most, "{what}: not within {at_most} ms");
+        assert!(took < timeout_ms, "{what}: not within {timeout_ms} ms");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

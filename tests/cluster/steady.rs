@@ -1,10 +1,11 @@
-//! Long steady work with nodes that lose their memory: nothing gathers. `examples/steady.rs` does the same for a month.
+//! Under a long, steady load with restarts, a node's state does not grow. `examples/steady.rs` runs
+//! the same check for a simulated month.
 
 use causet::sim::steady::{SteadyPlan, SteadyReport, grown, run};
 
 use crate::simulation::paused;
 
-const COURSE: SteadyPlan = SteadyPlan {
+const BASE_PLAN: SteadyPlan = SteadyPlan {
     nodes: 3,
     seed: 5,
     clients: 4,
@@ -16,51 +17,52 @@ const COURSE: SteadyPlan = SteadyPlan {
     idle_week: false,
 };
 
-/// Runs it, and checks that what is to leave no trace has happened.
-fn outcome_of(course: &SteadyPlan) -> SteadyReport {
-    let outcome = run(course, paused, || None, |_| {});
+/// Runs the scenario, and checks that it had enough deletes, repairs and collected tombstones to be
+/// meaningful.
+fn run_checked(plan: &SteadyPlan) -> SteadyReport {
+    let report = run(plan, paused, || None, |_| {});
     assert!(
-        outcome.violations.is_empty(),
-        "{course:?}: {:#?}",
-        outcome.violations
+        report.violations.is_empty(),
+        "{plan:?}: {:#?}",
+        report.violations
     );
-    let restarts = u64::from(*course.measure_after.last().unwrap());
+    let restarts = u64::from(*plan.measure_after.last().unwrap());
     for (name, at_least) in [
         ("tombstones_collected", restarts),
         ("repairs result=\"ok\"", restarts),
         ("deletes", restarts),
     ] {
-        let count = outcome.counts.get(name).copied().unwrap_or(0);
+        let count = report.counts.get(name).copied().unwrap_or(0);
         assert!(count >= at_least, "{name}: {count} of {at_least}");
     }
-    outcome
+    report
 }
 
-fn assert_nothing_grows(outcome: &SteadyReport) {
-    let first = &outcome.measurements[0];
-    for later in &outcome.measurements[1..] {
+fn assert_nothing_grows(report: &SteadyReport) {
+    let first = &report.measurements[0];
+    for later in &report.measurements[1..] {
         let names = grown(first, later);
         assert_eq!(names, [""; 0], "{first:#?} {later:#?}");
     }
 }
 
 #[test]
-fn hours_of_writes_and_deletes_with_restarts_leave_nothing_behind() {
-    let course = SteadyPlan {
+fn hours_of_writes_deletes_and_restarts_do_not_grow_the_state() {
+    let plan = SteadyPlan {
         keys_each: 40,
         restart_every_ms: 4 * 60_000,
         down_ms: 30_000,
         measure_after: vec![6, 12, 18, 24],
-        ..COURSE
+        ..BASE_PLAN
     };
-    assert_nothing_grows(&outcome_of(&course));
+    assert_nothing_grows(&run_checked(&plan));
 }
 
 #[test]
-fn a_hundred_restarts_leave_as_little_behind_as_ten() {
-    let course = SteadyPlan {
+fn the_state_is_no_larger_after_a_hundred_restarts_than_after_ten() {
+    let plan = SteadyPlan {
         measure_after: vec![10, 100],
-        ..COURSE
+        ..BASE_PLAN
     };
-    assert_nothing_grows(&outcome_of(&course));
+    assert_nothing_grows(&run_checked(&plan));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use causet::core::wire::KvsMethod;
 use tokio::time::sleep;
 
-use crate::keys::{Told, all_keys, expect, overwrite, settle, with_keys_at};
+use crate::keys::{ReadResult, all_keys, expect_reads, overwrite, settle, with_keys_on};
 use crate::simulation::{Cluster, request_with, run};
 
 const DAY_MS: i64 = 86_400_000;
@@ -15,14 +15,14 @@ const ALL: &[usize] = &[0, 1, 2];
 async fn put_for(cluster: &Cluster, at: usize, key: &str, seconds: u64) -> String {
     let value = format!(r#"1,"ttl":{seconds}"#);
     let put = request_with(KvsMethod::Put, key, Some(&value), "null");
-    let (status, body) = cluster.answer(at, put).await;
+    let (status, body) = cluster.send(at, put).await;
     assert!(matches!(status, 200 | 201), "{body}");
     body["causal-metadata"].to_string()
 }
 
-/// Three replicas whose keys have an hour to live.
+/// Returns three replicas whose keys expire in an hour.
 async fn with_expiring_keys() -> Cluster {
-    let (cluster, _) = with_keys_at(3, None).await;
+    let (cluster, _) = with_keys_on(3, None).await;
     for key in all_keys() {
         put_for(&cluster, 0, &key, 3_600).await;
     }
@@ -37,16 +37,16 @@ fn overruled_seconds(cluster: &Cluster, at: usize) -> i64 {
     sample.unwrap().parse().unwrap()
 }
 
-/// The old keys are there for these clients, and a new key lives as long as its TTL says.
+/// Asserts that these clients can read the old keys, and that a new key expires after its TTL.
 async fn expect_right_expiry(cluster: &Cluster, clients: &[String]) {
-    expect(cluster, ALL, &all_keys(), clients, Told::Value(1)).await;
+    expect_reads(cluster, ALL, &all_keys(), clients, ReadResult::Value(1)).await;
     let brief = ["brief".to_owned()];
     for &at in ALL {
         let writer = [put_for(cluster, at, &brief[0], 5).await];
         sleep(Duration::from_secs(4)).await;
-        expect(cluster, ALL, &brief, &writer, Told::Value(1)).await;
+        expect_reads(cluster, ALL, &brief, &writer, ReadResult::Value(1)).await;
         sleep(Duration::from_secs(2)).await;
-        expect(cluster, ALL, &brief, &writer, Told::Absent).await;
+        expect_reads(cluster, ALL, &brief, &writer, ReadResult::Absent).await;
     }
 }
 
@@ -96,7 +96,7 @@ fn a_node_that_starts_with_a_wrong_clock_is_overruled() {
 fn an_isolated_node_with_a_wrong_clock_removes_no_value_and_hides_none_elsewhere() {
     run(async {
         let cluster = with_expiring_keys().await;
-        cluster.cut_off(2);
+        cluster.isolate(2);
         settle().await;
         cluster.clocks[2].jump(DAY_MS);
         let clients = write_at(&cluster, 2).await;

@@ -1,25 +1,26 @@
-//! Accidents after which data returns: disks, snapshots and forgotten nodes. Also wrong clocks.
+//! Accidents after which old data returns, from a disk, a snapshot or a forgotten node. Also wrong
+//! clocks.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::draft::PlanBuilder;
+use super::builder::PlanBuilder;
 use super::{Fault, FaultKind, Plan};
 
-/// Adds one to three accidents to a plan with disks. They are drawn from a source of their own, so
-/// the rest of the plan stays the same.
+/// Adds one to three accidents to a plan with disks. They use a separate random generator, so the
+/// rest of the plan stays the same.
 pub(super) fn with_accidents(plan: Plan) -> Plan {
-    let mut draft = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(plan.seed ^ 0xACC1), plan);
+    let mut builder = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(plan.seed ^ 0xACC1), plan);
     let mut kinds = FaultKind::ACCIDENTS.to_vec();
-    kinds.shuffle(&mut draft.rng);
-    kinds.truncate(draft.rng.random_range(1..=3));
+    kinds.shuffle(&mut builder.rng);
+    kinds.truncate(builder.rng.random_range(1..=3));
     for kind in kinds {
-        draft.plan.kinds.insert(kind);
-        draft.add_accident(kind);
+        builder.plan.kinds.insert(kind);
+        builder.add_accident(kind);
     }
-    draft.sort();
-    draft.plan
+    builder.sort();
+    builder.plan
 }
 
 impl PlanBuilder {
@@ -54,10 +55,10 @@ impl PlanBuilder {
         &mut self,
         nodes: &[usize],
         (at, every_ms): (u64, u64),
-        how: fn(usize) -> Fault,
+        fault: fn(usize) -> Fault,
     ) {
         for (turn, node) in (0..).zip(nodes) {
-            self.schedule(at + turn * every_ms, how(*node));
+            self.schedule(at + turn * every_ms, fault(*node));
             let down_ms = self.rng.random_range(50..400);
             self.schedule(at + turn * every_ms + down_ms, Fault::Start(*node));
         }
@@ -80,7 +81,7 @@ impl PlanBuilder {
         self.restart_each(&nodes, (end, every_ms), Fault::Restore);
     }
 
-    /// All owners of a shard are off and are forgotten. Without shards, all nodes but one are.
+    /// All owners of a shard crash and are forgotten. Without shards, all nodes but one do.
     fn add_forgotten_shard(&mut self, at: u64, end: u64) {
         let owners: Vec<usize> = match &self.plan.cluster.shards {
             Some(shards) => {
@@ -146,7 +147,7 @@ impl PlanBuilder {
         self.schedule(end, Fault::Heal);
     }
 
-    /// An operator has one of `deciders` forget all `targets`, and later adds them again.
+    /// Makes one of `deciders` forget all `targets` at time `at`, and add them again at `end`.
     fn forget_all(&mut self, deciders: &[usize], targets: &[usize], (at, end): (u64, u64)) {
         let decider = deciders[self.rng.random_range(0..deciders.len())];
         for target in targets {

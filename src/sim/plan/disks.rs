@@ -1,12 +1,13 @@
-//! Plans for nodes that keep what they have: disks fill up, and whole machines lose their power, one by one or all at once.
+//! Adds disks to a plan, together with full disks, power cuts and cluster-wide blackouts.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::draft::PlanBuilder;
+use super::builder::PlanBuilder;
 use super::{DiskState, Durability, Fault, FaultKind, Plan};
 
-/// The same plan for nodes with disks. Some of the crashes become power cuts; drawn from a source of its own: all the rest stays as it is.
+/// Gives the nodes disks, turns about half of the crashes into power cuts, and may add blackouts
+/// and a full disk. Uses a separate random generator, so the rest of the plan stays the same.
 pub(super) fn on_disks(mut plan: Plan) -> Plan {
     let mut rng = ChaCha8Rng::seed_from_u64(plan.seed ^ 0xD15C);
     let always = rng.random_bool(0.5);
@@ -24,15 +25,15 @@ pub(super) fn on_disks(mut plan: Plan) -> Plan {
         }
     }
     let blackouts = rng.random_range(0..3);
-    let mut draft = PlanBuilder::extending(rng, plan);
+    let mut builder = PlanBuilder::extending(rng, plan);
     for _ in 0..blackouts {
-        draft.add_blackout();
+        builder.add_blackout();
     }
-    if draft.rng.random_bool(0.5) {
-        draft.add_full_disk();
+    if builder.rng.random_bool(0.5) {
+        builder.add_full_disk();
     }
-    draft.sort();
-    draft.plan
+    builder.sort();
+    builder.plan
 }
 
 impl PlanBuilder {
@@ -56,8 +57,8 @@ impl PlanBuilder {
         let at = self.random_start_ms(10_000);
         for node in 0..usize::from(self.plan.cluster.nodes) {
             let later = at + self.rng.random_range(0..20);
-            let cut = self.rng.random_bool(0.5);
-            let end = if cut {
+            let power_cut = self.rng.random_bool(0.5);
+            let end = if power_cut {
                 Fault::PowerCut(node)
             } else {
                 Fault::Crash(node)

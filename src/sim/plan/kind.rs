@@ -2,80 +2,82 @@
 
 use serde::Serialize;
 
-/// What kind of fault; the names in reports.
+/// A kind of fault that a plan can contain. Reports print the variant names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum FaultKind {
     /// Messages are lost.
     Loss,
     /// Messages arrive twice.
     Duplication,
-    /// Messages take long, and are overtaken.
+    /// Some messages are delayed so much that later ones overtake them.
     Reordering,
-    /// Nothing passes one way between two nodes.
+    /// Messages between two nodes are dropped in one direction.
     OneWayPartition,
-    /// Nothing passes between two or three groups of nodes.
+    /// The nodes are split into two or three groups that cannot reach each other.
     Partition,
-    /// A link is cut and mended again and again.
+    /// A link fails and recovers repeatedly.
     Flapping,
-    /// A node loses its memory and starts again, at once or late.
+    /// A node crashes and restarts, at once or after some seconds.
     Crash,
-    /// Several nodes are down at the same time.
+    /// Two nodes crash within two seconds of each other.
     OverlappingCrashes,
-    /// Nothing moves at a node for seconds.
+    /// A node's messages and requests are held back for seconds.
     Pause,
-    /// A node answers slowly.
+    /// All messages from and to one node are delayed.
     SlowNode,
-    /// Wall clocks are off.
+    /// The wall clocks differ by up to 20 s from virtual time.
     Skew,
     /// A wall clock jumps, forward or back.
     ClockJump,
-    /// Many requests at once at one node, whose queues are small.
+    /// One node gets many requests at once, and all queues are small.
     Burst,
-    /// An operator takes nodes out of the view and back in.
+    /// An operator removes a node from the view and adds it again.
     Operator,
-    /// A node is stopped in order and starts again.
+    /// A node stops gracefully and starts again.
     GracefulStop,
     /// Some nodes start late.
     LateStart,
-    /// A join is cut in the middle.
+    /// A link fails in the middle of a repair.
     InterruptedRepair,
-    /// A third replica holds the only copy of a write whose maker is gone.
+    /// A writer crashes before an isolated replica has its writes, so a third replica must relay
+    /// them.
     LastCopy,
-    /// An operator has a node forgotten, which may be up, down or cut off.
+    /// An operator forgets a node, which may be up, down or isolated.
     Forget,
-    /// Nodes that are down or cut off for some seconds are forgotten by the others.
+    /// A node is down or isolated for so long that the others forget it.
     LongAbsence,
-    /// A node that is cut off restarts with its wall clock set back, and serves alone.
+    /// An isolated node restarts with its wall clock set back, and serves requests alone.
     IsolatedRestart,
-    /// A node restarts again and again.
+    /// One node restarts many times in a row.
     ManyRestarts,
-    /// Many deletes.
+    /// Clients delete many keys within a few seconds.
     Deletes,
-    /// So many deletes while a node is down or cut off that it is forgotten for room.
+    /// So many keys are deleted while a node is down or isolated that the others forget it in order
+    /// to collect tombstones.
     TombstonesMax,
-    /// Nothing passes between the members of a shard, or between some of them.
+    /// Some owners of a shard cannot reach its other owners.
     PartitionWithinShard,
-    /// Nothing passes between two shards.
+    /// The owners of one shard cannot reach the owners of another.
     PartitionBetweenShards,
-    /// All members of a shard are down, with their memory lost, or cut off from all others.
+    /// All owners of a shard crash, or are partitioned from the other nodes.
     ShardOutage,
-    /// A node is told another number of shards than the others, and restarts with it.
+    /// One node has a different `SHARD_COUNT` than the others, and restarts with it.
     WrongShardCount,
-    /// Nodes that keep no shard are added to some while all else goes on, several at once.
+    /// One or two nodes without a shard are added to shards during other activity.
     AddMember,
-    /// Shards are dealt anew, to more, fewer or as many, twice at once or on two sides of a cut.
+    /// The cluster is resharded to any shard count, possibly twice at once or during a partition.
     Reshard,
-    /// A machine loses its power, and what was not synced.
+    /// A machine loses power, and with it unsynced data.
     PowerCut,
     /// All nodes are down at once.
     Blackout,
-    /// A disk is nearly full for a while; then it gets room, or fails and ends its node.
+    /// A disk is nearly full for a while; then it recovers, or it fails and its node crashes.
     FullDisk,
     /// One node or all start without their disks, which return later.
     EmptyStart,
     /// One node or all are restored from old snapshots.
     OldSnapshot,
-    /// All owners of a shard are off, are forgotten, and return with their disks.
+    /// All owners of a shard go down, are forgotten, and return with their disks.
     ForgottenShard,
     /// The two sides of a partition forget each other, and both take writes.
     MutualForgetting,
@@ -86,7 +88,7 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// All that every plan is made of.
+    /// The kinds from which every plan draws four to seven.
     pub const BASE: [Self; 18] = [
         Self::Loss,
         Self::Duplication,
@@ -108,7 +110,7 @@ impl FaultKind {
         Self::LastCopy,
     ];
 
-    /// Those about the life and end of origins; where they are asked for, they come on top of the others.
+    /// The kinds that stress restarts, forgetting and tombstone collection; added on request.
     pub const LIFECYCLE: [Self; 6] = [
         Self::Forget,
         Self::LongAbsence,
@@ -118,7 +120,7 @@ impl FaultKind {
         Self::TombstonesMax,
     ];
 
-    /// Those about shards; every plan with shards has some of them on top of the others.
+    /// The kinds that involve shards. Every sharded plan adds one to three of them.
     pub const SHARDING: [Self; 5] = [
         Self::PartitionWithinShard,
         Self::PartitionBetweenShards,
@@ -127,10 +129,10 @@ impl FaultKind {
         Self::AddMember,
     ];
 
-    /// Those about disks; all plans with disks have the first one.
+    /// The kinds that involve disks. Every plan with disks has the first one.
     pub const DISK: [Self; 3] = [Self::PowerCut, Self::Blackout, Self::FullDisk];
 
-    /// Accidents; they need disks.
+    /// The kinds after which old data returns, plus a wrong clock. They require disks.
     pub const ACCIDENTS: [Self; 6] = [
         Self::EmptyStart,
         Self::OldSnapshot,

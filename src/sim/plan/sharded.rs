@@ -1,55 +1,57 @@
-//! Plans for clusters with shards: the faults of all plans, and some that are about shards.
+//! Plans for sharded clusters: the base faults, plus faults that involve shards.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use super::draft::PlanBuilder;
+use super::builder::PlanBuilder;
 use super::{ClusterConfig, Fault, FaultKind, Plan, ShardLayout};
 
-/// The plan of a seed.
+/// Generates the plan for a sharded cluster.
 pub(super) fn plan(seed: u64) -> Plan {
     let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x5AAD);
-    let shape = random_cluster(&mut rng);
-    let mut draft = PlanBuilder::with_cluster(rng, seed, shape);
-    draft.add_base_faults();
+    let cluster = random_cluster(&mut rng);
+    let mut builder = PlanBuilder::with_cluster(rng, seed, cluster);
+    builder.add_base_faults();
     let mut kinds = FaultKind::SHARDING.to_vec();
-    kinds.shuffle(&mut draft.rng);
-    kinds.truncate(draft.rng.random_range(1..=3));
+    kinds.shuffle(&mut builder.rng);
+    kinds.truncate(builder.rng.random_range(1..=3));
     for kind in kinds {
-        draft.add(kind);
+        builder.add(kind);
     }
-    draft.add_requests();
-    draft.plan
+    builder.add_requests();
+    builder.plan
 }
 
-/// The same with shards that are dealt anew, drawn from a source of its own: all the rest of a seed's plan is what it is without that.
+/// Generates the sharded plan and adds reshards. Uses a separate random generator, so the rest of
+/// the plan stays the same.
 pub(super) fn plan_with_reshards(seed: u64) -> Plan {
     let rng = ChaCha8Rng::seed_from_u64(seed ^ 0x0DEA1);
-    let mut draft = PlanBuilder::extending(rng, plan(seed));
-    draft.add(FaultKind::Reshard);
-    draft.sort();
-    draft.plan
+    let mut builder = PlanBuilder::extending(rng, plan(seed));
+    builder.add(FaultKind::Reshard);
+    builder.sort();
+    builder.plan
 }
 
-/// The same with faults about the life and end of origins on top, forgetting among them.
+/// Generates the plan with reshards and adds lifecycle faults.
 pub(super) fn plan_with_reshards_and_lifecycle_faults(seed: u64) -> Plan {
     let plan = plan_with_reshards(seed);
-    let mut draft = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(seed), plan);
-    draft.add_lifecycle_faults();
-    draft.sort();
-    draft.plan
+    let mut builder = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(seed), plan);
+    builder.add_lifecycle_faults();
+    builder.sort();
+    builder.plan
 }
 
-/// Four to nine nodes, of which up to two keep no shard, as far as the others are enough.
+/// Returns a cluster of four to nine nodes. Up to two of them own no shard, provided that at least
+/// four do.
 fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
     let nodes: u8 = rng.random_range(4..=9);
     let others = *[0, 1, 1, 2].choose(rng).unwrap_or(&0);
     let others = others.min(nodes - 4);
     let count = rng.random_range(2..=((nodes - others) / 2).min(4));
-    let mut told = vec![Some(count); usize::from(nodes - others)];
-    told.extend((0..others).map(|_| None));
-    told.shuffle(rng);
+    let mut counts = vec![Some(count); usize::from(nodes - others)];
+    counts.extend((0..others).map(|_| None));
+    counts.shuffle(rng);
     ClusterConfig {
         nodes,
         starts_ms: (0..nodes).map(|_| rng.random_range(0..100)).collect(),
@@ -59,14 +61,15 @@ fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
         tombstones_max: None,
         shards: Some(ShardLayout {
             count,
-            configured_counts: told,
+            configured_counts: counts,
         }),
         disks: None,
     }
 }
 
 impl PlanBuilder {
-    /// Adds one of [`Kind::OF_SHARDS`], once; nothing where there are no shards.
+    /// Adds one fault of [`FaultKind::SHARDING`], or a reshard. Does nothing in an unsharded
+    /// cluster.
     pub(super) fn add_shard_fault(&mut self, kind: FaultKind) {
         let Some(shards) = self.plan.cluster.shards.clone() else {
             return;
@@ -95,14 +98,14 @@ impl PlanBuilder {
         }
     }
 
-    /// Nothing passes between these and those, or in one direction alone.
+    /// Blocks the links from `some` to `others` between `at` and `end`, usually in both directions.
     fn block_links(&mut self, some: &[usize], others: &[usize], at: u64, end: u64) {
-        let back = self.rng.random_bool(0.7);
+        let both_ways = self.rng.random_bool(0.7);
         for one in some {
             for other in others {
                 self.schedule(at, Fault::BlockLink(*one, *other));
                 self.schedule(end, Fault::UnblockLink(*one, *other));
-                if back {
+                if both_ways {
                     self.schedule(at, Fault::BlockLink(*other, *one));
                     self.schedule(end, Fault::UnblockLink(*other, *one));
                 }
@@ -125,13 +128,15 @@ impl PlanBuilder {
         }
     }
 
-    /// One node is told a wrong number; two of them would be a cluster of their own. It restarts with it, and is asked for something before
-    /// it can have heard of the others' map.
+    /// Gives one node a wrong shard count, restarts it, and sends it requests before it can learn
+    /// the others' shard map. Only one node gets it, because two would form a cluster of their own.
     fn add_wrong_count(&mut self, shards: &ShardLayout) {
         let owners: Vec<usize> = shards.owners().collect();
         let is_wrong = |at: &&usize| shards.configured_counts[**at] != Some(shards.count);
-        let known = owners.iter().find(is_wrong);
-        let node = known.or_else(|| owners.choose(&mut self.rng)).copied();
+        let misconfigured = owners.iter().find(is_wrong);
+        let node = misconfigured
+            .or_else(|| owners.choose(&mut self.rng))
+            .copied();
         let (Some(node), Some(wrong)) = (node, shards.wrong_count()) else {
             return;
         };
@@ -149,20 +154,21 @@ impl PlanBuilder {
         }
     }
 
-    /// One that keeps no shard, or a second one at the same time, perhaps while some cannot reach each other, or it is about to restart.
+    /// Adds one or two nodes without a shard to shards, possibly during a partition or just before
+    /// they crash.
     fn add_shard_members(&mut self, shards: &ShardLayout, at: u64) {
-        let keeps_none = |at: &usize| shards.configured_counts[*at].is_none();
+        let owns_no_shard = |at: &usize| shards.configured_counts[*at].is_none();
         let mut newcomers: Vec<usize> = (0..shards.configured_counts.len())
-            .filter(keeps_none)
+            .filter(owns_no_shard)
             .collect();
         newcomers.shuffle(&mut self.rng);
         newcomers.truncate(self.rng.random_range(1..=2));
         self.add_concurrent_faults(at);
         for newcomer in newcomers {
-            let asked = self.random_node();
+            let via = self.random_node();
             let shard = newcomer % usize::from(shards.count);
             let later = at + self.rng.random_range(0..100);
-            self.schedule(later, Fault::AddMember(asked, newcomer, shard));
+            self.schedule(later, Fault::AddMember(via, newcomer, shard));
             if self.rng.random_bool(0.3) {
                 let later = later + self.rng.random_range(0..1_000);
                 self.crash_at(newcomer, later);
@@ -170,25 +176,26 @@ impl PlanBuilder {
         }
     }
 
-    /// Once or twice at the same time, to any number of shards that there are nodes for.
+    /// Adds one reshard, or two concurrent ones, to any shard count for which the cluster has
+    /// enough nodes.
     fn add_reshard(&mut self, at: u64, end: u64) {
         self.add_concurrent_faults(at);
-        let most = usize::from(self.plan.cluster.nodes / 2);
+        let count_max = usize::from(self.plan.cluster.nodes / 2);
         for _ in 0..self.rng.random_range(1..=2) {
-            let asked = self.random_node();
-            let shards = self.rng.random_range(1..=most);
+            let via = self.random_node();
+            let shards = self.rng.random_range(1..=count_max);
             let later = at + self.rng.random_range(0..300);
-            self.schedule(later, Fault::Reshard(asked, shards));
+            self.schedule(later, Fault::Reshard(via, shards));
         }
         if self.rng.random_bool(0.3) {
-            // Who was away comes back when all is over.
+            // One node is down from before the reshard until `end`.
             let away = self.random_node();
             self.schedule(at.saturating_sub(500), Fault::Crash(away));
             self.schedule(end, Fault::Start(away));
         }
     }
 
-    /// What may go on while shards change: some cannot reach others, or somebody loses his memory.
+    /// May add a partition and a crash around the time `at` of a shard map change.
     fn add_concurrent_faults(&mut self, at: u64) {
         if self.rng.random_bool(0.3) {
             self.partition_randomly(at.saturating_sub(300));
@@ -214,13 +221,13 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_always_means_the_same_and_another_seed_something_else() {
+    fn the_same_seed_gives_the_same_plan_and_another_seed_a_different_one() {
         assert_eq!(Plan::with_shards(7), Plan::with_shards(7));
         assert_ne!(Plan::with_shards(7), Plan::with_shards(8));
     }
 
     #[test]
-    fn every_shard_has_two_nodes_at_least_and_all_there_is_about_shards_comes_up() {
+    fn every_shard_has_at_least_two_nodes_and_all_shard_fault_kinds_occur() {
         let (mut kinds, mut without, mut wrong) = (BTreeSet::new(), 0, 0);
         for seed in 0..100 {
             let plan = Plan::with_shards(seed);
@@ -228,8 +235,9 @@ mod tests {
             assert!((4..=9).contains(&plan.cluster.nodes) && (2..=4).contains(&shards.count));
             assert!((0..shards.count).all(|shard| shards.members(shard).count() >= 2));
             without += usize::from(shards.configured_counts.contains(&None));
-            let misled = |told: &Option<u8>| told.is_some_and(|told| told != shards.count);
-            wrong += usize::from(shards.configured_counts.iter().any(misled));
+            let is_wrong =
+                |counts: &Option<u8>| counts.is_some_and(|counts| counts != shards.count);
+            wrong += usize::from(shards.configured_counts.iter().any(is_wrong));
             kinds.extend(plan.kinds.clone());
         }
         assert!(FaultKind::SHARDING.iter().all(|kind| kinds.contains(kind)));
@@ -237,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn reshards_come_on_top_of_a_plan_that_is_what_it_is_without_them() {
+    fn adding_reshards_leaves_the_rest_of_the_plan_unchanged() {
         for seed in 0..20 {
             let (plain, with) = (Plan::with_shards(seed), Plan::with_reshards(seed));
             assert_eq!(
@@ -245,8 +253,8 @@ mod tests {
                 (&plain.cluster, &plain.operations)
             );
             assert!(plain.faults.iter().all(|fault| with.faults.contains(fault)));
-            let deals = |f: &Timed<Fault>| matches!(f.event, Fault::Reshard(..));
-            assert!(with.faults.iter().any(deals) && !plain.faults.iter().any(deals));
+            let is_reshard = |f: &Timed<Fault>| matches!(f.event, Fault::Reshard(..));
+            assert!(with.faults.iter().any(is_reshard) && !plain.faults.iter().any(is_reshard));
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Judges what came of a run, once all is as one.
+//! The final checks of a run, made after the cluster has converged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::clients::{AcknowledgedWrite, ClientResponse, key_name};
 use super::super::plan::{Durability, Fault, Timed};
-use super::super::rest;
+use super::super::propagation;
 use super::super::samples::{counter_name, parse_samples};
 use super::{Run, RunReport};
 use crate::checker::{self, Absence, Action, FinalState, Held, History, OperationId, Outcome};
@@ -14,10 +14,10 @@ use crate::core::id::writer::WriteId;
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::{KvsMethod, KvsRequest};
 
-/// So many of all metadata that was handed out every node is asked with in the end.
+/// The most metadata values from past responses that are replayed at the end of a run.
 const METADATA_SAMPLES: usize = 100;
 
-/// Who has not heard of a write for so long after it was answered is cut off.
+/// An acknowledged write is assumed to reach all connected replicas within this many milliseconds.
 const PROPAGATION_MS: u64 = 1_000;
 /// A clock that jumps by this much is beyond the allowed drift.
 const WRONG_CLOCK_MS: i64 = 60_000;
@@ -31,17 +31,17 @@ impl Run {
         }
         self.check_copies().await;
         let final_states = self.final_states().await;
-        let answers: Vec<_> = self.clients.borrow().violations().collect();
-        self.violations.extend(answers);
-        let winners = self.current_versions(&final_states);
+        let of_responses: Vec<_> = self.clients.borrow().violations().collect();
+        self.violations.extend(of_responses);
+        let current = self.current_versions(&final_states);
         self.judge_disks();
         let out_of_reach = self.out_of_reach();
         let undone = self.undone(&out_of_reach, &final_states);
-        self.judge_losses(&winners, &undone);
+        self.judge_losses(&current, &undone);
         self.judge_digests();
-        self.judge_loss_reports(&winners).await;
-        let at_rest = rest::judge(&self.cluster).await;
-        self.violations.extend(at_rest);
+        self.judge_loss_reports(&current).await;
+        let of_propagation = propagation::judge(&self.cluster).await;
+        self.violations.extend(of_propagation);
         let history = History {
             forgiven: out_of_reach.union(&undone).copied().collect(),
             operations: self.clients.borrow().operations().to_vec(),
@@ -60,7 +60,7 @@ impl Run {
         }
     }
 
-    /// What every node answers to somebody who has seen all that all clients have.
+    /// Reads every key at every node with the merged latest metadata of all clients.
     async fn final_states(&mut self) -> Vec<FinalState> {
         let keys: BTreeSet<u32> = self.plan.operations.iter().map(|o| o.event.key).collect();
         let newest = self.clients.borrow().newest();
@@ -68,8 +68,8 @@ impl Run {
         for node in 0..self.cluster.addresses.len() {
             let mut held = BTreeMap::new();
             for key in keys.iter().map(|key| key_name(*key)) {
-                if let Some(told) = self.read(node, &key, &newest).await {
-                    let value = told.value().map(str::to_owned);
+                if let Some(response) = self.read(node, &key, &newest).await {
+                    let value = response.value().map(str::to_owned);
                     let value = value.map_or(Held::Absent(Absence::Unnamed), Held::Value);
                     held.insert(key, value);
                 }
@@ -80,14 +80,15 @@ impl Run {
         states
     }
 
-    /// Every node must answer now, whatever was ever handed out.
+    /// Reads a key at a node. A refusal is a violation, because a converged cluster must satisfy
+    /// any metadata that it has ever returned.
     async fn read(
         &mut self,
         node: usize,
         key: &str,
         metadata: &Metadata,
     ) -> Option<ClientResponse> {
-        let forwarder = self.network.router(self.cluster.addresses[node])?;
+        let router = self.network.router(self.cluster.addresses[node])?;
         let json = metadata.to_json();
         let request = KvsRequest {
             method: KvsMethod::Get,
@@ -98,18 +99,19 @@ impl Run {
             replicas: 1,
             replicas_wait_ms: 0,
         };
-        let told = ClientResponse::read(&forwarder.kvs(request).await);
-        match told {
-            Ok(told) if told.status != 503 => Some(told),
+        let response = ClientResponse::read(&router.kvs(request).await);
+        match response {
+            Ok(response) if response.status != 503 => Some(response),
             other => {
-                let text = format!("n{node} answered {other:?} for {key} at rest, to {json}");
-                self.violation("unmeetable metadata", text);
+                let text = format!("n{node} responded {other:?} to a read of {key} with {json}");
+                self.violation("unsatisfiable metadata", text);
                 None
             }
         }
     }
 
-    /// By key the write that has won; none if the key is absent, or nobody knows the write's name.
+    /// Returns the write ID of each key's final value at the first node. It is `None` if the key is
+    /// absent or no client learned the ID.
     fn current_versions(&self, states: &[FinalState]) -> BTreeMap<String, Option<WriteId>> {
         let clients = self.clients.borrow();
         let written = clients
@@ -120,47 +122,49 @@ impl Run {
                 _ => None,
             });
         let written: BTreeMap<&str, OperationId> = written.collect();
-        let name_of = |held: &Held| match held {
+        let id_of = |held: &Held| match held {
             Held::Value(value) => {
-                let made = clients.acknowledged().get(written.get(value.as_str())?);
-                Some(made.map(|made| made.id))
+                let write = clients.acknowledged().get(written.get(value.as_str())?);
+                Some(write.map(|write| write.id))
             }
             Held::Absent(_) => Some(None),
         };
         let held = states.first().into_iter().flat_map(|state| &state.held);
-        held.filter_map(|(key, held)| Some((key.clone(), name_of(held)?)))
+        held.filter_map(|(key, held)| Some((key.clone(), id_of(held)?)))
             .collect()
     }
 
-    /// Whether a key has lost this write: it shows an earlier one, or is absent and nobody can have deleted it.
+    /// True if the key's final state has lost this write: the key holds an older write, or it is
+    /// absent and no operation can have removed the value.
     fn is_gone(
         &self,
-        (id, made): (&OperationId, &AcknowledgedWrite),
-        winners: &BTreeMap<String, Option<WriteId>>,
+        (id, write): (&OperationId, &AcknowledgedWrite),
+        current: &BTreeMap<String, Option<WriteId>>,
     ) -> bool {
-        let key = made.key.as_str();
-        match winners.get(key) {
-            Some(Some(winner)) => *winner < made.id,
+        let key = write.key.as_str();
+        match current.get(key) {
+            Some(Some(version)) => *version < write.id,
             Some(None) => {
                 let clients = self.clients.borrow();
                 let deletes = |o: &&checker::Operation| o.key == key && o.action == Action::Delete;
                 let own = &clients.operations()[usize::try_from(id.0).unwrap_or(0)];
-                let meets = |o: &checker::Operation| {
-                    let known_ms = own
+                let overlaps = |o: &checker::Operation| {
+                    let propagated_ms = own
                         .end_ms
                         .map_or(u64::MAX, |end_ms| end_ms + PROPAGATION_MS);
-                    o.start_ms <= known_ms && o.end_ms >= Some(own.start_ms)
+                    o.start_ms <= propagated_ms && o.end_ms >= Some(own.start_ms)
                 };
                 let may_follow = |o: &checker::Operation| match o.outcome {
-                    // It may have deleted what another delete had deleted just before.
-                    Outcome::Absent(_) => meets(o),
+                    // A DELETE that reported "absent" may have written a tombstone just after
+                    // another one.
+                    Outcome::Absent(_) => overlaps(o),
                     Outcome::Acknowledged { .. } => clients
                         .acknowledged()
                         .get(&o.id)
-                        .is_none_or(|it| it.id >= made.id),
+                        .is_none_or(|it| it.id >= write.id),
                     _ => o.outcome == Outcome::Unknown,
                 };
-                // A value that nobody was told of may have won, and been lost.
+                // A write without a response may have replaced this one and then been lost.
                 let written = |o: &checker::Operation| {
                     o.key == key && o.outcome == Outcome::Unknown && o.action != Action::Get
                 };
@@ -172,15 +176,19 @@ impl Run {
         }
     }
 
-    /// The digest comparison is only a safety net: it must not find a difference. The exception is a
-    /// fast clock that forgetting has made the majority: its node removes expiring values early.
+    /// Checks that the replicas' own digest comparison, a safety net, never found a difference. A
+    /// difference is excused if the plan has both a wrong clock and forgetting, because a fast
+    /// clock can then become the majority and expire values early.
     fn judge_digests(&mut self) {
         let counts = self.counts(0);
         let happened = |prefix: &str| {
             let mut counts = counts.iter();
             counts.any(|(name, count)| name.starts_with(prefix) && *count > 0)
         };
-        let is_wrong = |fault: &Timed<Fault>| matches!(fault.event, Fault::ClockJump(_, by_ms) if by_ms.abs() >= WRONG_CLOCK_MS);
+        let is_wrong = |fault: &Timed<Fault>| match fault.event {
+            Fault::ClockJump(_, by_ms) => by_ms.abs() >= WRONG_CLOCK_MS,
+            _ => false,
+        };
         let is_excused = happened("members_forgotten") && self.plan.faults.iter().any(is_wrong);
         if happened("digest_mismatches") && !is_excused {
             let text = "two replicas had the same clocks and different values".to_owned();
@@ -188,89 +196,91 @@ impl Run {
         }
     }
 
-    /// What was acknowledged is never lost while the disk lives that has it.
+    /// Checks that no acknowledged write was lost if the plan's disks and sync mode rule that out.
     fn judge_disks(&mut self) {
-        let is_cut = |fault: &Timed<Fault>| matches!(fault.event, Fault::PowerCut(_));
-        let is_safe = match self.plan.cluster.disks {
+        let is_power_cut = |fault: &Timed<Fault>| matches!(fault.event, Fault::PowerCut(_));
+        let is_durable = match self.plan.cluster.disks {
             Some(Durability::Always) => true,
-            Some(Durability::Interval) => !self.plan.faults.iter().any(is_cut),
+            Some(Durability::Interval) => !self.plan.faults.iter().any(is_power_cut),
             None => false,
         };
         let lost = self.losses.lost().first().copied();
-        if let Some(id) = lost.filter(|_| is_safe && !self.plan.discards_disks()) {
-            let text = format!("nobody has {id}, and no disk");
-            self.violation("lost with its disk alive", text);
+        if let Some(id) = lost.filter(|_| is_durable && !self.plan.discards_disks()) {
+            let text = format!("{id} is in no node's memory and on no disk");
+            self.violation("durable write lost", text);
         }
     }
 
-    /// Every acknowledged write is there, or a later one, unless a fault destroyed its last copy or
-    /// it is among those that a returning write has `undone`.
+    /// Checks that each key holds every acknowledged write or a later one, unless a fault destroyed
+    /// the write's last copy or the write is among those that a returning write has `undone`.
     fn judge_losses(
         &mut self,
-        winners: &BTreeMap<String, Option<WriteId>>,
+        current: &BTreeMap<String, Option<WriteId>>,
         undone: &BTreeSet<OperationId>,
     ) {
         let clients = self.clients.clone();
-        for (id, made) in clients.borrow().acknowledged() {
+        for (id, write) in clients.borrow().acknowledged() {
             let is_excused = self.losses.lost().contains(id) || undone.contains(id);
-            if !is_excused && self.is_gone((id, made), winners) {
-                let (key, name) = (made.key.as_str(), made.id);
+            if !is_excused && self.is_gone((id, write), current) {
+                let (key, write_id) = (write.key.as_str(), write.id);
                 let text = format!(
-                    "{id} was acknowledged as {name}, and {key} has {:?}",
-                    winners[key]
+                    "{id} was acknowledged as {write_id}, and {key} has {:?}",
+                    current[key]
                 );
                 return self.violation("lost write", text);
             }
         }
     }
 
-    /// Whoever names a write that is lost is told that something is, and nobody is told so where nothing is.
-    async fn judge_loss_reports(&mut self, winners: &BTreeMap<String, Option<WriteId>>) {
+    /// Replays a sample of past metadata. Metadata that depends on a lost write must get a `"lost"`
+    /// member in the response, and no write may be reported as lost if nothing was.
+    async fn judge_loss_reports(&mut self, current: &BTreeMap<String, Option<WriteId>>) {
         let clients = self.clients.clone();
-        let handed_out: BTreeMap<String, Metadata> = clients
+        let issued: BTreeMap<String, Metadata> = clients
             .borrow()
             .issued()
             .map(|metadata| (metadata.to_json(), metadata.clone()))
             .collect();
-        let every = handed_out.len().div_ceil(METADATA_SAMPLES).max(1);
-        let made = clients.borrow().acknowledged().clone();
+        let stride = issued.len().div_ceil(METADATA_SAMPLES).max(1);
+        let acknowledged = clients.borrow().acknowledged().clone();
         let map = self
             .cluster
             .handle(0)
-            .map(|gateway| gateway.topology().map.clone());
+            .map(|handle| handle.topology().map.clone());
         let map = map.unwrap_or_else(ShardMap::unsharded);
-        for (n, metadata) in handed_out.values().step_by(every).enumerate() {
+        for (n, metadata) in issued.values().step_by(stride).enumerate() {
             let clock = &metadata.deps.clock;
-            let names = |it: &&(&OperationId, &AcknowledgedWrite)| {
-                let name = it.1.id;
+            let is_lost_dependency = |it: &&(&OperationId, &AcknowledgedWrite)| {
+                let id = it.1.id;
                 self.losses.lost().contains(it.0)
-                    && clock.get(&name.writer) == name.timestamp
-                    && self.is_gone(**it, winners)
+                    && clock.get(&id.writer) == id.timestamp
+                    && self.is_gone(**it, current)
             };
-            let lost = made.iter().find(|it| names(&it));
-            let key = lost.map_or_else(|| key_name(0), |(_, made)| made.key.as_str().to_owned());
+            let lost = acknowledged.iter().find(|it| is_lost_dependency(&it));
+            let key = lost.map_or_else(|| key_name(0), |(_, write)| write.key.as_str().to_owned());
             let node = n % self.cluster.addresses.len();
-            let Some(told) = self.read(node, &key, metadata).await else {
+            let Some(response) = self.read(node, &key, metadata).await else {
                 return;
             };
-            let (json, told_of) = (metadata.to_json(), &told.lost);
-            if let Some((id, made)) = lost.filter(|_| told.lost.is_empty()) {
-                let text = format!("{id} {} is lost; {json} was told {told_of:?}", made.id);
-                return self.violation("lost in silence", text);
+            let (json, reported) = (metadata.to_json(), &response.lost);
+            if let Some((id, write)) = lost.filter(|_| response.lost.is_empty()) {
+                let text = format!("{id} {} is lost, but {json} got {reported:?}", write.id);
+                return self.violation("loss not reported", text);
             }
-            // Of what its writer has written it says so for the keys of this shard.
+            // A loss report concerns only the writer's writes in the shard of the key that was
+            // read.
             let shard = |key: &str| Key::new(key).map(|key| map.shard_of(&key));
-            let is_false = |it: &(&OperationId, &AcknowledgedWrite)| {
-                let concerns = shard(it.1.key.as_str()) == shard(&key);
-                told.reports_lost(&it.1.id) && concerns && !self.losses.lost().contains(it.0)
+            let is_false_report = |it: &(&OperationId, &AcknowledgedWrite)| {
+                let same_shard = shard(it.1.key.as_str()) == shard(&key);
+                response.reports_lost(&it.1.id) && same_shard && !self.losses.lost().contains(it.0)
             };
-            // Who began with nothing where somebody had died cannot tell what else is gone.
-            let is_false = |it: &(&OperationId, &AcknowledgedWrite)| {
-                self.losses.nothing_lost() && is_false(it)
+            // After a real loss, an empty replica cannot know which other writes are gone.
+            let is_false_report = |it: &(&OperationId, &AcknowledgedWrite)| {
+                self.losses.nothing_lost() && is_false_report(it)
             };
-            if let Some((id, made)) = made.iter().find(is_false) {
-                let text = format!("{json} was told {told_of:?}, and {id} {} is there", made.id);
-                return self.violation("false alarm", text);
+            if let Some((id, write)) = acknowledged.iter().find(is_false_report) {
+                let text = format!("{json} got {reported:?}, but {id} {} is not lost", write.id);
+                return self.violation("false loss report", text);
             }
         }
     }
@@ -285,15 +295,15 @@ impl Run {
             }
         }
         let clients = self.clients.borrow();
-        let mut note = |name: &str, value: u64| counts.insert(name.to_owned(), value);
-        note("operations", clients.operations().len() as u64);
-        note(
-            "writes lost with all who had them",
+        let mut record = |name: &str, value: u64| counts.insert(name.to_owned(), value);
+        record("operations", clients.operations().len() as u64);
+        record(
+            "writes whose last copy was destroyed",
             self.losses.lost().len() as u64,
         );
         let returned = self.losses.missing().difference(self.losses.lost());
-        note("writes that returned", returned.count() as u64);
-        note(
+        record("writes that returned", returned.count() as u64);
+        record(
             "writes that a returning write may have undone",
             undone as u64,
         );
@@ -302,7 +312,7 @@ impl Run {
             .iter()
             .chain(self.map_changes.borrow().iter())
         {
-            note(name, *value);
+            record(name, *value);
         }
         counts
     }

@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::super::cluster::Cluster;
 use super::super::network::Network;
-use super::super::run::Violation;
+use super::super::violation::Violation;
 use super::SteadyPlan;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Value;

@@ -1,4 +1,7 @@
-//! Makes a plan from a seed: some kinds of faults, each at random times, and requests in waves.
+//! Generates a plan from a seed: several kinds of faults at random times, and requests in waves.
+//!
+//! Tests pin seeds that once found bugs. Changing the order or number of random draws changes the
+//! plan of every seed, so new features draw from a separate generator.
 
 use std::collections::BTreeSet;
 
@@ -12,37 +15,38 @@ use super::{
 };
 use crate::sim::network::NetworkConditions;
 
-/// Length of the part with faults, in milliseconds.
+/// The length of the phase with faults, in milliseconds.
 const FAULT_PHASE_MS: u64 = 60_000;
-/// Operations in it.
+/// The minimum number of requests in a plan.
 const OPERATIONS: usize = 500;
-/// Kinds of faults in one plan.
+/// How many base fault kinds a plan has.
 const KINDS: std::ops::RangeInclusive<usize> = 4..=7;
 
-/// The plan of a seed.
+/// Generates the plan for an unsharded cluster.
 pub(super) fn plan(seed: u64) -> Plan {
     base_builder(seed).plan
 }
 
-/// The same with faults about the life and end of origins on top.
+/// Generates the plan for an unsharded cluster, with lifecycle faults added.
 pub(super) fn plan_with_lifecycle_faults(seed: u64) -> Plan {
-    let mut draft = base_builder(seed);
-    draft.add_lifecycle_faults();
-    draft.sort();
-    draft.plan
+    let mut builder = base_builder(seed);
+    builder.add_lifecycle_faults();
+    builder.sort();
+    builder.plan
 }
 
 fn base_builder(seed: u64) -> PlanBuilder {
-    let mut draft = PlanBuilder::new(seed);
-    draft.add_base_faults();
-    draft.add_requests();
-    draft
+    let mut builder = PlanBuilder::new(seed);
+    builder.add_base_faults();
+    builder.add_requests();
+    builder
 }
 
-/// A plan in the making.
+/// A plan under construction, and the random generator that extends it.
 pub(super) struct PlanBuilder {
     pub(super) rng: ChaCha8Rng,
     pub(super) plan: Plan,
+    /// The time and node of each request burst that `add_requests` has yet to generate.
     bursts: Vec<(u64, usize)>,
 }
 
@@ -50,7 +54,7 @@ impl PlanBuilder {
     fn new(seed: u64) -> Self {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let nodes = rng.random_range(3..=7);
-        let shape = ClusterConfig {
+        let cluster = ClusterConfig {
             nodes,
             starts_ms: (0..nodes).map(|_| rng.random_range(0..100)).collect(),
             skews_ms: (0..nodes).map(|_| rng.random_range(-50..50)).collect(),
@@ -60,14 +64,14 @@ impl PlanBuilder {
             shards: None,
             disks: None,
         };
-        Self::with_cluster(rng, seed, shape)
+        Self::with_cluster(rng, seed, cluster)
     }
 
-    pub(super) fn with_cluster(rng: ChaCha8Rng, seed: u64, shape: ClusterConfig) -> Self {
+    pub(super) fn with_cluster(rng: ChaCha8Rng, seed: u64, cluster: ClusterConfig) -> Self {
         let plan = Plan {
             seed,
             kinds: BTreeSet::new(),
-            cluster: shape,
+            cluster,
             network: NetworkConditions::RELIABLE,
             faults_end_ms: FAULT_PHASE_MS,
             faults: Vec::new(),
@@ -76,7 +80,7 @@ impl PlanBuilder {
         Self::extending(rng, plan)
     }
 
-    /// More on top of a plan.
+    /// Creates a builder that adds to an existing plan.
     pub(super) fn extending(rng: ChaCha8Rng, plan: Plan) -> Self {
         let bursts = Vec::new();
         Self { rng, plan, bursts }
@@ -94,16 +98,16 @@ impl PlanBuilder {
         (one, other)
     }
 
-    /// Some time at which there is still `ms` to go.
+    /// Returns a random time that leaves at least `ms` until the faults end.
     pub(super) fn random_start_ms(&mut self, ms: u64) -> u64 {
         self.rng.random_range(1_000..FAULT_PHASE_MS - ms)
     }
 
-    pub(super) fn schedule(&mut self, at_ms: u64, what: Fault) {
-        self.plan.faults.push(Timed { at_ms, event: what });
+    pub(super) fn schedule(&mut self, at_ms: u64, event: Fault) {
+        self.plan.faults.push(Timed { at_ms, event });
     }
 
-    /// Some of the kinds that every plan is made of.
+    /// Adds a random selection of [`FaultKind::BASE`].
     pub(super) fn add_base_faults(&mut self) {
         let mut kinds = FaultKind::BASE.to_vec();
         kinds.shuffle(&mut self.rng);
@@ -214,22 +218,22 @@ impl PlanBuilder {
         }
     }
 
-    /// One or two kinds of faults about the life and end of origins, drawn from a source of its own: all the rest of a seed's
-    /// plan is what it is without them.
+    /// Adds one to three of [`FaultKind::LIFECYCLE`]. Uses separate random generators, so the rest
+    /// of the plan stays the same.
     pub(super) fn add_lifecycle_faults(&mut self) {
         self.rng = ChaCha8Rng::seed_from_u64(self.plan.seed ^ 0x11FE);
-        let crowded = FaultKind::TombstonesMax;
+        let overflow = FaultKind::TombstonesMax;
         let mut kinds = FaultKind::LIFECYCLE.to_vec();
-        kinds.retain(|kind| *kind != crowded);
+        kinds.retain(|kind| *kind != overflow);
         kinds.shuffle(&mut self.rng);
         kinds.truncate(self.rng.random_range(1..=2));
         for kind in kinds {
             self.add(kind);
         }
-        // Drawn apart as well, for the same reason: this kind came later.
+        // This kind has its own generator, so that it does not affect the draws above.
         self.rng = ChaCha8Rng::seed_from_u64(self.plan.seed ^ 0x700F);
         if self.rng.random_bool(0.2) {
-            self.add(crowded);
+            self.add(overflow);
         }
     }
 
@@ -239,7 +243,7 @@ impl PlanBuilder {
         self.make_absent(node, at, end);
     }
 
-    /// Down, or cut off and asked for something.
+    /// From `at` to `end`, the node is either down, or isolated and receiving requests.
     fn make_absent(&mut self, node: usize, at: u64, end: u64) {
         if self.rng.random_bool(0.5) {
             self.schedule(at, Fault::Crash(node));
@@ -252,18 +256,18 @@ impl PlanBuilder {
     }
 
     fn add_forgetting(&mut self) {
-        let ((asked, target), at) = (self.random_pair(), self.random_start_ms(15_000));
+        let ((via, target), at) = (self.random_pair(), self.random_start_ms(15_000));
         match self.rng.random_range(0..3) {
             0 => {}
             1 => self.isolate_node(target, at - 500),
             _ => self.crash_at(target, at - 300),
         }
         self.requests_at(target, at - 500, at);
-        self.schedule(at, Fault::Forget(asked, target));
+        self.schedule(at, Fault::Forget(via, target));
         let back = at + self.rng.random_range(500..14_000);
         self.schedule(back, Fault::Heal);
-        let asked = self.random_node();
-        self.schedule(back, Fault::Add(asked, target));
+        let via = self.random_node();
+        self.schedule(back, Fault::Add(via, target));
     }
 
     fn add_isolated_restart(&mut self) {
@@ -288,7 +292,8 @@ impl PlanBuilder {
         }
     }
 
-    /// A node is away for so long, and so much is deleted meanwhile, that the others may forget it for room.
+    /// Makes a node absent while many keys are deleted, so that the others may forget it in order
+    /// to collect tombstones.
     fn add_tombstone_overflow(&mut self) {
         let (node, at) = (self.random_node(), self.random_start_ms(40_000));
         let end = at + self.rng.random_range(12_000..38_000);
@@ -319,7 +324,7 @@ impl PlanBuilder {
         self.schedule(at_ms, Fault::Partition((0..nodes).map(group_of).collect()));
     }
 
-    /// Some requests at one node.
+    /// Adds 3 to 11 requests to one node, at random times in the interval.
     pub(super) fn requests_at(&mut self, node: usize, from_ms: u64, to_ms: u64) {
         for _ in 0..self.rng.random_range(3..12) {
             let at_ms = self.rng.random_range(from_ms..to_ms);
@@ -361,11 +366,11 @@ impl PlanBuilder {
     }
 
     fn add_removal(&mut self) {
-        let ((asked, target), at) = (self.random_pair(), self.random_start_ms(14_000));
-        self.schedule(at, Fault::Remove(asked, target));
+        let ((via, target), at) = (self.random_pair(), self.random_start_ms(14_000));
+        self.schedule(at, Fault::Remove(via, target));
         let back = at + self.rng.random_range(500..14_000);
-        let asked = self.random_node();
-        self.schedule(back, Fault::Add(asked, target));
+        let via = self.random_node();
+        self.schedule(back, Fault::Add(via, target));
     }
 
     fn add_interrupted_repair(&mut self) {
@@ -376,24 +381,25 @@ impl PlanBuilder {
         self.schedule(end, Fault::Heal);
     }
 
-    /// One node is cut off, another one writes what only the rest gets, and crashes before the heal.
+    /// Isolates one node while another one takes writes, then crashes the writer as the partition
+    /// heals.
     fn add_last_copy(&mut self) {
-        let ((cut_off, maker), at) = (self.random_pair(), self.random_start_ms(16_000));
+        let ((isolated, writer), at) = (self.random_pair(), self.random_start_ms(16_000));
         let nodes = self.plan.cluster.nodes;
-        let group_of = |n| u8::from(usize::from(n) == cut_off);
+        let group_of = |n| u8::from(usize::from(n) == isolated);
         self.schedule(at, Fault::Partition((0..nodes).map(group_of).collect()));
         for n in 0..5 {
-            self.request_at(at + 1_500 + 10 * n, maker);
+            self.request_at(at + 1_500 + 10 * n, writer);
         }
         let end = at + 3_000 + self.rng.random_range(0..3_000);
-        self.schedule(end, Fault::Crash(maker));
+        self.schedule(end, Fault::Crash(writer));
         self.schedule(end, Fault::Heal);
         let back = end + self.rng.random_range(500..9_000);
-        self.schedule(back, Fault::Start(maker));
+        self.schedule(back, Fault::Start(writer));
     }
 
     pub(super) fn request_at(&mut self, at_ms: u64, node: usize) {
-        let what = PlannedRequest {
+        let event = PlannedRequest {
             client: self.rng.random_range(0..CLIENTS),
             node,
             key: self.random_key(),
@@ -402,7 +408,7 @@ impl PlanBuilder {
             wait_s: self.random_wait_s(),
             foreign_read_ahead_ms: None,
         };
-        self.plan.operations.push(Timed { at_ms, event: what });
+        self.plan.operations.push(Timed { at_ms, event });
     }
 
     /// Half of all requests go to one hot key.
@@ -436,8 +442,8 @@ impl PlanBuilder {
         waits.then(|| self.rng.random_range(1..8))
     }
 
-    /// In some plans, some clients come from another shard. Drawn from a source of its own: all the rest of a seed's
-    /// plan is what it was before there were any.
+    /// In some plans, makes a few clients act as if they had read from a shard with a fast clock.
+    /// Uses a separate random generator, so the rest of the plan stays the same.
     fn add_foreign_reads(&mut self) {
         let mut rng = ChaCha8Rng::seed_from_u64(!self.plan.seed);
         if rng.random_bool(0.3) {
@@ -455,7 +461,8 @@ impl PlanBuilder {
         }
     }
 
-    /// Clients come in waves, so that many of their requests meet what was just written elsewhere.
+    /// Adds the bursts and the regular requests. Requests come in waves, so that many of them
+    /// depend on a write that was just made at another node.
     pub(super) fn add_requests(&mut self) {
         for (at_ms, node) in std::mem::take(&mut self.bursts) {
             for n in 0..40 {
@@ -474,6 +481,7 @@ impl PlanBuilder {
         self.add_foreign_reads();
     }
 
+    /// Drops the faults that fall after the fault phase, and sorts all events by time.
     pub(super) fn sort(&mut self) {
         let quiet_ms = self.plan.faults_end_ms;
         self.plan.faults.retain(|timed| timed.at_ms < quiet_ms);

@@ -1,4 +1,4 @@
-//! The quiet after all faults: everybody runs, and all must become as one.
+//! The last phase of a run: ends all faults, then waits for convergence and garbage collection.
 
 use std::time::Duration;
 
@@ -14,22 +14,23 @@ use crate::core::id::writer::Member;
 use crate::core::replication::replica::MemberProgress;
 use crate::messages::causality::DigestReport;
 
-/// After the last fault has ended, everything must be as one within this (contract §3: 5 s for a replica that
-/// was cut off; a replica that starts then has half a second more until it looks for a source).
+/// The cluster must converge within this time after the faults end. Contract §3 allows 5 s after a
+/// partition, and a node that starts then waits another 0.5 s for a bootstrap source.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// By then every link has been probed since the last fault: whoever has not noticed that one was cut off, has.
+/// After this time every link has been probed, so the nodes have noticed even the latest fault.
 const DETECTION_DELAY: Duration = Duration::from_secs(1);
 
-/// Floors are that much behind the slowest wall clock, and a few heartbeats more.
+/// The most by which watermarks may lag behind the slowest wall clock, a few heartbeats included.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// What gauges of a node show at rest: nothing is on its way, and every link is steady.
+/// The gauge values of an idle node: its outboxes are empty and all its links are steady.
 const IDLE_GAUGES: [(&str, u64); 2] = [("causet_outbox_writes", 0), ("causet_link_state", 2)];
 
 const NO_MERGE_PENDING: (&str, u64) = ("causet_merge_pending", 0);
 
 impl Run {
+    /// Heals the network, remounts all disks, starts all nodes, and adds every node to every view.
     pub(super) async fn end_all_faults(&mut self) {
         self.network.heal();
         self.network.set_conditions(NetworkConditions::RELIABLE);
@@ -39,17 +40,17 @@ impl Run {
         for node in 0..self.cluster.addresses.len() {
             self.cluster.start(node);
         }
-        for asked in 0..self.cluster.addresses.len() {
+        for via in 0..self.cluster.addresses.len() {
             for target in 0..self.cluster.addresses.len() {
-                self.change_view(asked, target, true).await;
+                self.change_view(via, target, true).await;
             }
         }
     }
 
-    pub(super) async fn wait_for_convergence(&mut self, quiet: Instant) {
+    pub(super) async fn wait_for_convergence(&mut self, faults_ended: Instant) {
         self.wait_until(Instant::now() + DETECTION_DELAY).await;
         while let Some(why) = self.disagreement().await {
-            if quiet.elapsed() > CONVERGENCE_TIMEOUT {
+            if faults_ended.elapsed() > CONVERGENCE_TIMEOUT {
                 return self.violation("no convergence", why);
             }
             self.wait_until(Instant::now() + Duration::from_millis(100))
@@ -64,22 +65,22 @@ impl Run {
         }
     }
 
-    /// What is not yet as it must be.
+    /// Describes one way in which the cluster has not yet converged; `None` if it has.
     async fn disagreement(&self) -> Option<String> {
         let first = self.cluster.handle(0)?.topology().map.id();
         for (node, running) in self.cluster.running() {
             let map = running.handle().topology().map.id();
             if map != first {
-                return Some(format!("n0 goes by map {first}, n{node} by {map}"));
+                return Some(format!("n0 uses map {first}, n{node} uses {map}"));
             }
             let view = running.handle().view().await;
             if view.as_ref() != Ok(&self.cluster.addresses) {
                 return Some(format!("n{node} has the view {view:?}"));
             }
-            let standing = running.handle().standing().await.ok()?;
+            let members = running.handle().standing().await.ok()?;
             let is_done = |it: &MemberProgress| it.up && it.ready && it.map == Some(first);
-            if let Some(other) = standing.iter().find(|it| !is_done(it)) {
-                return Some(format!("n{node} says {other:?}"));
+            if let Some(other) = members.iter().find(|it| !is_done(it)) {
+                return Some(format!("n{node} reports {other:?}"));
             }
         }
         // Values may differ until a merge has settled, which takes as long as the watermarks.
@@ -96,7 +97,7 @@ impl Run {
         let mut digests = Vec::new();
         for node in 0..self.cluster.addresses.len() {
             let Some(digest) = self.cluster.digest(node).await else {
-                return Some(format!("n{node} does not answer"));
+                return Some(format!("n{node} does not respond"));
             };
             digests.push(digest);
         }
@@ -108,12 +109,12 @@ impl Run {
         Some(format!("n{} has {one:?}, n{} {other:?}", pair[0], pair[1]))
     }
 
-    fn busy_gauge(&self, at_rest: &[(&str, u64)]) -> Option<String> {
+    fn busy_gauge(&self, idle_gauges: &[(&str, u64)]) -> Option<String> {
         for (node, running) in self.cluster.running() {
             let text = running.handle().metrics_text();
-            for (gauge, rest) in at_rest {
+            for (gauge, idle) in idle_gauges {
                 let is_busy =
-                    |(name, value): &(&str, u64)| metric_family(name) == *gauge && value != rest;
+                    |(name, value): &(&str, u64)| metric_family(name) == *gauge && value != idle;
                 if let Some((name, value)) = parse_samples(&text).find(is_busy) {
                     return Some(format!("n{node} has {name} at {value}"));
                 }
@@ -122,23 +123,24 @@ impl Run {
         None
     }
 
-    /// Ended writers leave the recent part of the clocks, merges settle and tombstones go, once the slowest wall clock has passed all stamps.
+    /// Waits until the watermarks have passed all timestamps. By then tombstones must be collected,
+    /// merges settled, and ended writers gone from the recent part of the vector clocks.
     async fn wait_for_watermarks(&mut self) {
         loop {
             let latest = self.latest_timestamp().await;
             let Some(why) = self.garbage_after(latest).await else {
                 return;
             };
-            // A request that was parked may have written meanwhile, and the floors get their time for that too.
+            // A parked request may have written meanwhile. If so, wait for its timestamp as well.
             if self.latest_timestamp().await <= latest {
-                return self.violation("something is left over", why);
+                return self.violation("garbage not collected", why);
             }
         }
     }
 
-    /// What is still there when the floors should have passed this stamp.
+    /// Waits for the watermarks to pass `latest`, and describes any garbage that remains too long.
     async fn garbage_after(&mut self, latest: Timestamp) -> Option<String> {
-        // By then all has expired that will.
+        // Values with a TTL have expired by this time.
         let latest = Timestamp::from_ms(latest.ms() + TTL_MAX_MS);
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let reached = Instant::now() + Duration::from_millis(behind_ms);
@@ -154,7 +156,7 @@ impl Run {
         }
     }
 
-    /// Of all that clients were ever told, or nodes name.
+    /// Returns the highest timestamp in any response, merge mark or recent vector clock entry.
     async fn latest_timestamp(&self) -> Timestamp {
         let clients = self.clients.clone();
         let mut latest = Timestamp::ZERO;
@@ -172,14 +174,16 @@ impl Run {
         latest
     }
 
+    /// Describes state that should be gone once the watermarks have passed `latest`; `None` if
+    /// there is none.
     async fn garbage(&self, latest: Timestamp) -> Option<String> {
-        // A client may wait for a write that is lost, until the floors have passed that.
-        let gone = [
+        // A request may be parked for a lost write until the watermarks have passed that write.
+        let idle_gauges = [
             ("causet_parked_requests", 0),
             ("causet_keys_left_over", 0),
             NO_MERGE_PENDING,
         ];
-        if let Some(why) = self.busy_gauge(&gone) {
+        if let Some(why) = self.busy_gauge(&idle_gauges) {
             return Some(why);
         }
         for node in 0..self.cluster.addresses.len() {
@@ -194,16 +198,17 @@ impl Run {
                     && it.coverage.clock.recent().len() <= self.cluster.addresses.len()
                     && it.coverage.watermark.highest() >= latest
             };
-            // A repair whose only source died leaves range states that differ in their clocks.
-            let is_united = range_states.windows(2).all(|pair| {
+            // Range states stay separate only if their clocks differ, as after a repair whose only
+            // source crashed.
+            let are_coalesced = range_states.windows(2).all(|pair| {
                 let (one, other) = (&pair[0].coverage, &pair[1].coverage);
                 one.watermark == other.watermark && one.clock != other.clock
             });
-            let is_settled = range_states.iter().all(is_settled) && is_united;
+            let is_settled = range_states.iter().all(is_settled) && are_coalesced;
             if summary.tombstones > 0 || !is_settled {
-                let least = self.cluster.handle(node)?.standing().await.ok();
+                let members = self.cluster.handle(node)?.standing().await.ok();
                 let known: Option<Vec<Member>> =
-                    least.map(|it| it.into_iter().map(|it| it.member).collect());
+                    members.map(|it| it.into_iter().map(|it| it.member).collect());
                 return Some(format!("n{node} has {digest:?}, members {known:?}"));
             }
         }

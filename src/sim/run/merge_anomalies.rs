@@ -1,8 +1,9 @@
-//! The price of merging returning data: the only anomalies that the judge excuses.
+//! The anomalies caused by merging returning data (protocol §8), which the judge excuses.
 //!
-//! Both concern only writes that no remaining member had. Readers may miss such a write, and it may
-//! undo a later delete or expiry of its key. Writes that were never acknowledged count among them,
-//! and so do those that an isolated node made below the watermark with its clock set back.
+//! There are two, and both need a write that no remaining member had. Readers may miss such a
+//! write, and it may undo a later delete or expiry of its key. Writes that were never acknowledged
+//! count as such writes. So do writes that an isolated node made below the watermark because its
+//! clock was set back.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +21,9 @@ impl Run {
         let clients = self.clients.borrow();
         let operations = clients.operations().iter();
         let unknown = operations.filter(|it| it.outcome == Outcome::Unknown);
-        let made = clients.acknowledged().iter();
-        let backdated = made.filter(|(id, it)| self.is_backdated(clients.operation(**id), it));
+        let acknowledged = clients.acknowledged().iter();
+        let backdated =
+            acknowledged.filter(|(id, it)| self.is_backdated(clients.operation(**id), it));
         let others = unknown.map(|it| it.id).chain(backdated.map(|(id, _)| *id));
         others
             .chain(self.losses.missing().iter().copied())
@@ -38,22 +40,22 @@ impl Run {
         write.id.timestamp.ms() + MARGIN_MS < closed_ms
     }
 
-    /// Returns the writes that a returning write has undone: a later delete or expiring value of
-    /// its key, and the writes in between, which that one had replaced.
+    /// Returns the writes that a returning write has undone: any later delete or expiring value of
+    /// the same key, and the writes between the two.
     pub(super) fn undone(
         &self,
         out_of_reach: &BTreeSet<OperationId>,
         final_states: &[FinalState],
     ) -> BTreeSet<OperationId> {
         let clients = self.clients.borrow();
-        let (operations, made) = (clients.operations(), clients.acknowledged());
+        let (operations, acknowledged) = (clients.operations(), clients.acknowledged());
         let mut undone = BTreeSet::new();
         for returned in out_of_reach.iter().map(|id| clients.operation(*id)) {
             let Some(seen_ms) = last_seen_ms(returned, operations, final_states) else {
                 continue;
             };
             let of_key = || operations.iter().filter(|it| it.key == returned.key);
-            let id_of = |operation: &Operation| made.get(&operation.id).map(|it| it.id);
+            let id_of = |operation: &Operation| acknowledged.get(&operation.id).map(|it| it.id);
             // Tombstones are collected no sooner than the margin after their write.
             let removals = of_key().filter(|it| removes(it) && it.start_ms + MARGIN_MS <= seen_ms);
             for removal in removals {
@@ -78,7 +80,7 @@ fn removes(operation: &Operation) -> bool {
     }
 }
 
-/// Returns when the value of a PUT was last read; the largest time if a replica ended with it.
+/// Returns when a PUT's value was last read, or `u64::MAX` if it is a replica's final value.
 fn last_seen_ms(put: &Operation, operations: &[Operation], states: &[FinalState]) -> Option<u64> {
     let Action::Put { value } = &put.action else {
         return None;

@@ -1,0 +1,124 @@
+//! Checks write propagation in an idle, converged cluster.
+//!
+//! A write must reach all replicas of its shard at once. If its writer cannot reach a replica, a
+//! third replica must relay it.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::cluster::Cluster;
+use super::violation::Violation;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Value;
+use crate::core::id::Key;
+use crate::core::id::writer::WriteId;
+use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
+
+/// Time for a write to reach all replicas on a fast network. It is too short for any timer to help
+/// (contract §3).
+const PUSH_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// Time for a write to reach a replica that its writer cannot reach. Other replicas report the
+/// write in a heartbeat, and a repair starts if it is still missing at the next one. A repair from
+/// the unreachable writer may have to time out first, which takes 2 s.
+const RELAY_TIMEOUT: Duration = Duration::from_millis(4_500);
+
+/// Prefix of the keys that these checks write. No simulated client uses it.
+const KEY_PREFIX: &str = "at rest";
+
+/// Runs the checks and returns the violations. The cluster must have converged, with steady links
+/// and no client requests. Leaves one link blocked in each shard of three or more replicas.
+pub(super) async fn judge(cluster: &Cluster) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    let mut record = |result: Result<(), (&str, String)>| {
+        if let Err((name, text)) = result {
+            let name = name.to_owned();
+            violations.push(Violation { name, text });
+        }
+    };
+    for members in cluster.shards() {
+        for node in &members {
+            record(check_push(cluster, *node, &members).await);
+        }
+        // Relaying needs a third replica.
+        if let [first, _, .., last] = members[..] {
+            let (one, other) = (cluster.addresses[first], cluster.addresses[last]);
+            cluster.network.block(one, other);
+            cluster.network.block(other, one);
+            record(check_relay(cluster, first, last).await);
+        }
+    }
+    violations
+}
+
+async fn check_push(
+    cluster: &Cluster,
+    node: usize,
+    members: &[usize],
+) -> Result<(), (&'static str, String)> {
+    let (key, id) = write(cluster, node).await?;
+    tokio::time::sleep(PUSH_TIMEOUT).await;
+    for other in members {
+        if !has_write(cluster, *other, &key, id).await {
+            let ms = PUSH_TIMEOUT.as_millis();
+            let text = format!("n{other} did not have {id}, a write of n{node}, after {ms} ms");
+            return Err(("not pushed at once", text));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a write of `writer` reaches `other` although the link between them is blocked.
+async fn check_relay(
+    cluster: &Cluster,
+    writer: usize,
+    other: usize,
+) -> Result<(), (&'static str, String)> {
+    let (key, id) = write(cluster, writer).await?;
+    let started = Instant::now();
+    while !has_write(cluster, other, &key, id).await {
+        if started.elapsed() > RELAY_TIMEOUT {
+            let ms = RELAY_TIMEOUT.as_millis();
+            let text = format!("no replica relayed {id} from n{writer} to n{other} in {ms} ms");
+            return Err(("not relayed", text));
+        }
+        tokio::time::sleep(PUSH_TIMEOUT).await;
+    }
+    Ok(())
+}
+
+async fn has_write(cluster: &Cluster, node: usize, key: &Key, id: WriteId) -> bool {
+    let Some(handle) = cluster.handle(node) else {
+        return false;
+    };
+    let get = Operation::Get { key: key.clone() };
+    let response = handle.client(get, Metadata::default(), None).await;
+    let outcome = response.map(|response| response.outcome);
+    matches!(outcome, Ok(ClientOutcome::Found(version)) if version.id >= id)
+}
+
+async fn write(cluster: &Cluster, node: usize) -> Result<(Key, WriteId), (&'static str, String)> {
+    let refused = |response: String| {
+        (
+            "write refused while idle",
+            format!("n{node} returned {response}"),
+        )
+    };
+    let handle = cluster.handle(node);
+    let handle = handle.ok_or_else(|| refused("nothing".to_owned()))?;
+    let topology = handle.topology();
+    // Choose a key that this node owns.
+    let mut keys = (0..).map_while(|n| Key::new(&format!("{KEY_PREFIX} {n}")));
+    let key = keys.find(|key| topology.owns(topology.map.shard_of(key)));
+    let written = key.zip(Value::new(&format!("\"n{node}\"")));
+    let (key, value) = written.ok_or_else(|| refused("nothing".to_owned()))?;
+    let put = Operation::Write(ClientWrite::put(key.clone(), value));
+    let response = handle.client(put, Metadata::default(), None).await;
+    match response.map(|response| response.outcome) {
+        Ok(ClientOutcome::Created(version) | ClientOutcome::Replaced(version)) => {
+            Ok((key, version.id))
+        }
+        other => Err(refused(format!("{other:?}"))),
+    }
+}
