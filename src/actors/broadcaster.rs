@@ -1,5 +1,8 @@
-//! `Broadcaster`: fans out to one `PeerLink` for each node that is to hear of this one, and hands what peers send
-//! to the link that it came over.
+//! `Broadcaster`: the actor that owns one `PeerLink` for each peer.
+//!
+//! It starts and stops links as `View` reports peers, fans heartbeats and writes out to them, and
+//! routes each inbound batch to the link of its sender. It makes no network calls itself, and a
+//! request for a peer without a link fails at once.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -17,30 +20,31 @@ use crate::messages::peers::{
 };
 use crate::metrics::Metrics;
 
-/// The edges to one link.
+/// The edges from `Broadcaster` to one `PeerLink`.
 #[derive(Debug, Clone)]
 pub struct LinkEdges {
-    /// Send a heartbeat.
+    /// Sends a heartbeat to the peer.
     pub send_heartbeat: Edge<SendHeartbeat>,
-    /// Push a write.
+    /// Pushes a write to the peer.
     pub push_write: Edge<PushWrite>,
-    /// Fetch a join.
+    /// Sends a repair request to the peer.
     pub fetch_repair: Edge<FetchRepair>,
-    /// A heartbeat came in.
+    /// Reports that a heartbeat has arrived from the peer.
     pub heartbeat_received: Edge<HeartbeatReceived>,
-    /// A batch came in.
+    /// Hands over a batch that the peer has pushed.
     pub receive_batch: Edge<ReceiveBatch>,
-    /// The peer stands removed, or not.
+    /// Records whether an operator has removed the peer.
     pub set_removed: Edge<SetRemoved>,
 }
 
-/// What a [`Broadcaster`] is made of.
+/// The link factory and outgoing edges of a [`Broadcaster`].
 pub struct BroadcasterParts {
-    /// Starts the link to a peer. A link ends when its edges are dropped.
+    /// Starts the link to a peer. The link stops once its edges are dropped and its calls have
+    /// ended.
     pub start_link: Rc<dyn Fn(Address) -> LinkEdges>,
-    /// To `Causality`: a join could not even be begun.
+    /// To `Causality`: a repair request failed because its peer has no link.
     pub repair_ended: Edge<RepairFetched>,
-    /// Where links count.
+    /// The node's metrics. A peer's series are removed together with its link.
     pub metrics: Metrics,
 }
 
@@ -50,24 +54,26 @@ impl std::fmt::Debug for BroadcasterParts {
     }
 }
 
-/// The actor; see the module.
+/// The actor that owns the links to all peers and routes messages to them.
 #[derive(Debug)]
 pub struct Broadcaster {
     links: BTreeMap<Address, LinkEdges>,
-    last_beat: Option<SendHeartbeat>,
+    /// The latest heartbeat. A new link gets it at once, without waiting for the next one.
+    last_heartbeat: Option<SendHeartbeat>,
     parts: BroadcasterParts,
 }
 
 impl Broadcaster {
-    /// A broadcaster without peers; `View` names them.
+    /// Creates the actor without links. They are started by the first [`LinksChanged`].
     pub fn new(parts: BroadcasterParts) -> Self {
         Self {
             links: BTreeMap::new(),
-            last_beat: None,
+            last_heartbeat: None,
             parts,
         }
     }
 
+    /// Starts and stops links to match the list, and tells each link whether its peer is removed.
     fn set_links(&mut self, links: &[(Address, bool)]) {
         let metrics = &self.parts.metrics;
         self.links.retain(|address, _| {
@@ -80,8 +86,8 @@ impl Broadcaster {
         for (address, removed) in links.iter().copied() {
             let link = self.links.entry(address).or_insert_with(|| {
                 let link = (self.parts.start_link)(address);
-                if let Some(beat) = &self.last_beat {
-                    link.send_heartbeat.tell(beat.clone());
+                if let Some(heartbeat) = &self.last_heartbeat {
+                    link.send_heartbeat.tell(heartbeat.clone());
                 }
                 link
             });
@@ -106,11 +112,11 @@ impl Handler<Mail<SendHeartbeat>> for Broadcaster {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<SendHeartbeat>, _: &mut Context<Self>) {
-        let beat = mail.open();
+        let heartbeat = mail.open();
         for link in self.links.values() {
-            link.send_heartbeat.tell(beat.clone());
+            link.send_heartbeat.tell(heartbeat.clone());
         }
-        self.last_beat = Some(beat);
+        self.last_heartbeat = Some(heartbeat);
     }
 }
 
@@ -118,10 +124,10 @@ impl Handler<Mail<PushWrite>> for Broadcaster {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
-        let publish = mail.open();
-        for peer in &*publish.recipients {
+        let push = mail.open();
+        for peer in &*push.recipients {
             if let Some(link) = self.links.get(peer) {
-                link.push_write.tell(publish.clone());
+                link.push_write.tell(push.clone());
             }
         }
     }
@@ -137,7 +143,7 @@ impl Handler<Mail<FetchRepair>> for Broadcaster {
             None => self.parts.repair_ended.tell(RepairFetched {
                 from: fetch.peer,
                 request_id: (fetch.request.from.generation, fetch.request.number),
-                result: Err("it is no member any more".to_owned()),
+                result: Err("the peer is no longer a member".to_owned()),
             }),
         }
     }
@@ -147,9 +153,9 @@ impl Handler<Mail<HeartbeatReceived>> for Broadcaster {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<HeartbeatReceived>, _: &mut Context<Self>) {
-        let called = mail.open();
-        if let Some(link) = self.links.get(&called.from) {
-            link.heartbeat_received.tell(called);
+        let received = mail.open();
+        if let Some(link) = self.links.get(&received.from) {
+            link.heartbeat_received.tell(received);
         }
     }
 }
@@ -158,11 +164,11 @@ impl Handler<Mail<ReceiveBatch>> for Broadcaster {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReceiveBatch>, _: &mut Context<Self>) {
-        let take = mail.open();
+        let inbound = mail.open();
         let unknown = PushResponse::Refused(PushRefusal::UnknownSender);
-        match self.links.get(&take.batch.writer.member.address()) {
-            Some(link) => link.receive_batch.tell(take),
-            None => drop(take.reply.send(unknown)),
+        match self.links.get(&inbound.batch.writer.member.address()) {
+            Some(link) => link.receive_batch.tell(inbound),
+            None => drop(inbound.reply.send(unknown)),
         }
     }
 }

@@ -1,6 +1,12 @@
-//! `PeerLink`: everything about one peer. Makes the calls to it, hands on what comes in from it, counts and logs.
+//! `PeerLink`: the actor that handles all replication traffic with one peer.
 //!
-//! What is called when, what is given up and what may be used is `core::replication::peer`'s to say.
+//! It sends heartbeats, pushes and repair requests to the peer, and admits the peer's pushes while
+//! the link is steady. It has no timer of its own: it checks the link's state whenever it sends a
+//! heartbeat or gets a response. A failed call is not retried, because a repair delivers the writes
+//! that a failed push lost.
+//!
+//! [`PeerChannel`] decides when to push, when to drop the backlog and which late responses are
+//! still usable. This actor makes the calls, updates the metrics and logs.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,77 +34,79 @@ use crate::metrics::{Metrics, as_gauge};
 use crate::time::Uptime;
 use crate::transport::{Call, CallError, PeerTransport};
 
-/// Heartbeats that may be unanswered at once; each lasts as long as it takes to break a link.
+/// The maximum number of heartbeats that await a response. Further heartbeats are skipped until one
+/// of them ends, which takes at most the link's `break_ms`.
 const HEARTBEATS_MAX: usize = 2;
 
-/// Limits and times of every link.
+/// The limits and timeouts that all links share.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerLinkConfig {
-    /// When a link is broken, settling, steady.
+    /// The times after which a link counts as broken, and as steady again.
     pub link: LinkRules,
-    /// The outbox.
+    /// The limits on queued writes and on the size of a batch.
     pub outbox: OutboxLimits,
-    /// Longest wait for the answer to a push or a join.
+    /// The timeout of a push or a repair request.
     pub call_timeout: Duration,
 }
 
-/// Edges from a link up to `Causality`, and to `View`.
+/// The edges from a link to `Causality` and `View`.
 #[derive(Debug, Clone)]
 pub struct PeerLinkEdges {
-    /// A batch came in.
+    /// To `Causality`: a batch from the peer that the link has admitted.
     pub deliver: Edge<DeliverBatch>,
-    /// The peer has what was pushed to it.
+    /// To `Causality`: the peer has acknowledged a push.
     pub push_acknowledged: Edge<PushAcknowledged>,
-    /// A join has ended.
+    /// To `Causality`: the response to a repair request, or the reason why there is none.
     pub repair_ended: Edge<RepairFetched>,
-    /// To `View`: the peer knows another cluster.
+    /// To `View`: the peer's cluster state, if it differs from this node's.
     pub cluster_reported: Edge<ClusterReported>,
-    /// To `View`: the peer has fallen silent, or answers again.
+    /// To `View`: the peer has stopped responding, or responds again.
     pub reachability_changed: Edge<ReachabilityChanged>,
 }
 
-/// What a [`PeerLink`] is made of; all but the peer is the same for every link of a node.
+/// The configuration and dependencies of a [`PeerLink`]. All links of a node use the same ones.
 #[derive(Debug, Clone)]
 pub struct PeerLinkParts {
-    /// Limits and times.
+    /// The limits and timeouts.
     pub config: PeerLinkConfig,
-    /// To `Causality` and `View`.
+    /// The edges to `Causality` and `View`.
     pub edges: PeerLinkEdges,
-    /// The gate to the network.
+    /// Makes the calls to the peer.
     pub transport: Rc<dyn PeerTransport>,
-    /// Where it counts.
+    /// The node's metrics.
     pub metrics: Metrics,
-    /// Its time.
+    /// The node's monotonic clock.
     pub uptime: Uptime,
 }
 
-/// The actor; see the module.
+/// The actor that exchanges heartbeats, pushes and repair requests with one peer.
 #[derive(Debug)]
 pub struct PeerLink {
     peer: PeerChannel,
-    /// The peer's name in the metrics.
+    /// The peer's address as a metric label.
     label: String,
-    /// Heartbeats that are unanswered now.
-    heartbeats: usize,
-    last_beat: Option<SendHeartbeat>,
-    /// Whether it was told that the peer does not understand this replica.
-    is_foreign: bool,
-    /// Whether the peer answered when `View` was last told.
-    told_answers: Option<bool>,
+    heartbeats_in_flight: usize,
+    /// The latest heartbeat, kept so that a newly started peer can be called back at once.
+    last_heartbeat: Option<SendHeartbeat>,
+    /// True from the peer's first rejection of a heartbeat until it accepts one, so that the error
+    /// is logged only once.
+    is_incompatible: bool,
+    /// The reachability that was last reported to `View`; `None` before the first report.
+    reported_reachable: Option<bool>,
     parts: PeerLinkParts,
 }
 
 impl PeerLink {
-    /// A link to `peer` that has not answered yet.
+    /// Creates the link to `peer`. It counts as broken until the peer responds to a heartbeat.
     pub fn new(peer: Address, parts: PeerLinkParts) -> Self {
-        let rules = &parts.config;
+        let config = &parts.config;
         Self {
-            peer: PeerChannel::new(peer, rules.link, rules.outbox),
+            peer: PeerChannel::new(peer, config.link, config.outbox),
             label: peer.to_string(),
-            heartbeats: 0,
-            last_beat: None,
-            is_foreign: false,
-            told_answers: None,
+            heartbeats_in_flight: 0,
+            last_heartbeat: None,
+            is_incompatible: false,
+            reported_reachable: None,
             parts,
         }
     }
@@ -111,8 +119,8 @@ impl PeerLink {
         self.peer.address()
     }
 
-    /// Calls the peer; `then` gets its answer, or in words why there is none.
-    fn call<A, T>(&self, call: Call, body: Bytes, ctx: &mut Context<Self>, then: T)
+    /// Calls the peer, and passes the decoded response or an error description to `on_response`.
+    fn call<A, T>(&self, call: Call, body: Bytes, ctx: &mut Context<Self>, on_response: T)
     where
         A: DeserializeOwned,
         T: FnOnce(&mut Self, Result<A, String>, &mut Context<Self>) + 'static,
@@ -122,10 +130,10 @@ impl PeerLink {
             Call::Push | Call::Join | Call::Forward => self.parts.config.call_timeout,
         };
         let transport = &self.parts.transport;
-        let answer = transport.call(self.address(), call, body, timeout);
-        let handled = answer.into_actor(self).map(move |answer, link, ctx| {
-            let answer = link.decode(call, answer);
-            then(link, answer, ctx);
+        let response = transport.call(self.address(), call, body, timeout);
+        let handled = response.into_actor(self).map(move |response, link, ctx| {
+            let response = link.decode(call, response);
+            on_response(link, response, ctx);
         });
         ctx.spawn(handled);
     }
@@ -133,12 +141,12 @@ impl PeerLink {
     fn decode<A: DeserializeOwned>(
         &mut self,
         call: Call,
-        answer: Result<Bytes, CallError>,
+        response: Result<Bytes, CallError>,
     ) -> Result<A, String> {
         if call == Call::Heartbeat {
-            self.note_whether_understood(&answer);
+            self.check_compatibility(&response);
         }
-        let bytes = answer.map_err(|error| error.to_string())?;
+        let bytes = response.map_err(|error| error.to_string())?;
         wire::decode(&bytes).map_err(|error: WireError| {
             let malformed = &self.parts.metrics.peer_messages_malformed;
             malformed.with_label_values(&[call.name()]).inc();
@@ -146,44 +154,50 @@ impl PeerLink {
         })
     }
 
-    // --- link ---
+    // --- link state ---
 
-    fn note_whether_understood(&mut self, answer: &Result<Bytes, CallError>) {
-        // No such route, or no such message.
-        let is_foreign = matches!(answer, Err(CallError::Refused(404 | 400)));
-        if is_foreign && !self.is_foreign {
+    /// Logs an error when the peer starts to reject heartbeats as an unknown route (404) or an
+    /// unknown message (400).
+    fn check_compatibility(&mut self, response: &Result<Bytes, CallError>) {
+        let is_incompatible = matches!(response, Err(CallError::Refused(404 | 400)));
+        if is_incompatible && !self.is_incompatible {
             log::error!(
-                "{} does not understand this replica: it runs another version, or is none",
+                "{} rejected our heartbeat: incompatible version, or not a causet node",
                 self.address()
             );
         }
-        self.is_foreign = is_foreign || self.is_foreign && answer.is_err();
+        self.is_incompatible = is_incompatible || self.is_incompatible && response.is_err();
     }
 
     fn send_heartbeat(&mut self, ctx: &mut Context<Self>) {
-        self.note_standing();
-        let Some(beat) = self.last_beat.clone() else {
+        self.check_link_state();
+        let Some(latest) = self.last_heartbeat.clone() else {
             return;
         };
-        if self.heartbeats < HEARTBEATS_MAX {
-            self.heartbeats += 1;
-            self.call(Call::Heartbeat, beat.heartbeat, ctx, Self::heartbeat_ended);
+        if self.heartbeats_in_flight < HEARTBEATS_MAX {
+            self.heartbeats_in_flight += 1;
+            self.call(
+                Call::Heartbeat,
+                latest.heartbeat,
+                ctx,
+                Self::finish_heartbeat,
+            );
         }
     }
 
-    fn heartbeat_ended(
+    fn finish_heartbeat(
         &mut self,
-        answer: Result<HeartbeatResponse, String>,
+        response: Result<HeartbeatResponse, String>,
         ctx: &mut Context<Self>,
     ) {
-        self.heartbeats -= 1;
-        match answer {
+        self.heartbeats_in_flight -= 1;
+        match response {
             Ok(HeartbeatResponse { from, cluster }) => {
                 if let Some(change) = self
                     .peer
                     .record_heartbeat_response(from.generation, self.now())
                 {
-                    self.note_change(change);
+                    self.log_link_change(change);
                     self.push_next(ctx);
                 }
                 if let Some(cluster) = cluster {
@@ -193,101 +207,98 @@ impl PeerLink {
                         .tell(ClusterReported { from, cluster });
                 }
             }
-            Err(error) => log::debug!("heartbeat to {}: {error}", self.address()),
+            Err(error) => log::debug!("heartbeat to {} failed: {error}", self.address()),
         }
-        self.note_standing();
+        self.check_link_state();
     }
 
-    fn note_change(&self, change: LinkChange) {
+    fn log_link_change(&self, change: LinkChange) {
         match change {
             LinkChange::None => {}
             LinkChange::Fresh => log::info!("link to {} is up", self.address()),
             LinkChange::Recovered(outage) => {
                 let peer = self.address();
-                log::info!("link to {peer} answers again after {outage} ms");
+                log::info!("link to {peer} responds again after {outage} ms");
             }
         }
     }
 
-    fn note_standing(&mut self) {
+    /// Updates the link's gauge and its reachability in `View`. If the link has just broken, this
+    /// also drops its backlog and closes its connections.
+    fn check_link_state(&mut self) {
         let (peer, now) = (self.address(), self.now());
-        let turn = self.peer.poll_transition(now);
-        let standing = self.peer.link_state(now);
-        self.tell_whether_it_answers(self.peer.is_reachable(now));
-        let state = match standing {
+        let transition = self.peer.poll_transition(now);
+        let state = self.peer.link_state(now);
+        self.report_reachability(self.peer.is_reachable(now));
+        let level = match state {
             LinkState::Broken => 0,
             LinkState::Settling => 1,
             LinkState::Steady => 2,
         };
         let gauge = &self.parts.metrics.link_state;
-        gauge.with_label_values(&[&self.label]).set(state);
-        match turn {
+        gauge.with_label_values(&[&self.label]).set(level);
+        match transition {
             LinkTransition::None => {}
             LinkTransition::Broke => {
                 log::info!("link to {peer} is broken");
                 self.parts.transport.disconnect(peer);
-                self.note_outbox();
+                self.update_outbox_gauge();
             }
             LinkTransition::Settled => log::info!("link to {peer} is steady"),
         }
     }
 
-    /// Requests may go to it as soon as it answers, though no data yet.
-    fn tell_whether_it_answers(&mut self, answers: bool) {
-        if self.told_answers.replace(answers) != Some(answers) {
+    /// Notifies `View` if the peer's reachability has changed. Client requests may be forwarded to
+    /// a peer as soon as it responds, even while replication still waits for the link to settle.
+    fn report_reachability(&mut self, reachable: bool) {
+        if self.reported_reachable.replace(reachable) != Some(reachable) {
             let peer = self.address();
             self.parts
                 .edges
                 .reachability_changed
-                .tell(ReachabilityChanged {
-                    peer,
-                    reachable: answers,
-                });
+                .tell(ReachabilityChanged { peer, reachable });
         }
     }
 
     // --- pushes ---
 
+    /// Sends the next batch, if writes are queued, the link is steady and no batch is in flight.
     fn push_next(&mut self, ctx: &mut Context<Self>) {
-        if let Some((flight, batch)) = self.peer.next_push(self.now()) {
-            let (body, stream) = (wire::encode(&batch).into(), batch.writer);
-            self.call(Call::Push, body, ctx, move |link, answer, ctx| {
-                if let Ok(PushResponse::Admitted(upto)) = answer {
-                    let by = link.address();
-                    let copied = PushAcknowledged {
-                        peer: by,
-                        writer: stream,
-                        upto,
-                    };
-                    link.parts.edges.push_acknowledged.tell(copied);
+        if let Some((epoch, batch)) = self.peer.next_push(self.now()) {
+            let (body, writer) = (wire::encode(&batch).into(), batch.writer);
+            self.call(Call::Push, body, ctx, move |link, response, ctx| {
+                if let Ok(PushResponse::Admitted(upto)) = response {
+                    let peer = link.address();
+                    let acknowledged = PushAcknowledged { peer, writer, upto };
+                    link.parts.edges.push_acknowledged.tell(acknowledged);
                 }
-                link.push_ended(flight, &answer, ctx);
+                link.finish_push(epoch, &response, ctx);
             });
         }
-        self.note_outbox();
+        self.update_outbox_gauge();
     }
 
-    fn push_ended(
+    fn finish_push(
         &mut self,
-        flight: PushEpoch,
-        answer: &Result<PushResponse, String>,
+        epoch: PushEpoch,
+        response: &Result<PushResponse, String>,
         ctx: &mut Context<Self>,
     ) {
-        self.count_push(answer);
-        let answered = answer.as_ref().ok().copied();
-        match self.peer.finish_push(flight, answered, self.now()) {
+        self.count_push(response);
+        let received = response.as_ref().ok().copied();
+        match self.peer.finish_push(epoch, received, self.now()) {
             PushOutcome::Stale => return,
             PushOutcome::Admitted(change) => {
-                self.note_change(change);
-                self.note_standing();
+                self.log_link_change(change);
+                self.check_link_state();
             }
-            PushOutcome::Failed => log::debug!("push to {}: {answer:?}", self.address()),
+            PushOutcome::Failed => log::debug!("push to {} failed: {response:?}", self.address()),
         }
         self.push_next(ctx);
     }
 
-    fn count_push(&self, answer: &Result<PushResponse, String>) {
-        let result = match answer {
+    fn count_push(&self, response: &Result<PushResponse, String>) {
+        let result = match response {
             Ok(PushResponse::Admitted(_)) => "admitted",
             Ok(PushResponse::Refused(refusal)) => refusal.label(),
             Err(_) => "failed",
@@ -296,31 +307,31 @@ impl PeerLink {
         pushes.with_label_values(&[&self.label, result]).inc();
     }
 
-    fn note_outbox(&self) {
+    fn update_outbox_gauge(&self) {
         let gauge = &self.parts.metrics.outbox_writes;
-        let waiting = as_gauge(self.peer.backlog());
-        gauge.with_label_values(&[&self.label]).set(waiting);
+        let backlog = as_gauge(self.peer.backlog());
+        gauge.with_label_values(&[&self.label]).set(backlog);
     }
 
-    // --- joins ---
+    // --- repairs ---
 
-    fn fetch(&self, fetch: &FetchRepair, ctx: &mut Context<Self>) {
-        let (from, asked) = (fetch.peer, self.now());
-        let number = (fetch.request.from.generation, fetch.request.number);
-        let joined = &self.parts.edges.repair_ended;
-        if !self.peer.may_repair(asked) {
+    /// Sends a repair request if the link's state allows it, and reports the result to `Causality`.
+    fn fetch_repair(&self, fetch: &FetchRepair, ctx: &mut Context<Self>) {
+        let (from, sent_at) = (fetch.peer, self.now());
+        let request_id = (fetch.request.from.generation, fetch.request.number);
+        if !self.peer.may_repair(sent_at) {
             let result = Ok(None);
-            return joined.tell(RepairFetched {
+            return self.parts.edges.repair_ended.tell(RepairFetched {
                 from,
-                request_id: number,
+                request_id,
                 result,
             });
         }
         let body = wire::encode(&fetch.request).into();
-        self.call(Call::Join, body, ctx, move |link, answer, _| {
-            let result = match answer {
-                _ if !link.peer.may_use_response(asked, link.now()) => {
-                    Err("the link was out for too long meanwhile".to_owned())
+        self.call(Call::Join, body, ctx, move |link, response, _| {
+            let result = match response {
+                _ if !link.peer.may_use_response(sent_at, link.now()) => {
+                    Err("the link had a long outage during the request".to_owned())
                 }
                 Ok(RepairResponse::Refused(refusal)) => Err(format!("{refusal:?}")),
                 Ok(response) => Ok(Some(response)),
@@ -328,7 +339,7 @@ impl PeerLink {
             };
             link.parts.edges.repair_ended.tell(RepairFetched {
                 from,
-                request_id: number,
+                request_id,
                 result,
             });
         });
@@ -341,7 +352,7 @@ impl Actor for PeerLink {
     fn stopped(&mut self, _: &mut Context<Self>) {
         let metrics = &self.parts.metrics;
         for gauge in [&metrics.link_state, &metrics.outbox_writes] {
-            // It has no such label if nothing was ever counted.
+            // Removal fails, harmlessly, if the gauge was never set for this peer.
             let _ = gauge.remove_label_values(&[&self.label]);
         }
         self.parts.transport.disconnect(self.address());
@@ -352,7 +363,7 @@ impl Handler<Mail<SendHeartbeat>> for PeerLink {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<SendHeartbeat>, ctx: &mut Context<Self>) {
-        self.last_beat = Some(mail.open());
+        self.last_heartbeat = Some(mail.open());
         self.send_heartbeat(ctx);
     }
 }
@@ -377,7 +388,9 @@ impl Handler<Mail<PushWrite>> for PeerLink {
             PublishOutcome::Queued => {}
             PublishOutcome::Overflow => {
                 let peer = &self.label;
-                log::info!("outbox for {peer} is full; it will be repaired by a join");
+                log::info!(
+                    "outbox for {peer} overflowed; a repair will deliver the dropped writes"
+                );
                 let overflows = &self.parts.metrics.outbox_overflows;
                 overflows.with_label_values(&[peer]).inc();
             }
@@ -402,7 +415,7 @@ impl Handler<Mail<FetchRepair>> for PeerLink {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<FetchRepair>, ctx: &mut Context<Self>) {
-        self.fetch(&mail.open(), ctx);
+        self.fetch_repair(&mail.open(), ctx);
     }
 }
 
@@ -411,6 +424,6 @@ impl Handler<Mail<SetRemoved>> for PeerLink {
 
     fn handle(&mut self, mail: Mail<SetRemoved>, _: &mut Context<Self>) {
         self.peer.set_removed(mail.open().removed);
-        self.note_outbox();
+        self.update_outbox_gauge();
     }
 }

@@ -1,6 +1,13 @@
-//! `Store`: holds the winners, answers reads and what other replicas lack, and has all saved where that is asked for.
+//! `Store`: the actor that holds the current version of each key.
+//!
+//! It applies writes and repair pages, serves reads, lists and repair requests, and collects
+//! garbage. It makes no causal decisions: `Causality` sends it only writes that may be applied and
+//! reads that may be served, in order. Replies go directly to the client or peer.
+//!
+//! If the node has a data directory, `Store` also persists the changes, and holds back the
+//! responses to writes until they are on disk; see the `persistence` module.
 
-mod saving;
+mod persistence;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -8,12 +15,11 @@ use std::sync::Arc;
 use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
 use tokio::sync::oneshot;
 
-use self::saving::Unsaved;
-
+use self::persistence::AwaitingPersist;
 use crate::core::causality::metadata::read_token;
 use crate::core::causality::write::Version;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::store::{ApplyOutcome, PageLimits, Store as Winners};
+use crate::core::store::{ApplyOutcome, PageLimits, Store as VersionStore};
 use crate::core::wire::{Digest, RepairResponse};
 use crate::disk::Disk;
 use crate::messages::causality::{
@@ -28,96 +34,102 @@ use crate::messages::store::{
 };
 use crate::metrics::{Metrics, as_gauge};
 
-/// What concerns more keys than these is done by a thread of its own, so that nobody waits for it.
+/// Building an index of more keys than this, or freeing that many, is done on a separate thread so
+/// that it does not block the actors.
 const INLINE_KEYS_MAX: u64 = 1_000;
 
-/// What a [`Store`] is made of.
+/// The initial state, limits and outgoing edges of a [`Store`].
 #[derive(Debug)]
 pub struct StoreParts {
-    /// What is there at the start.
-    pub versions: Winners,
-    /// Where it is saved, if it is.
+    /// The versions recovered from disk; empty for a new or in-memory node.
+    pub versions: VersionStore,
+    /// The disk to persist to, or `None` if the node keeps its data in memory only.
     pub disk: Option<Rc<dyn Disk>>,
-    /// How much goes into one answer to a join.
+    /// The size limit of one repair page.
     pub page_limits: PageLimits,
-    /// Bytes from which the store counts as full.
+    /// The store reports itself full when it holds this many bytes or more.
     pub bytes_max: u64,
-    /// Tombstones from which members that are down are forgotten.
+    /// The store reports the tombstone limit when it holds this many tombstones or more. Members
+    /// that are down may then be forgotten.
     pub tombstones_max: u64,
-    /// To `Causality`: a write whose condition holds.
+    /// To `Causality`: the condition of a delete or conditional write holds.
     pub condition_met: Edge<ConditionConfirmed>,
-    /// To `Causality`: full, or not any more.
+    /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
-    /// To `Causality`: as many tombstones as are kept, or fewer again.
+    /// To `Causality`: the tombstone count has reached its limit, or has fallen below it.
     pub tombstones_full: Edge<TombstoneLimitCrossed>,
-    /// To `Causality`: what it had saved is.
+    /// To `Causality`: a checkpoint has been persisted.
     pub persisted: Edge<Persisted>,
-    /// To `Causality`: the digest that it asked for.
+    /// To `Causality`: the result of [`ComputeDigest`].
     pub digest_computed: Edge<DigestComputed>,
-    /// Where it counts.
+    /// The node's metrics.
     pub metrics: Metrics,
 }
 
-/// The actor; see the module.
+/// The actor that holds the current version of each key and persists changes to them.
 #[derive(Debug)]
 pub struct Store {
-    winners: Winners,
+    versions: VersionStore,
+    /// True if `Causality` was last told that the store is full.
     full: bool,
-    /// Whether there is hardly room left on the disk.
+    /// True if the disk was nearly full after the latest persist.
     disk_full: bool,
-    crowded: bool,
-    unsaved: Unsaved,
+    /// True if `Causality` was last told that the tombstone limit is reached.
+    tombstones_full: bool,
+    awaiting_persist: AwaitingPersist,
     parts: StoreParts,
 }
 
 impl Store {
-    /// A store that has what is there.
+    /// Creates the actor with the versions in `parts`.
     pub fn new(mut parts: StoreParts) -> Self {
-        let winners = std::mem::take(&mut parts.versions);
+        let versions = std::mem::take(&mut parts.versions);
         Self {
-            winners,
-            unsaved: Unsaved::default(),
+            versions,
+            awaiting_persist: AwaitingPersist::default(),
             full: false,
             disk_full: false,
-            crowded: false,
+            tombstones_full: false,
             parts,
         }
     }
 
-    /// Has the index of keys made, elsewhere if there are many.
-    fn make_index(&mut self, ctx: &mut Context<Self>) {
-        let (number, keys) = self.winners.begin_index();
-        if keys.keys() <= INLINE_KEYS_MAX {
-            self.winners.install_index(number, keys.build_index());
+    /// Builds the sorted key index that lists use, on a separate thread if there are many keys.
+    fn rebuild_index(&mut self, ctx: &mut Context<Self>) {
+        let (build, snapshot) = self.versions.begin_index();
+        if snapshot.keys() <= INLINE_KEYS_MAX {
+            self.versions.install_index(build, snapshot.build_index());
             return;
         }
-        let (made, index) = oneshot::channel();
-        std::thread::spawn(move || made.send(keys.build_index()));
-        let index = index
+        let (sender, receiver) = oneshot::channel();
+        std::thread::spawn(move || sender.send(snapshot.build_index()));
+        let install = receiver
             .into_actor(self)
             .map(move |index, store: &mut Self, _| {
                 if let Ok(index) = index {
-                    let before = store.winners.install_index(number, index);
-                    std::thread::spawn(move || drop(before));
+                    let obsolete = store.versions.install_index(build, index);
+                    std::thread::spawn(move || drop(obsolete));
                 }
             });
-        ctx.spawn(index);
+        ctx.spawn(install);
     }
 
+    /// Updates the size gauges, and notifies `Causality` if a limit was crossed in either
+    /// direction.
     fn report_sizes(&mut self) {
-        let summary = self.winners.summary();
+        let summary = self.versions.summary();
         self.parts.metrics.set_store(summary);
         let full = self.disk_full || summary.bytes >= self.parts.bytes_max;
         if full != self.full {
             self.full = full;
             self.parts.store_full.tell(StoreLimitCrossed { full });
         }
-        let crowded = summary.tombstones >= self.parts.tombstones_max;
-        if crowded != self.crowded {
-            self.crowded = crowded;
-            self.parts
-                .tombstones_full
-                .tell(TombstoneLimitCrossed { full: crowded });
+        let tombstones_full = summary.tombstones >= self.parts.tombstones_max;
+        if tombstones_full != self.tombstones_full {
+            self.tombstones_full = tombstones_full;
+            self.parts.tombstones_full.tell(TombstoneLimitCrossed {
+                full: tombstones_full,
+            });
         }
     }
 }
@@ -127,7 +139,7 @@ impl Actor for Store {
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.report_sizes();
-        self.make_index(ctx);
+        self.rebuild_index(ctx);
     }
 }
 
@@ -135,8 +147,8 @@ impl Handler<Mail<ApplyWrites>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ApplyWrites>, _: &mut Context<Self>) {
-        for write in self.open(mail).writes {
-            self.winners.apply(write);
+        for write in self.open_mutation(mail).writes {
+            self.versions.apply(write);
         }
         self.report_sizes();
     }
@@ -146,8 +158,8 @@ impl Handler<Mail<ApplyPage>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ApplyPage>, _: &mut Context<Self>) {
-        let page = self.open(mail).page;
-        self.winners.apply_page(page);
+        let page = self.open_mutation(mail).page;
+        self.versions.apply_page(page);
         self.report_sizes();
     }
 }
@@ -156,27 +168,29 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ApplyLocalWrite>, _: &mut Context<Self>) {
-        let ApplyLocalWrite { write, reply } = self.open(mail);
+        let ApplyLocalWrite { write, reply } = self.open_mutation(mail);
         let version = write.version.clone();
-        let applied = self.winners.apply(write);
+        let applied = self.versions.apply(write);
         debug_assert!(
             applied != ApplyOutcome::Superseded,
-            "stamped above all applied"
+            "a local write is later than every applied write"
         );
         self.report_sizes();
-        let outcome = outcome_of(applied, version, reply.now());
-        self.answer(reply, outcome);
+        let outcome = write_outcome(applied, version, reply.now());
+        self.respond_when_persisted(reply, outcome);
     }
 }
 
-fn outcome_of(applied: ApplyOutcome, version: Arc<Version>, now: Timestamp) -> ClientOutcome {
+/// Returns the client's outcome for a local write, which depends on whether the key had a live
+/// value at `now`.
+fn write_outcome(applied: ApplyOutcome, version: Arc<Version>, now: Timestamp) -> ClientOutcome {
     let was_live =
         matches!(applied, ApplyOutcome::Stored { previous_until } if now < previous_until);
     match (version.content.value().is_some(), was_live) {
         (true, true) => ClientOutcome::Replaced(version),
         (true, false) => ClientOutcome::Created(version),
         (false, true) => ClientOutcome::Deleted(version),
-        // It has expired a moment ago.
+        // The value expired between the delete's check and its write.
         (false, false) => ClientOutcome::Absent(Some(version)),
     }
 }
@@ -186,7 +200,7 @@ impl Handler<Mail<ReadKey>> for Store {
 
     fn handle(&mut self, mail: Mail<ReadKey>, _: &mut Context<Self>) {
         let ReadKey { key, now, reply } = mail.open();
-        reply.send(match self.winners.get(&key) {
+        reply.send(match self.versions.get(&key) {
             Some(version) if version.value_at(now).is_some() => {
                 ClientOutcome::Found(version.clone())
             }
@@ -199,17 +213,17 @@ impl Handler<Mail<CheckCondition>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<CheckCondition>, _: &mut Context<Self>) {
-        let probe = mail.open();
-        let key = &probe.change.key;
-        let winner = self.winners.get(key);
-        let found = winner.filter(|version| version.value_at(probe.now).is_some());
-        let has = || read_token(key, found.map(|version| version.id));
-        if probe.change.if_unchanged.is_some_and(|read| read != has()) {
-            probe.reply.send(ClientOutcome::Conflict(winner.cloned()));
-        } else if probe.change.value.is_none() && found.is_none() {
-            probe.reply.send(ClientOutcome::Absent(winner.cloned()));
+        let check = mail.open();
+        let write = &check.change;
+        let current = self.versions.get(&write.key);
+        let live = current.filter(|version| version.value_at(check.now).is_some());
+        let token = || read_token(&write.key, live.map(|version| version.id));
+        if write.if_unchanged.is_some_and(|read| read != token()) {
+            check.reply.send(ClientOutcome::Conflict(current.cloned()));
+        } else if write.value.is_none() && live.is_none() {
+            check.reply.send(ClientOutcome::Absent(current.cloned()));
         } else {
-            self.parts.condition_met.tell(ConditionConfirmed(probe));
+            self.parts.condition_met.tell(ConditionConfirmed(check));
         }
     }
 }
@@ -219,13 +233,15 @@ impl Handler<Mail<ReadList>> for Store {
 
     fn handle(&mut self, mail: Mail<ReadList>, _: &mut Context<Self>) {
         let ReadList {
-            query: wanted,
-            shard_range: of,
+            query,
+            shard_range,
             now,
-            stable_watermark: stable,
+            stable_watermark,
             reply,
         } = mail.open();
-        let page = self.winners.list(&wanted, of, now, &stable);
+        let page = self
+            .versions
+            .list(&query, shard_range, now, &stable_watermark);
         reply.send(page.map_or(
             ClientOutcome::Refused(ClientRefusal::Starting),
             ClientOutcome::Listed,
@@ -238,11 +254,11 @@ impl Handler<Mail<ReadPage>> for Store {
 
     fn handle(&mut self, mail: Mail<ReadPage>, _: &mut Context<Self>) {
         let ReadPage {
-            ranges: asked,
+            ranges,
             merge_mark,
             reply,
         } = mail.open();
-        let mut page = self.winners.read_page(asked, self.parts.page_limits);
+        let mut page = self.versions.read_page(ranges, self.parts.page_limits);
         page.merge_mark = merge_mark;
         let _ = reply.send(RepairResponse::Page(page));
     }
@@ -253,7 +269,7 @@ impl Handler<Mail<ReadSnapshot>> for Store {
 
     fn handle(&mut self, mail: Mail<ReadSnapshot>, _: &mut Context<Self>) {
         let ReadSnapshot { slots, now, reply } = mail.open();
-        let _ = reply.send(self.winners.snapshot_of(&slots, now));
+        let _ = reply.send(self.versions.snapshot_of(&slots, now));
     }
 }
 
@@ -266,8 +282,8 @@ impl Handler<Mail<ReadSummary>> for Store {
             now,
             reply,
         } = mail.open();
-        report.summary = self.winners.summary_of(&report.owned_slots);
-        let hidden = self.winners.hidden_count(&report.owned_slots, now);
+        report.summary = self.versions.summary_of(&report.owned_slots);
+        let hidden = self.versions.hidden_count(&report.owned_slots, now);
         report.summary.keys -= hidden;
         report.summary.tombstones += hidden;
         let _ = reply.send(report);
@@ -279,22 +295,22 @@ impl Handler<Mail<CollectGarbage>> for Store {
 
     fn handle(&mut self, mail: Mail<CollectGarbage>, _: &mut Context<Self>) {
         let CollectGarbage {
-            expire_upto: expire,
+            expire_upto,
             recent_writers,
-            gc_horizon: upto,
+            gc_horizon,
             handoff_copies,
         } = mail.open();
-        let left_over = self
-            .winners
+        let handoff_keys = self
+            .versions
             .snapshot_of(&handoff_copies, Timestamp::ZERO)
             .keys();
-        self.parts.metrics.handoff_keys.set(as_gauge(left_over));
-        let before = self.winners.summary();
-        self.winners.expire(expire);
-        let collected = self.winners.collect_tombstones(upto) as u64;
-        self.winners.retain_collected(&recent_writers);
+        self.parts.metrics.handoff_keys.set(as_gauge(handoff_keys));
+        let before = self.versions.summary();
+        self.versions.expire(expire_upto);
+        let collected = self.versions.collect_tombstones(gc_horizon) as u64;
+        self.versions.retain_collected(&recent_writers);
         self.parts.metrics.tombstones_collected.inc_by(collected);
-        if self.winners.summary() != before {
+        if self.versions.summary() != before {
             self.report_sizes();
         }
     }
@@ -304,14 +320,14 @@ impl Handler<Mail<ReleaseSlots>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReleaseSlots>, ctx: &mut Context<Self>) {
-        let released = self.winners.release(&mail.open().slots);
+        let released = self.versions.release(&mail.open().slots);
         let keys = released.keys();
-        log::info!("let go of {keys} keys that others keep");
+        log::info!("dropped {keys} keys that were handed off to their new owners");
         if keys > INLINE_KEYS_MAX {
             std::thread::spawn(move || drop(released));
         }
         self.report_sizes();
-        self.make_index(ctx);
+        self.rebuild_index(ctx);
     }
 }
 
@@ -320,7 +336,7 @@ impl Handler<Mail<ComputeDigest>> for Store {
 
     fn handle(&mut self, mail: Mail<ComputeDigest>, _: &mut Context<Self>) {
         let ComputeDigest { scope, slots } = mail.open();
-        let hash = self.winners.digest(&slots, scope.expiring_before);
+        let hash = self.versions.digest(&slots, scope.expiring_before);
         let digest = Digest { scope, hash };
         self.parts.digest_computed.tell(DigestComputed(digest));
     }

@@ -1,14 +1,16 @@
-//! `View`: owns the membership, speaks SWIM with the peers.
+//! `View`: the actor that owns the membership and the shard map, and runs SWIM with the peers.
 //!
-//! Every heartbeat of a peer comes here first: what it says of the cluster decides whether the rest of it may be heeded, and only then is it
-//! passed on to causality. So causality never concludes anything from the word of a node that does not go on with this one.
-//! Who is to hear of this node is told to the broadcaster, all that has changed to causality. It waits for nobody. Whoever routes requests reads
-//! the [`Topology`] that it shows.
+//! It is a shell around [`Membership`]: it supplies the time, keeps one timer for the core's next
+//! deadline, and performs the core's effects in order. It never waits for another actor.
 //!
-//! A shell around [`Membership`]: it hands in the time, keeps one timer for all that the core
-//! wants to be woken for, and performs the effects in their order.
+//! Every heartbeat from a peer arrives here first. `View` merges the cluster state in it, and
+//! forwards it to `Causality` only if the sender is a member in its current generation. Reports
+//! from a forgotten or superseded generation therefore never advance a watermark.
+//!
+//! `View` sends the list of peers to `Broadcaster` and every membership change to `Causality`. It
+//! publishes the [`Topology`] that request routing reads.
 
-mod news;
+mod event_log;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -38,71 +40,76 @@ use crate::metrics::Metrics;
 use crate::time::{Uptime, WallClock};
 use crate::transport::PeerTransport;
 
-/// Refused datagrams, and that nobody may be forgotten for room, are each logged at most this often.
-const COMPLAIN_EVERY_MS: Millis = 60_000;
+/// The minimum time between two warnings about rejected datagrams, and between two warnings that no
+/// member can be forgotten.
+const WARNING_INTERVAL_MS: Millis = 60_000;
 
-/// What a [`View`] is made of.
+/// The initial state, clocks and outgoing edges of a [`View`].
 #[derive(Debug)]
 pub struct ViewParts {
-    /// The membership of a node that starts now.
+    /// The membership at startup.
     pub membership: Membership,
-    /// Where it shows what requests are routed by.
+    /// The shared value in which the actor publishes routing information.
     pub topology: SharedTopology,
-    /// The node's monotonic time.
+    /// The node's monotonic clock.
     pub uptime: Uptime,
-    /// Times marks.
+    /// The wall clock, which dates removals, decisions to forget, new generations and shard maps.
     pub wall: Arc<dyn WallClock>,
-    /// Sends the datagrams.
+    /// Sends SWIM datagrams.
     pub transport: Rc<dyn PeerTransport>,
-    /// To the broadcaster.
+    /// To `Broadcaster`: the peers that need a link.
     pub links_changed: Edge<LinksChanged>,
-    /// To the broadcaster.
+    /// To `Broadcaster`: a heartbeat has arrived from a peer.
     pub heartbeat_received: Edge<HeartbeatReceived>,
-    /// To causality.
+    /// To `Causality`: the membership has changed.
     pub view_changed: Edge<ViewChanged>,
-    /// To causality.
+    /// To `Causality`: the heartbeat of a current member.
     pub peer_reported: Edge<PeerReported>,
-    /// Where it counts.
+    /// The node's metrics.
     pub metrics: Metrics,
 }
 
-/// The actor. Start it with [`Actor::start`] or [`Actor::create`]; it then announces itself at once.
+/// The actor that owns the membership and the shard map. It announces this node to its peers as
+/// soon as it starts.
 #[derive(Debug)]
 pub struct View {
-    told_links: Option<LinksChanged>,
-    /// Peers that do not answer.
-    silent: BTreeSet<Address>,
-    /// When it may be logged again that there is no room.
-    no_room_from: Millis,
-    /// When it may be logged again that a datagram is refused.
-    refused_from: Millis,
-    alarm: Option<(Millis, SpawnHandle)>,
+    /// The peer list that was last sent to `Broadcaster`.
+    sent_links: Option<LinksChanged>,
+    /// The peers whose links report that they do not respond.
+    unreachable: BTreeSet<Address>,
+    /// The uptime at which the next warning that no member can be forgotten may be logged.
+    next_blocked_log_at: Millis,
+    /// The uptime at which the next warning about rejected datagrams may be logged.
+    next_rejection_log_at: Millis,
+    /// The deadline and handle of the scheduled tick, if there is one.
+    timer: Option<(Millis, SpawnHandle)>,
     parts: ViewParts,
 }
 
 impl View {
-    /// One that has told nobody yet.
+    /// Creates the actor. It sends nothing until it is started.
     pub fn new(parts: ViewParts) -> Self {
         Self {
-            told_links: None,
-            silent: BTreeSet::new(),
-            no_room_from: 0,
-            refused_from: 0,
-            alarm: None,
+            sent_links: None,
+            unreachable: BTreeSet::new(),
+            next_blocked_log_at: 0,
+            next_rejection_log_at: 0,
+            timer: None,
             parts,
         }
     }
 
+    /// Returns the uptime and the wall time, both in milliseconds.
     fn times(&self) -> (Millis, u64) {
         (self.parts.uptime.now(), self.parts.wall.now_ms())
     }
 
     fn tick(&mut self, ctx: &mut Context<Self>) {
-        self.alarm = None;
-        let (now, wall) = self.times();
+        self.timer = None;
+        let (now, wall_ms) = self.times();
         let mut effects = self.parts.membership.tick(now);
-        effects.extend(self.parts.membership.forget_overdue(now, wall));
-        effects.extend(self.parts.membership.check_address_change(now, wall));
+        effects.extend(self.parts.membership.forget_overdue(now, wall_ms));
+        effects.extend(self.parts.membership.check_address_change(now, wall_ms));
         self.perform(effects, ctx);
     }
 
@@ -110,80 +117,82 @@ impl View {
         for effect in effects {
             match effect {
                 MembershipEffect::Send { to, bytes } => self.parts.transport.datagram(to, bytes),
-                MembershipEffect::Log(event) => self.note(event),
-                MembershipEffect::Changed(known) => self.tell(known),
+                MembershipEffect::Log(event) => self.record_event(event),
+                MembershipEffect::Changed(membership) => self.notify_neighbours(membership),
             }
         }
-        self.show_topology();
-        self.set_alarm(ctx);
+        self.publish_topology();
+        self.schedule_tick(ctx);
     }
 
-    fn tell(&mut self, known: MembershipSnapshot) {
+    /// Sends the new membership to `Causality`, and the peer list to `Broadcaster` if it has
+    /// changed.
+    fn notify_neighbours(&mut self, membership: MembershipSnapshot) {
         let links = LinksChanged {
-            links: known.links.clone(),
+            links: membership.links.clone(),
         };
-        self.silent
+        self.unreachable
             .retain(|peer| links.links.iter().any(|(link, _)| link == peer));
-        if self.told_links.as_ref() != Some(&links) {
-            self.told_links = Some(links.clone());
+        if self.sent_links.as_ref() != Some(&links) {
+            self.sent_links = Some(links.clone());
             self.parts.links_changed.tell(links);
         }
-        self.parts
-            .view_changed
-            .tell(ViewChanged { membership: known });
+        self.parts.view_changed.tell(ViewChanged { membership });
     }
 
-    /// Shows what has changed of the ways that requests take.
-    fn show_topology(&self) {
+    /// Publishes the routing information if it has changed.
+    fn publish_topology(&self) {
         let view = self.parts.membership.view();
-        let silent = view.iter().filter(|peer| self.silent.contains(peer));
-        let shown = self.parts.topology.get();
-        let now = Topology {
-            own_address: shown.own_address,
+        let unreachable = view.iter().filter(|peer| self.unreachable.contains(peer));
+        let published = self.parts.topology.get();
+        let current = Topology {
+            own_address: published.own_address,
             map: self.parts.membership.cluster().active_map().clone(),
-            unreachable: silent.copied().collect(),
+            unreachable: unreachable.copied().collect(),
             view,
         };
-        if *shown != now {
-            self.parts.topology.set(now);
+        if *published != current {
+            self.parts.topology.set(current);
         }
     }
 
-    fn refuse(&mut self, error: &DatagramError, now: Millis) {
+    fn record_rejected_datagram(&mut self, error: &DatagramError, now: Millis) {
         let malformed = &self.parts.metrics.peer_messages_malformed;
-        let refused = malformed.with_label_values(&["swim"]);
-        refused.inc();
-        if now >= self.refused_from {
-            self.refused_from = now + COMPLAIN_EVERY_MS;
-            let total = refused.get();
-            log::warn!("{total} SWIM datagrams refused so far, the last because: {error}");
+        let rejected = malformed.with_label_values(&["swim"]);
+        rejected.inc();
+        if now >= self.next_rejection_log_at {
+            self.next_rejection_log_at = now + WARNING_INTERVAL_MS;
+            let total = rejected.get();
+            log::warn!("rejected {total} SWIM datagrams so far; latest reason: {error}");
         }
     }
 
-    fn note(&mut self, event: MembershipEvent) {
+    fn record_event(&mut self, event: MembershipEvent) {
         let now = self.parts.uptime.now();
         match event {
             MembershipEvent::ForgottenLocally(_, reason) => {
                 let forgotten = &self.parts.metrics.members_forgotten;
                 forgotten.with_label_values(&[reason.label()]).inc();
             }
-            MembershipEvent::ForgetBlocked(_) if now < self.no_room_from => return,
-            MembershipEvent::ForgetBlocked(_) => self.no_room_from = now + COMPLAIN_EVERY_MS,
+            MembershipEvent::ForgetBlocked(_) if now < self.next_blocked_log_at => return,
+            MembershipEvent::ForgetBlocked(_) => {
+                self.next_blocked_log_at = now + WARNING_INTERVAL_MS;
+            }
             _ => {}
         }
-        news::log(event);
+        event_log::log(event);
     }
 
-    /// Has the core woken when it next wants to be, and not before.
-    fn set_alarm(&mut self, ctx: &mut Context<Self>) {
+    /// Schedules a tick for the core's next deadline, replacing a tick scheduled for another time.
+    fn schedule_tick(&mut self, ctx: &mut Context<Self>) {
         let due = self.parts.membership.next_due();
-        if due == self.alarm.map(|(due, _)| due) {
+        if due == self.timer.map(|(due, _)| due) {
             return;
         }
-        if let Some((_, handle)) = self.alarm.take() {
+        if let Some((_, handle)) = self.timer.take() {
             ctx.cancel_future(handle);
         }
-        self.alarm = due.map(|due| {
+        self.timer = due.map(|due| {
             let wait = Duration::from_millis(due.saturating_sub(self.parts.uptime.now()));
             (due, ctx.run_later(wait, Self::tick))
         });
@@ -202,7 +211,7 @@ impl Handler<Mail<ReadView>> for View {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReadView>, _: &mut Context<Self>) {
-        answer(mail.open().reply, self.parts.membership.view());
+        respond(mail.open().reply, self.parts.membership.view());
     }
 }
 
@@ -211,10 +220,10 @@ impl Handler<Mail<AddMember>> for View {
 
     fn handle(&mut self, mail: Mail<AddMember>, ctx: &mut Context<Self>) {
         let AddMember { address, reply } = mail.open();
-        let (now, wall) = self.times();
-        let (outcome, effects) = self.parts.membership.add(address, now, wall);
+        let (now, wall_ms) = self.times();
+        let (outcome, effects) = self.parts.membership.add(address, now, wall_ms);
         self.perform(effects, ctx);
-        answer(reply, outcome);
+        respond(reply, outcome);
     }
 }
 
@@ -227,14 +236,14 @@ impl Handler<Mail<RemoveMember>> for View {
             forget,
             reply,
         } = mail.open();
-        let (now, wall) = self.times();
+        let (now, wall_ms) = self.times();
         let (outcome, effects) = if forget {
-            self.parts.membership.forget(address, now, wall)
+            self.parts.membership.forget(address, now, wall_ms)
         } else {
-            self.parts.membership.remove(address, now, wall)
+            self.parts.membership.remove(address, now, wall_ms)
         };
         self.perform(effects, ctx);
-        answer(reply, outcome);
+        respond(reply, outcome);
     }
 }
 
@@ -245,7 +254,7 @@ impl Handler<Mail<DatagramReceived>> for View {
         let now = self.parts.uptime.now();
         match self.parts.membership.receive(&mail.open().bytes, now) {
             Ok(effects) => self.perform(effects, ctx),
-            Err(error) => self.refuse(&error, now),
+            Err(error) => self.record_rejected_datagram(&error, now),
         }
     }
 }
@@ -255,20 +264,17 @@ impl Handler<Mail<ReceiveHeartbeat>> for View {
 
     fn handle(&mut self, mail: Mail<ReceiveHeartbeat>, ctx: &mut Context<Self>) {
         let ReceiveHeartbeat { heartbeat, reply } = mail.open();
-        let (now, wall) = self.times();
+        let (now, wall_ms) = self.times();
         let from = heartbeat.from;
-        let heard = self
-            .parts
-            .membership
-            .merge_peer_state(from, &heartbeat.cluster, now, wall);
-        let (sender, effects) = heard;
+        let membership = &mut self.parts.membership;
+        let (sender, effects) = membership.merge_peer_state(from, &heartbeat.cluster, now, wall_ms);
         self.perform(effects, ctx);
         self.parts.heartbeat_received.tell(HeartbeatReceived {
             from: from.member.address(),
             generation: from.generation,
         });
         let differs = *self.parts.membership.cluster() != *heartbeat.cluster;
-        let answer = HeartbeatResponse {
+        let response = HeartbeatResponse {
             from: self.parts.membership.identity(),
             cluster: differs.then(|| Arc::new(self.parts.membership.cluster().clone())),
         };
@@ -277,7 +283,7 @@ impl Handler<Mail<ReceiveHeartbeat>> for View {
                 heartbeat: Arc::new(heartbeat),
             });
         }
-        let _ = reply.send(answer);
+        respond(reply, response);
     }
 }
 
@@ -286,11 +292,11 @@ impl Handler<Mail<ClusterReported>> for View {
 
     fn handle(&mut self, mail: Mail<ClusterReported>, ctx: &mut Context<Self>) {
         let ClusterReported { from, cluster } = mail.open();
-        let (now, wall) = self.times();
+        let (now, wall_ms) = self.times();
         let (_, effects) = self
             .parts
             .membership
-            .merge_peer_state(from, &cluster, now, wall);
+            .merge_peer_state(from, &cluster, now, wall_ms);
         self.perform(effects, ctx);
     }
 }
@@ -299,12 +305,12 @@ impl Handler<Mail<ForgetLongestDown>> for View {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ForgetLongestDown>, ctx: &mut Context<Self>) {
-        let crowded_ms = mail.open().over_limit_ms;
-        let (now, wall) = self.times();
+        let over_limit_ms = mail.open().over_limit_ms;
+        let (now, wall_ms) = self.times();
         let effects = self
             .parts
             .membership
-            .forget_longest_down(crowded_ms, now, wall);
+            .forget_longest_down(over_limit_ms, now, wall_ms);
         self.perform(effects, ctx);
     }
 }
@@ -334,10 +340,10 @@ impl Handler<Mail<ChangeMap>> for View {
 
     fn handle(&mut self, mail: Mail<ChangeMap>, ctx: &mut Context<Self>) {
         let ChangeMap { change, reply } = mail.open();
-        let (now, wall) = self.times();
-        let (outcome, effects) = self.parts.membership.change_map(change, now, wall);
+        let (now, wall_ms) = self.times();
+        let (outcome, effects) = self.parts.membership.change_map(change, now, wall_ms);
         self.perform(effects, ctx);
-        answer(reply, outcome);
+        respond(reply, outcome);
     }
 }
 
@@ -345,16 +351,13 @@ impl Handler<Mail<ReachabilityChanged>> for View {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReachabilityChanged>, _: &mut Context<Self>) {
-        let ReachabilityChanged {
-            peer,
-            reachable: answers,
-        } = mail.open();
-        if answers {
-            self.silent.remove(&peer);
+        let ReachabilityChanged { peer, reachable } = mail.open();
+        if reachable {
+            self.unreachable.remove(&peer);
         } else {
-            self.silent.insert(peer);
+            self.unreachable.insert(peer);
         }
-        self.show_topology();
+        self.publish_topology();
     }
 }
 
@@ -374,12 +377,12 @@ impl Handler<Mail<Leave>> for View {
     fn handle(&mut self, mail: Mail<Leave>, ctx: &mut Context<Self>) {
         let effects = self.parts.membership.leave(self.parts.uptime.now());
         self.perform(effects, ctx);
-        answer(mail.open().reply, ());
+        respond(mail.open().reply, ());
     }
 }
 
-/// An asker that is gone needs no answer.
-fn answer<T>(reply: Reply<T>, value: T) {
+/// Sends a reply. It is not an error if the requester has stopped waiting.
+fn respond<T>(reply: Reply<T>, value: T) {
     let _ = reply.send(value);
 }
 

@@ -1,4 +1,4 @@
-//! A data directory that is open, and the thread that writes into it.
+//! Opens a data directory, and runs the thread that appends to its log.
 
 use std::fs::{File, TryLockError};
 use std::io;
@@ -10,76 +10,82 @@ use std::thread;
 use futures::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
-use super::error::system;
-use super::label::Label;
+use super::error::io_error;
+use super::format_file::FormatFile;
 use super::log::{Log, LogError};
-use super::record::{Known, Record, Told};
+use super::record::{CheckpointEncoder, Record, Recovery};
 use super::{Disk, DiskError, PersistBatch, PersistOutcome, RecoveredState};
 use crate::core::id::writer::Generation;
 
-/// So much is left free, for deletes and for what is written again.
-const ROOM_BYTES: u64 = 64 << 20;
-/// How often it is looked at what is left.
-const LOOK_EVERY_BYTES: u64 = 8 << 20;
-const LOCK: &str = "lock";
+/// The disk counts as full when less than this is free. The reserve leaves space for deletes and
+/// for log compaction.
+const RESERVE_BYTES: u64 = 64 << 20;
+/// Free space is checked each time this many bytes have been written, and after every command while
+/// the disk is full.
+const SPACE_CHECK_BYTES: u64 = 8 << 20;
+const LOCK_FILE: &str = "lock";
 
-/// What the thread does, in the order in which it is asked.
+/// A request to the writer thread, which executes requests in order.
 #[derive(Debug)]
-enum Order {
-    Save(PersistBatch),
+enum Command {
+    Persist(PersistBatch),
     Finish,
 }
 
-/// Saves in a thread of its own.
+/// A [`Disk`] that appends to the log of a data directory from a dedicated thread.
 #[derive(Debug)]
 pub struct DataDirectory {
-    orders: mpsc::Sender<(Order, oneshot::Sender<PersistOutcome>)>,
+    commands: mpsc::Sender<(Command, oneshot::Sender<PersistOutcome>)>,
 }
 
 impl DataDirectory {
-    /// Starts the thread, which holds `lock` for as long as it runs.
+    /// Starts the writer thread, which holds `lock` until it exits and sends its error, if any, to
+    /// `failed`.
     pub(super) fn start(
         mut log: Log,
         (path, generation): (PathBuf, Generation),
         lock: File,
         failed: oneshot::Sender<DiskError>,
     ) -> io::Result<Self> {
-        let (orders, received) = mpsc::channel();
+        let (commands, receiver) = mpsc::channel();
         let thread = thread::Builder::new().name("disk".to_owned());
         thread.spawn(move || {
             let _lock = lock;
-            if let Err(error) = work(&mut log, (&path, generation), &received) {
+            if let Err(error) = run_writer(&mut log, (&path, generation), &receiver) {
                 let _ = failed.send(DiskError::WriteFailed { path, error });
             }
         })?;
-        Ok(Self { orders })
+        Ok(Self { commands })
     }
 
-    fn order(&self, order: Order) -> impl Future<Output = PersistOutcome> + 'static {
-        let (reply, answer) = oneshot::channel();
-        let _ = self.orders.send((order, reply));
-        async move { answer.await.unwrap_or(PersistOutcome::Failed) }
+    fn submit(&self, command: Command) -> impl Future<Output = PersistOutcome> + 'static {
+        let (reply, outcome) = oneshot::channel();
+        let _ = self.commands.send((command, reply));
+        async move { outcome.await.unwrap_or(PersistOutcome::Failed) }
     }
 }
 
 impl Disk for DataDirectory {
-    fn save(&self, save: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
-        Box::pin(self.order(Order::Save(save)))
+    fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
+        Box::pin(self.submit(Command::Persist(batch)))
     }
 
     fn finish(&self) -> LocalBoxFuture<'static, ()> {
-        let synced = self.order(Order::Finish);
+        let synced = self.submit(Command::Finish);
         Box::pin(async move {
             synced.await;
         })
     }
 }
 
-/// Opens a data directory, makes it if there is none, and begins a life with it. What goes wrong later is sent to `failed`, and nothing is saved
-/// after it.
+/// Opens or creates a data directory, recovers its state, and records a new generation in it.
+///
+/// `cluster` is the configured cluster name. `wall_ms` and `random` determine the new generation,
+/// and `random` also becomes the ID of a new directory. If a later write fails, the error is sent
+/// to `failed` and nothing more is persisted.
 ///
 /// # Errors
-/// [`DiskError`] says why it cannot be used. Nothing was changed then.
+/// Returns a [`DiskError`] if the directory cannot be used. Its stored data is then unchanged.
 pub fn open(
     path: &Path,
     cluster: Option<&str>,
@@ -87,67 +93,73 @@ pub fn open(
     random: u64,
     failed: oneshot::Sender<DiskError>,
 ) -> Result<RecoveredState, DiskError> {
-    let label = Label::claim(path, cluster, random)?;
+    let format_file = FormatFile::open_or_create(path, cluster, random)?;
     let lock = lock(path)?;
-    let mut told = Told::nothing();
-    let damaged = |problem| DiskError::Corrupt {
+    let mut recovery = Recovery::start();
+    let corrupt = |problem| DiskError::Corrupt {
         path: path.to_owned(),
         problem,
     };
-    let log = Log::open(path, |record, void| told.take(record, void));
+    let log = Log::open(path, |record, superseded| {
+        recovery.replay(record, superseded);
+    });
     let mut log = log.map_err(|error| match error {
-        LogError::System(path, error) => system(&path, "use", error),
-        LogError::Damaged(segment, at) => damaged(format!("{} at byte {at}", segment.display())),
-        LogError::Missing(segment) => damaged(format!("{} is missing", segment.display())),
+        LogError::Io(path, error) => io_error(&path, "access", error),
+        LogError::Corrupt(segment, at) => corrupt(format!("{} at byte {at}", segment.display())),
+        LogError::Missing(segment) => corrupt(format!("{} is missing", segment.display())),
     })?;
-    let told = told.finish();
-    let (last, memory, mut winners) = told.map_err(|error| damaged(error.to_string()))?;
-    let id = label.update(path, cluster)?.id;
+    let recovered = recovery.finish();
+    let (last, checkpoint, mut versions) = recovered.map_err(|error| corrupt(error.to_string()))?;
+    let directory_id = format_file.update(path, cluster)?.id;
     let generation = last.successor(wall_ms, random);
     log.write(&Record::Generation(generation), true)
-        .map_err(|error| system(path, "write into", error))?;
-    winners.start_change_log(log.oldest());
+        .map_err(|error| io_error(path, "write to", error))?;
+    versions.start_change_log(log.oldest_slot());
     let started = DataDirectory::start(log, (path.to_owned(), generation), lock, failed);
-    let directory = started.map_err(|error| system(path, "start a thread for", error))?;
+    let directory = started.map_err(|error| io_error(path, "start a thread for", error))?;
     Ok(RecoveredState {
         disk: Rc::new(directory),
-        directory_id: id,
+        directory_id,
         generation,
-        checkpoint: memory,
-        versions: winners,
+        checkpoint,
+        versions,
     })
 }
 
-/// Saves until nobody orders it any more. After a failure nothing is tried again: what the system says then is not to be relied on.
-fn work(
+/// Executes commands until the [`DataDirectory`] is dropped or an operation fails. A failed write
+/// or sync is never retried, because a later success would not prove that the earlier data reached
+/// the disk.
+fn run_writer(
     log: &mut Log,
     (path, generation): (&Path, Generation),
-    orders: &mpsc::Receiver<(Order, oneshot::Sender<PersistOutcome>)>,
+    commands: &mpsc::Receiver<(Command, oneshot::Sender<PersistOutcome>)>,
 ) -> io::Result<()> {
-    let (mut known, mut segment) = (Known::default(), log.segment());
+    let (mut encoder, mut segment) = (CheckpointEncoder::default(), log.current_segment());
     let (mut written, mut full) = (0, is_full(path));
-    for (order, reply) in orders {
-        match order {
-            Order::Save(save) => {
-                if log.segment() != segment {
-                    (known, segment) = (Known::default(), log.segment());
+    for (command, reply) in commands {
+        match command {
+            Command::Persist(batch) => {
+                // Older segments get deleted, so a checkpoint must not refer back to them.
+                if log.current_segment() != segment {
+                    (encoder, segment) = (CheckpointEncoder::default(), log.current_segment());
                 }
-                let sync = save.sync;
-                written += log.write(&known.record(save), sync)?;
+                let sync = batch.sync;
+                written += log.write(&encoder.encode(batch), sync)?;
             }
-            Order::Finish => {
+            Command::Finish => {
                 log.sync()?;
-                // Says that all before it was synced, so that damage is told from an end by force.
+                // This record's header states that all earlier records were synced. Recovery can
+                // then report corruption in them, and does not mistake it for a torn write.
                 log.write(&Record::Generation(generation), true)?;
             }
         }
-        if written > LOOK_EVERY_BYTES || full {
+        if written > SPACE_CHECK_BYTES || full {
             let was_full = std::mem::replace(&mut full, is_full(path));
             written = 0;
             if full && !was_full {
-                let (path, room) = (path.display(), ROOM_BYTES >> 20);
+                let (path, reserve) = (path.display(), RESERVE_BYTES >> 20);
                 log::warn!(
-                    "less than {room} MiB are left for {path}: until there are more, PUTs get 507"
+                    "less than {reserve} MiB free for {path}: PUTs get 507 until space is freed"
                 );
             }
         }
@@ -156,21 +168,23 @@ fn work(
     Ok(())
 }
 
-/// Whether so little room is left that only what takes away keys may go on.
+/// True if the file system has less than [`RESERVE_BYTES`] free; false if that cannot be
+/// determined.
 fn is_full(path: &Path) -> bool {
-    let found = rustix::fs::statvfs(path);
-    found.is_ok_and(|found| found.f_bavail.saturating_mul(found.f_frsize) < ROOM_BYTES)
+    let stats = rustix::fs::statvfs(path);
+    stats.is_ok_and(|stats| stats.f_bavail.saturating_mul(stats.f_frsize) < RESERVE_BYTES)
 }
 
-/// Held for as long as the process lives, however it ends.
+/// Takes the directory's exclusive lock. The operating system releases it when the returned file is
+/// closed, even after a crash.
 fn lock(path: &Path) -> Result<File, DiskError> {
-    let file = path.join(LOCK);
-    let lock = File::create(&file).map_err(|error| system(&file, "write", error))?;
+    let file = path.join(LOCK_FILE);
+    let lock = File::create(&file).map_err(|error| io_error(&file, "write", error))?;
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(DiskError::InUse {
             path: path.to_owned(),
         }),
-        Err(TryLockError::Error(error)) => Err(system(&file, "lock", error)),
+        Err(TryLockError::Error(error)) => Err(io_error(&file, "lock", error)),
     }
 }

@@ -1,87 +1,106 @@
-//! What can be wrong with a data directory, with the way out.
+//! Errors of a data directory. Each message tells the operator how to recover.
 
 use std::path::{Path, PathBuf};
 
-/// A data directory that cannot be used, or not any more.
+/// The reason why a data directory cannot be opened, or can no longer be written.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
-    /// The system refuses something.
-    #[error("cannot {action} {}: {error}; it has to be on a disk with room, where this user may read and write", path.display())]
+    /// A file system operation failed while the directory was being opened.
+    #[error(
+        "cannot {action} {}: {error}; check that the disk has free space and that this user may \
+         read and write there",
+        path.display()
+    )]
     Io {
-        /// Which.
+        /// The file or directory of the failed operation.
         path: PathBuf,
-        /// What was to be done, such as "read".
+        /// The failed operation as a verb, such as "read".
         action: &'static str,
-        /// Why not.
+        /// The operating system's error.
         error: std::io::Error,
     },
-    /// There is something else in it.
+    /// The directory holds other files and no causet data. It was not changed.
     #[error(
-        "{} is no data directory of causet, since it has {found:?} in it; give an empty one, or one that does not exist", path.display()
+        "{} is not a causet data directory: it contains {found:?}; use an empty one, or a path \
+         that does not exist yet",
+        path.display()
     )]
     NotDataDirectory {
-        /// Which.
+        /// The directory.
         path: PathBuf,
-        /// The first thing found.
+        /// The name of the first unexpected entry.
         found: String,
     },
-    /// A later version has written it.
+    /// A later version of causet wrote the directory in a newer format. It was not changed.
     #[error(
-        "{} was written by a later version (format {found}, and this one reads {supported}); run that version, or empty the directory while another replica of the shard is up", path.display()
+        "{} was written by a later version (format {found}; this version reads up to format \
+         {supported}); run that version, or empty the directory while another replica of the \
+         shard is up",
+        path.display()
     )]
     NewerFormat {
-        /// Which.
+        /// The data directory.
         path: PathBuf,
-        /// Its format.
+        /// The directory's format number.
         found: String,
-        /// The latest format that is understood here.
+        /// The newest format that this version can read.
         supported: u32,
     },
-    /// It has the name of another cluster than this replica's.
+    /// The directory belongs to a cluster with another name. It was not changed.
     #[error(
-        "{} belongs to the cluster {found:?}, and this replica to {}; give it its own directory or an empty one, or set CAUSET_CLUSTER_NAME to that name", path.display(),
-        configured.as_ref().map_or_else(|| "one without a name".to_owned(), |name| format!("{name:?}"))
+        "{} belongs to the cluster {found:?}, and this replica to {}; use this replica's own \
+         directory or an empty one, or set CAUSET_CLUSTER_NAME to {found:?}",
+        path.display(),
+        configured.as_ref().map_or("an unnamed cluster".to_owned(), |name| format!("{name:?}"))
     )]
     WrongCluster {
-        /// Which.
+        /// The data directory.
         path: PathBuf,
-        /// The name in it.
+        /// The cluster name recorded in the directory.
         found: String,
-        /// The name in the settings.
+        /// The cluster name in this node's settings, if there is one.
         configured: Option<String>,
     },
-    /// Another process works with it.
-    #[error("{} is in use by another process; give each replica a directory of its own", path.display())]
+    /// Another process holds the directory's lock. The directory was not changed.
+    #[error(
+        "{} is in use by another process; give each replica a directory of its own",
+        path.display()
+    )]
     InUse {
-        /// Which.
+        /// The data directory.
         path: PathBuf,
     },
-    /// What is there makes no sense.
+    /// A file in the directory is missing or corrupt, so no state was recovered.
     #[error(
-        "{} is damaged: {problem}. If other replicas of the shard are whole, move this directory aside and start again: this one then fetches everything from them", path.display()
+        "{} is damaged: {problem}. If other replicas of the shard are intact, move this \
+         directory aside and restart; this replica will then copy all data from them",
+        path.display()
     )]
     Corrupt {
-        /// Which.
+        /// The data directory.
         path: PathBuf,
-        /// What.
+        /// A description of the damage.
         problem: String,
     },
-    /// Something could not be saved.
+    /// A write or sync failed while the node was running. Nothing was persisted after it.
     #[error(
-        "cannot save in {}: {error}. All that was acknowledged before is there; mend that and start again", path.display()
+        "cannot write to {}: {error}. All acknowledged writes are stored; fix the problem and \
+         restart",
+        path.display()
     )]
     WriteFailed {
-        /// Which.
+        /// The data directory.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         error: std::io::Error,
     },
 }
 
-pub(super) fn system(path: &Path, what: &'static str, error: std::io::Error) -> DiskError {
+/// Builds a [`DiskError::Io`].
+pub(super) fn io_error(path: &Path, action: &'static str, error: std::io::Error) -> DiskError {
     DiskError::Io {
         path: path.to_owned(),
-        action: what,
+        action,
         error,
     }
 }

@@ -24,13 +24,14 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::Store;
 use crate::core::wire::{ProgressReport, ServingStatus};
 
+/// A checkpoint record as format 1 stored it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CheckpointV1 {
-    pub(super) whole: SlotSet,
+    pub(super) complete_slots: SlotSet,
     pub(super) changes: Bytes,
     member: Member,
     pub(super) generation: Generation,
-    time: Timestamp,
+    hlc: Timestamp,
     report: StoredReport,
     stable: Watermark,
     /// `None` if unchanged since the previous checkpoint of the segment.
@@ -43,7 +44,7 @@ pub(super) struct CheckpointV1 {
 struct StoredReport {
     status: ServingStatus,
     wall_ms: u64,
-    closed: Timestamp,
+    closed_timestamp: Timestamp,
     watermark: Watermark,
     ranges: Vec<StoredRange>,
     ready: bool,
@@ -55,14 +56,14 @@ struct StoredRange {
     watermark: Watermark,
     clock: Clock,
     horizon: Watermark,
-    joined: bool,
+    bootstrapped: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredCluster {
     /// Each member's generation, and whether it is forgotten.
     generations: BTreeMap<Address, (Generation, bool)>,
-    /// Time, decider and weight of each decision to forget.
+    /// For each decision to forget a member: its time, the deciding member, and its weight.
     decisions: BTreeMap<Member, (Timestamp, Member, u16)>,
     removals: BTreeMap<Member, RemovalMark>,
     maps: (ShardMap, ShardMap),
@@ -70,7 +71,7 @@ struct StoredCluster {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredLosses {
-    /// The last write of each writer that has left the clocks.
+    /// The last write of each writer whose entry was dropped from the vector clocks.
     last: Clock,
     /// Writers that ended up to this timestamp may be missing from `last`.
     since: Timestamp,
@@ -78,8 +79,8 @@ struct StoredLosses {
 }
 
 impl CheckpointV1 {
-    /// Fills in the parts that are unchanged since the previous checkpoint.
-    pub(super) fn after(mut self, previous: Option<Self>) -> Self {
+    /// Fills in the parts that were omitted because they were unchanged since `previous`.
+    pub(super) fn inherit(mut self, previous: Option<Self>) -> Self {
         if let Some(previous) = previous {
             self.cluster = self.cluster.or(previous.cluster);
             self.losses = self.losses.or(previous.losses);
@@ -87,21 +88,27 @@ impl CheckpointV1 {
         self
     }
 
-    /// Converts the last checkpoint of a directory, given the keys that the directory holds.
+    /// Converts a directory's last checkpoint to the current form, rebuilding its vector clocks
+    /// from the keys in `store`. Returns `None` if the checkpoint is incomplete.
     pub(super) fn migrate(self, store: &mut Store) -> Option<ReplicaCheckpoint> {
         let (cluster, losses) = self.cluster.zip(self.losses)?;
         let ranges = self.report.ranges.into_iter();
         let range_states: Vec<RangeState> = ranges.map(|it| it.migrate(&losses, store)).collect();
-        // Which tombstones were collected is unknown: any write up to the GC horizon may be one.
+        // Format 1 did not record collected tombstones, so any write up to the GC horizon may be
+        // one.
         for range_state in &range_states {
             let entries = range_state.coverage.clock.recent().iter();
             let horizon = range_state.gc_horizon.highest();
-            store.record_collected(&entries.map(|(it, to)| (it, to.min(horizon))).collect());
+            store.record_collected(
+                &entries
+                    .map(|(it, timestamp)| (it, timestamp.min(horizon)))
+                    .collect(),
+            );
         }
         let report = ProgressReport {
             status: self.report.status,
             wall_ms: self.report.wall_ms,
-            closed_timestamp: self.report.closed,
+            closed_timestamp: self.report.closed_timestamp,
             watermark: self.report.watermark,
             range_states,
             ready: self.report.ready,
@@ -109,7 +116,7 @@ impl CheckpointV1 {
         Some(ReplicaCheckpoint {
             member: self.member,
             generation: self.generation,
-            hlc: self.time,
+            hlc: self.hlc,
             report: Arc::new(report),
             stable: Arc::new(self.stable),
             cluster: Arc::new(cluster.migrate()),
@@ -125,7 +132,8 @@ impl StoredRange {
             .filter(|it| self.slots.contains(slot_of(&it.key)));
         let keys = keys.map(|write| (write.id().writer, write.id().timestamp));
         let passed = losses.last.iter().chain(keys);
-        let passed = passed.filter(|(writer, to)| *to <= self.watermark.get(&writer.member));
+        let passed =
+            passed.filter(|(writer, timestamp)| *timestamp <= self.watermark.get(&writer.member));
         let clock: Clock = passed.chain(self.clock.iter()).collect();
         let has_history = !self.watermark.is_empty();
         RangeState {
@@ -135,7 +143,7 @@ impl StoredRange {
                 clock: clock.into(),
             },
             gc_horizon: self.horizon,
-            bootstrapped: self.joined,
+            bootstrapped: self.bootstrapped,
             history: HistoryBounds {
                 origin: Some(losses.origin)
                     .filter(|_| has_history)
@@ -150,16 +158,19 @@ impl StoredCluster {
     fn migrate(self) -> ClusterState {
         let generations = self.generations.into_iter();
         let generations = generations.map(|(address, state)| (Member::new(address), state));
-        let decisions = self.decisions.into_iter().map(|(member, (at, by, _))| {
-            // Only an operator's decision comes with a removal mark.
-            let by_operator = self.removals.contains_key(&member);
-            let decision = ForgetDecision {
-                decided_at: at,
-                decided_by: by,
-                by_operator,
-            };
-            (member, decision)
-        });
+        let decisions = self
+            .decisions
+            .into_iter()
+            .map(|(member, (decided_at, decided_by, _))| {
+                // Only an operator's decision comes with a removal mark.
+                let by_operator = self.removals.contains_key(&member);
+                let decision = ForgetDecision {
+                    decided_at,
+                    decided_by,
+                    by_operator,
+                };
+                (member, decision)
+            });
         ClusterState::from_parts(generations, decisions.collect(), self.removals, self.maps)
     }
 }

@@ -1,9 +1,15 @@
-//! A log in segments. What is written last counts; a segment goes when all that is in it was written again since. Each begins with the number of
-//! the first one that is needed with it, so that none can be missing without a word.
+//! The write-ahead log, stored as numbered segment files.
 //!
-//! A record begins with a mark, its length, up to where its segment was synced before it, and a hash of that and its bytes. When the power goes, any part
-//! of what was not synced may be missing, whatever comes after it. So what does not fit its hash is damage only if it had been synced; else it is the
-//! end of the log.
+//! Later records override earlier ones. Along with new changes, the store rewrites a few complete
+//! slots in each checkpoint, and a segment is deleted once every slot has been rewritten in a later
+//! one. Each segment starts with the number of the oldest segment still needed, so that recovery
+//! detects a missing one.
+//!
+//! A record's header holds a magic number, the record's length, the number of bytes of the segment
+//! that were synced before the record was written, and a hash of that number and the record. After
+//! a power failure any part of the unsynced data may be missing, even if later parts exist. A
+//! record that fails its hash is therefore corruption only if it is known to have been synced.
+//! Otherwise it marks the end of the log.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -16,227 +22,235 @@ use super::record::Record;
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
 
-const MARK: [u8; 4] = *b"cst1";
-/// Mark, length, synced before, hash.
-const HEAD: usize = 24;
-/// A segment ends beyond a sixteenth of the whole log, within these bounds.
+const MAGIC: [u8; 4] = *b"cst1";
+/// The size of a record's header: magic number (4 bytes), length (4), synced offset (8), hash (8).
+const HEADER_BYTES: usize = 24;
+/// The minimum and maximum target size of a segment. Between them, the target is a sixteenth of the
+/// whole log.
 const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
-/// Every segment repeats the stable clock, at about 27 bytes an entry. A segment is longer by this
-/// much for each entry, so that the repetition stays a small part of what is written.
+/// A segment's target size grows by this much for each entry of the stable clock. Every segment
+/// repeats that clock, at about 27 bytes an entry, and this keeps the repetition a small share.
 const BYTES_PER_STABLE_ENTRY: u64 = 256;
-const SUFFIX: &str = "log";
+const EXTENSION: &str = "log";
 
-/// An open log.
+/// A write-ahead log that is open for appending.
 #[derive(Debug)]
 pub(super) struct Log {
     directory: PathBuf,
     file: File,
-    /// Number and bytes of each segment, the one that is written last.
+    /// The number and size in bytes of each segment, oldest first. The last one is being written.
     segments: Vec<(u64, u64)>,
-    /// So many bytes of the last one outlive a power cut.
+    /// The number of bytes of the last segment that have been synced.
     synced: u64,
-    /// Of each slot the segment in which all of it was last written.
-    whole_since: Vec<u64>,
-    /// The size of the largest stable clock in the last segment.
+    /// For each slot, the number of the latest segment that holds a complete copy of it.
+    rewritten_in: Vec<u64>,
+    /// The largest number of stable clock entries in one record of the last segment.
     stable_entries: u64,
-    /// Used again and again.
+    /// The encoding buffer, reused between records.
     buffer: Vec<u8>,
 }
 
-/// What is wrong with a log.
+/// The reason why a log cannot be opened.
 #[derive(Debug)]
 pub(super) enum LogError {
-    /// The system refuses something.
-    System(PathBuf, io::Error),
-    /// This segment is damaged there.
-    Damaged(PathBuf, u64),
-    /// This segment is not there.
+    /// An operation on this path failed.
+    Io(PathBuf, io::Error),
+    /// This segment is corrupt at this byte offset.
+    Corrupt(PathBuf, u64),
+    /// This segment is needed but does not exist.
     Missing(PathBuf),
 }
 
 impl Log {
-    /// Reads a log, or makes one, and is ready to write on.
+    /// Replays the log in `directory`, truncates a torn tail, and starts a new segment. An empty
+    /// directory yields an empty log.
     ///
-    /// With each record come the slots of which nothing in it counts, since all of them was written later.
+    /// `replay` gets each record in order, with the slots to skip because a later record holds a
+    /// complete copy of them.
     pub(super) fn open(
         directory: &Path,
-        mut take: impl FnMut(Record, &Arc<SlotSet>),
+        mut replay: impl FnMut(Record, &Arc<SlotSet>),
     ) -> Result<Self, LogError> {
-        let mut numbers = numbers(directory).map_err(of(directory))?;
+        let mut numbers = segment_numbers(directory).map_err(io_error_at(directory))?;
         numbers.sort_unstable();
-        let mut later = later(directory, &numbers)?;
-        let mut void = Arc::default();
+        let mut superseded_stack = superseded_slots(directory, &numbers)?;
+        let mut superseded = Arc::default();
         let first = numbers.first().copied().unwrap_or(1);
-        let mut whole_since = vec![first; usize::from(SLOTS)];
+        let mut rewritten_in = vec![first; usize::from(SLOTS)];
         let (mut segments, mut needed) = (Vec::new(), 0..0);
         for number in &numbers {
-            let path = segment(directory, *number);
-            let bytes = fs::read(&path).map_err(of(&path))?;
+            let path = segment_path(directory, *number);
+            let bytes = fs::read(&path).map_err(io_error_at(&path))?;
             let mut read = 0;
-            while let Some(Read { record, length, .. }) = next(&bytes[read..]) {
-                if let Some(whole) = record.whole_slots() {
-                    note(&mut whole_since, whole, *number);
-                    void = later.pop().unwrap_or_default();
+            while let Some(DecodedRecord { record, length, .. }) = decode_record(&bytes[read..]) {
+                if let Some(complete) = record.complete_slots() {
+                    mark_rewritten(&mut rewritten_in, complete, *number);
+                    superseded = superseded_stack.pop().unwrap_or_default();
                 }
-                // The last one counts: since those before it were begun others may have gone.
-                if let Record::Begun { first } = record {
+                // Only the last segment's range counts: earlier ranges may name deleted segments.
+                if let Record::SegmentStart { first } = record {
                     needed = first..*number;
                 }
-                take(record, &void);
+                replay(record, &superseded);
                 read += length;
             }
             if read == 0 && Some(number) != numbers.last() {
-                return Err(LogError::Damaged(path, 0));
+                return Err(LogError::Corrupt(path, 0));
             }
             if read < bytes.len() {
                 if Some(number) != numbers.last() || was_synced(&bytes, read) {
-                    return Err(LogError::Damaged(path, read as u64));
+                    return Err(LogError::Corrupt(path, read as u64));
                 }
                 let lost = bytes.len() - read;
                 log::warn!(
-                    "{}: its last {lost} bytes were not written to the disk when the machine ended",
+                    "{}: discarding the last {lost} bytes, which were incompletely written",
                     path.display()
                 );
             }
             if Some(number) == numbers.last() {
-                // The process that wrote it may have ended before it was synced, and this one relies on it.
-                let file = OpenOptions::new().write(true).open(&path);
-                let cut = file.and_then(|file| {
-                    file.set_len(read as u64)?;
-                    file.sync_all()
-                });
-                cut.map_err(of(&path))?;
+                // The previous process may not have synced this segment, and this run builds on it.
+                truncate_and_sync(&path, read as u64).map_err(io_error_at(&path))?;
             }
             segments.push((*number, read as u64));
         }
         if let Some(missing) = needed.find(|it| numbers.binary_search(it).is_err()) {
-            return Err(LogError::Missing(segment(directory, missing)));
+            return Err(LogError::Missing(segment_path(directory, missing)));
         }
-        // A process may have ended while it began a segment, or while it removed old ones.
+        // The previous process may have died while it created a segment or deleted old ones.
         segments.pop_if(|(_, bytes)| *bytes == 0);
         let next = segments.last().map_or(first, |(last, _)| last + 1);
         let first = first.max(needed.start);
-        let (file, bytes) = begin(directory, next, first).map_err(of(directory))?;
+        let (file, bytes) =
+            create_segment(directory, next, first).map_err(io_error_at(directory))?;
         segments.push((next, bytes));
         Ok(Self {
             directory: directory.to_owned(),
             file,
             segments,
             synced: bytes,
-            whole_since,
+            rewritten_in,
             stable_entries: 0,
             buffer: Vec::new(),
         })
     }
 
-    /// The slot that was written as a whole longest ago.
-    pub(super) fn oldest(&self) -> Slot {
-        let slots = (0..SLOTS).zip(&self.whole_since);
+    /// Returns the slot whose latest complete copy is oldest. Rewriting resumes at this slot.
+    pub(super) fn oldest_slot(&self) -> Slot {
+        let slots = (0..SLOTS).zip(&self.rewritten_in);
         slots.min_by_key(|(_, since)| **since).map_or(0, |it| it.0)
     }
 
-    /// The segment that the next record goes to.
-    pub(super) fn segment(&self) -> Option<u64> {
+    /// Returns the number of the segment that the next record is appended to.
+    pub(super) fn current_segment(&self) -> Option<u64> {
         self.segments.last().map(|(number, _)| *number)
     }
 
-    /// Writes a record, and returns how many bytes it takes. With `sync` it outlives a power cut after that.
+    /// Appends a record, syncs it if `sync` is true, and returns its size in bytes.
     pub(super) fn write(&mut self, record: &Record, sync: bool) -> io::Result<u64> {
-        let buffer = framed(record, self.synced, std::mem::take(&mut self.buffer))?;
+        let buffer = encode_frame(record, self.synced, std::mem::take(&mut self.buffer))?;
         self.file.write_all(&buffer)?;
         let written = buffer.len() as u64;
         self.buffer = buffer;
         if let Some((number, bytes)) = self.segments.last_mut() {
             *bytes += written;
-            if let Some(whole) = record.whole_slots() {
-                note(&mut self.whole_since, whole, *number);
+            if let Some(complete) = record.complete_slots() {
+                mark_rewritten(&mut self.rewritten_in, complete, *number);
             }
         }
         self.stable_entries = self.stable_entries.max(record.stable_entries() as u64);
         if sync {
             self.sync()?;
         }
-        self.go_on()?;
+        self.rotate_if_full()?;
         Ok(written)
     }
 
-    /// All that was written outlives a power cut from now on.
+    /// Syncs all appended records, so that they survive a power failure.
     pub(super) fn sync(&mut self) -> io::Result<()> {
         self.file.sync_data()?;
         self.synced = self.segments.last().map_or(0, |(_, bytes)| *bytes);
         Ok(())
     }
 
-    /// Begins another segment if this one is long enough, and removes those that nobody needs.
-    fn go_on(&mut self) -> io::Result<()> {
-        let all: u64 = self.segments.iter().map(|(_, bytes)| bytes).sum();
-        let (least, most) = SEGMENT_BYTES;
+    /// If the current segment has reached its target size, starts a new one and deletes the
+    /// segments that are no longer needed.
+    fn rotate_if_full(&mut self) -> io::Result<()> {
+        let total: u64 = self.segments.iter().map(|(_, bytes)| bytes).sum();
+        let (min, max) = SEGMENT_BYTES;
         let Some((number, bytes)) = self.segments.last().copied() else {
             return Ok(());
         };
-        if bytes < (all / 16).clamp(least, most) + self.stable_entries * BYTES_PER_STABLE_ENTRY {
+        if bytes < (total / 16).clamp(min, max) + self.stable_entries * BYTES_PER_STABLE_ENTRY {
             return Ok(());
         }
         self.sync()?;
-        let oldest = self.whole_since.iter().min().copied().unwrap_or(0);
-        let (file, bytes) = begin(&self.directory, number + 1, oldest)?;
+        let oldest = self.rewritten_in.iter().min().copied().unwrap_or(0);
+        let (file, bytes) = create_segment(&self.directory, number + 1, oldest)?;
         (self.file, self.synced, self.stable_entries) = (file, bytes, 0);
         self.segments.push((number + 1, bytes));
         while let Some((number, _)) = self.segments.first().copied().filter(|it| it.0 < oldest) {
-            fs::remove_file(segment(&self.directory, number))?;
+            fs::remove_file(segment_path(&self.directory, number))?;
             self.segments.remove(0);
         }
         Ok(())
     }
 }
 
-/// For each save, the last one first, the slots of which all was written after it.
-fn later(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<SlotSet>>, LogError> {
-    let mut whole = Vec::new();
+/// Returns, for each checkpoint from last to first, the slots of which a later checkpoint holds a
+/// complete copy.
+fn superseded_slots(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<SlotSet>>, LogError> {
+    let mut complete = Vec::new();
     for number in numbers {
-        let path = segment(directory, *number);
-        let bytes = fs::read(&path).map_err(of(&path))?;
+        let path = segment_path(directory, *number);
+        let bytes = fs::read(&path).map_err(io_error_at(&path))?;
         let mut rest = &bytes[..];
-        while let Some(Body { record, length, .. }) = body(rest) {
-            whole.extend(Record::whole(record));
+        while let Some(Frame { record, length, .. }) = parse_frame(rest) {
+            complete.extend(Record::decode_complete_slots(record));
             rest = &rest[length..];
         }
     }
-    let mut void = Arc::<SlotSet>::default();
-    let later = whole.iter().rev().map(|whole: &SlotSet| {
-        let now = void.clone();
-        if !whole.is_empty() {
-            void = Arc::new(void.union(whole));
+    let mut superseded = Arc::<SlotSet>::default();
+    let stack = complete.iter().rev().map(|complete: &SlotSet| {
+        let by_later_records = superseded.clone();
+        if !complete.is_empty() {
+            superseded = Arc::new(superseded.union(complete));
         }
-        now
+        by_later_records
     });
-    Ok(later.collect())
+    Ok(stack.collect())
 }
 
-fn note(whole_since: &mut [u64], released: &SlotSet, number: u64) {
-    for slot in released.iter() {
-        whole_since[usize::from(slot)] = number;
+fn truncate_and_sync(path: &Path, length: u64) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    file.set_len(length)?;
+    file.sync_all()
+}
+
+/// Records that segment `number` holds a complete copy of `slots`.
+fn mark_rewritten(rewritten_in: &mut [u64], slots: &SlotSet, number: u64) {
+    for slot in slots.iter() {
+        rewritten_in[usize::from(slot)] = number;
     }
 }
 
-fn of(path: &Path) -> impl Fn(io::Error) -> LogError + '_ {
-    |error| LogError::System(path.to_owned(), error)
+fn io_error_at(path: &Path) -> impl Fn(io::Error) -> LogError + '_ {
+    |error| LogError::Io(path.to_owned(), error)
 }
 
-fn segment(directory: &Path, number: u64) -> PathBuf {
-    directory.join(format!("{number:012}.{SUFFIX}"))
+fn segment_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number:012}.{EXTENSION}"))
 }
 
-/// Whether there is any segment.
-pub(super) fn is_there(directory: &Path) -> io::Result<bool> {
-    Ok(!numbers(directory)?.is_empty())
+/// True if the directory contains at least one segment.
+pub(super) fn has_segments(directory: &Path) -> io::Result<bool> {
+    Ok(!segment_numbers(directory)?.is_empty())
 }
 
-fn numbers(directory: &Path) -> io::Result<Vec<u64>> {
+fn segment_numbers(directory: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|suffix| suffix == SUFFIX) {
+        if path.extension().is_some_and(|suffix| suffix == EXTENSION) {
             let stem = path.file_stem().and_then(|stem| stem.to_str());
             numbers.extend(stem.and_then(|stem| stem.parse::<u64>().ok()));
         }
@@ -244,79 +258,82 @@ fn numbers(directory: &Path) -> io::Result<Vec<u64>> {
     Ok(numbers)
 }
 
-/// A segment that is there after a power cut, too, and the bytes that it has. It is of use together with all from `first` on.
-fn begin(directory: &Path, number: u64, first: u64) -> io::Result<(File, u64)> {
-    let path = segment(directory, number);
+/// Creates and syncs segment `number`, recording `first` as the oldest segment still needed.
+/// Returns the file and its size in bytes.
+fn create_segment(directory: &Path, number: u64, first: u64) -> io::Result<(File, u64)> {
+    let path = segment_path(directory, number);
     let mut file = OpenOptions::new().append(true).create(true).open(path)?;
-    let begun = framed(&Record::Begun { first }, 0, Vec::new())?;
-    file.write_all(&begun)?;
+    let start = encode_frame(&Record::SegmentStart { first }, 0, Vec::new())?;
+    file.write_all(&start)?;
     file.sync_all()?;
     File::open(directory)?.sync_all()?;
-    Ok((file, begun.len() as u64))
+    Ok((file, start.len() as u64))
 }
 
-/// The record with its head, in this buffer.
-fn framed(record: &Record, synced: u64, mut buffer: Vec<u8>) -> io::Result<Vec<u8>> {
+/// Encodes a record with its header, reusing the allocation of `buffer`.
+fn encode_frame(record: &Record, synced: u64, mut buffer: Vec<u8>) -> io::Result<Vec<u8>> {
     buffer.clear();
-    buffer.extend(MARK);
-    buffer.extend([0; HEAD - MARK.len()]);
+    buffer.extend(MAGIC);
+    buffer.extend([0; HEADER_BYTES - MAGIC.len()]);
     let mut buffer = postcard::to_io(record, buffer).map_err(io::Error::other)?;
-    let length = u32::try_from(buffer.len() - HEAD).map_err(io::Error::other)?;
+    let length = u32::try_from(buffer.len() - HEADER_BYTES).map_err(io::Error::other)?;
     buffer[4..8].copy_from_slice(&length.to_le_bytes());
     buffer[8..16].copy_from_slice(&synced.to_le_bytes());
-    let hash = xxh3_64_with_seed(&buffer[HEAD..], synced);
-    buffer[16..HEAD].copy_from_slice(&hash.to_le_bytes());
+    let hash = xxh3_64_with_seed(&buffer[HEADER_BYTES..], synced);
+    buffer[16..HEADER_BYTES].copy_from_slice(&hash.to_le_bytes());
     Ok(buffer)
 }
 
-/// A record in its place.
-struct Read {
+/// A record that was read from a segment.
+struct DecodedRecord {
     record: Record,
-    /// How many bytes it takes.
+    /// The record's size in bytes, including its header.
     length: usize,
-    /// So many of its segment outlived a power cut when it was written.
+    /// The number of bytes of the segment that had been synced when the record was written.
     synced: u64,
 }
 
-/// The record that these bytes begin with.
-fn next(bytes: &[u8]) -> Option<Read> {
-    let body = body(bytes)?;
-    Some(Read {
-        record: postcard::from_bytes(body.record).ok()?,
-        length: body.length,
-        synced: body.synced,
+/// Decodes the record at the start of `bytes`. Returns `None` if it is incomplete or corrupt.
+fn decode_record(bytes: &[u8]) -> Option<DecodedRecord> {
+    let frame = parse_frame(bytes)?;
+    Some(DecodedRecord {
+        record: postcard::from_bytes(frame.record).ok()?,
+        length: frame.length,
+        synced: frame.synced,
     })
 }
 
-/// The same, not yet read.
-struct Body<'a> {
+/// A record whose hash is verified but whose body is still encoded; see [`DecodedRecord`].
+struct Frame<'a> {
     record: &'a [u8],
     length: usize,
     synced: u64,
 }
 
-/// None if it does not fit its hash.
-fn body(bytes: &[u8]) -> Option<Body<'_>> {
-    let head = bytes.strip_prefix(&MARK)?;
-    let (length, head) = head.split_first_chunk()?;
-    let (synced, head) = head.split_first_chunk()?;
-    let (hash, rest) = head.split_first_chunk()?;
+/// Parses the header at the start of `bytes`. Returns `None` if the record is incomplete or fails
+/// its hash.
+fn parse_frame(bytes: &[u8]) -> Option<Frame<'_>> {
+    let header = bytes.strip_prefix(&MAGIC)?;
+    let (length, header) = header.split_first_chunk()?;
+    let (synced, header) = header.split_first_chunk()?;
+    let (hash, rest) = header.split_first_chunk()?;
     let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
     let (record, synced) = (rest.get(..length)?, u64::from_le_bytes(*synced));
-    let is_whole = xxh3_64_with_seed(record, synced) == u64::from_le_bytes(*hash);
-    is_whole.then_some(Body {
+    let is_intact = xxh3_64_with_seed(record, synced) == u64::from_le_bytes(*hash);
+    is_intact.then_some(Frame {
         record,
-        length: HEAD + length,
+        length: HEADER_BYTES + length,
         synced,
     })
 }
 
-/// Whether a record that comes later knows that what begins at `place` had reached the disk.
-fn was_synced(segment: &[u8], place: usize) -> bool {
-    let rest = &segment[place + 1..];
-    let marks = rest.windows(MARK.len()).enumerate();
-    let mut marks = marks.filter(|(_, window)| *window == MARK);
-    marks.any(|(at, _)| next(&rest[at..]).is_some_and(|read| read.synced > place as u64))
+/// True if the header of a later record shows that the segment was synced beyond `offset`.
+fn was_synced(segment: &[u8], offset: usize) -> bool {
+    let rest = &segment[offset + 1..];
+    let candidates = rest.windows(MAGIC.len()).enumerate();
+    let mut candidates = candidates.filter(|(_, window)| *window == MAGIC);
+    candidates
+        .any(|(at, _)| decode_record(&rest[at..]).is_some_and(|later| later.synced > offset as u64))
 }
 
 #[cfg(test)]

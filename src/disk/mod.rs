@@ -1,14 +1,16 @@
-//! Where a replica keeps what outlives its process.
+//! Persistent storage: a data directory that holds a write-ahead log.
 //!
-//! [`Disk`] is all that the actors know of it, so that a simulation can have disks of its own, and lose what was not synced.
+//! [`open`] recovers a replica's state from a directory and starts the thread that appends to it.
+//! The actors see only the [`Disk`] trait, so the simulator can substitute a disk that loses
+//! unsynced data. docs/internals/storage.md describes the files.
 
 mod directory;
 mod error;
 mod format1;
-mod label;
+mod format_file;
 mod log;
-mod reading;
 mod record;
+mod replay_pool;
 
 use std::fmt;
 use std::rc::Rc;
@@ -22,49 +24,50 @@ use crate::core::store::{Store, StoreChanges};
 pub use self::directory::{DataDirectory, open};
 pub use self::error::DiskError;
 
-/// What is saved at once: all of it, or nothing.
+/// Changes and a checkpoint that are persisted atomically: recovery finds both or neither.
 #[derive(Debug)]
 pub struct PersistBatch {
-    /// What has become of keys since the last time.
+    /// The changes to keys since the previous batch.
     pub changes: StoreChanges,
-    /// What the replica knows after that.
+    /// The replica's state after these changes.
     pub checkpoint: ReplicaCheckpoint,
-    /// Whether it is to outlive a power cut before it counts as saved.
+    /// True if the batch must be synced to the disk before it counts as persisted.
     pub sync: bool,
 }
 
-/// What came of a save.
+/// The result of persisting a [`PersistBatch`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PersistOutcome {
-    /// The operating system has all of it.
+    /// The batch was written to the operating system, and synced if it asked for that.
     Persisted {
-        /// Whether there is hardly room for more.
+        /// True if the disk is nearly full.
         disk_full: bool,
     },
-    /// That cannot be: the replica has to end.
+    /// The batch could not be persisted, and no later one will be. The node must stop.
     Failed,
 }
 
-/// Saves, one after the other.
+/// Persists batches in the order in which they are submitted.
 pub trait Disk: fmt::Debug {
-    /// Resolves once it is known what came of it.
-    fn save(&self, save: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome>;
+    /// Submits a batch. The future resolves when the batch is persisted or has failed.
+    fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome>;
 
-    /// Resolves once all that was saved outlives a power cut, or cannot.
+    /// Syncs all submitted batches before a clean shutdown. The future resolves when the sync has
+    /// completed or failed.
     fn finish(&self) -> LocalBoxFuture<'static, ()>;
 }
 
-/// What a replica that saves begins with.
+/// The state that a node recovers from its data directory at startup.
 #[derive(Debug)]
 pub struct RecoveredState {
-    /// Where it saves.
+    /// The disk to which the node persists from now on.
     pub disk: Rc<dyn Disk>,
-    /// Tells the directory from all others but its copies.
+    /// The directory's random ID. Only copies of the directory have the same one.
     pub directory_id: String,
-    /// The life that it begins: later than all before, and noted already.
+    /// The generation of this run. It is later than all earlier ones, and is already in the log.
     pub generation: Generation,
-    /// What it knew; `None` if it is new.
+    /// The last checkpoint, or `None` if the directory has none yet.
     pub checkpoint: Option<ReplicaCheckpoint>,
-    /// What it had.
+    /// The current version of each key.
     pub versions: Store,
 }

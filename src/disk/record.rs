@@ -1,14 +1,14 @@
 //! The records of the write-ahead log, which docs/internals/storage.md describes.
 //!
-//! Directories outlive versions: when a type in a record changes, the record becomes a new kind and
-//! the old kind is still read. `tests/fixtures/` has a directory of each format.
+//! A directory must stay readable by later versions. When a type inside a record changes, add a new
+//! kind of record and keep reading the old kind. `tests/fixtures/` has a directory of each format.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::reading::Readers;
+use super::replay_pool::ReplayPool;
 use super::{PersistBatch, format1};
 use crate::core::causality::clock::{Clock, Watermark};
 use crate::core::causality::vector_clock::{StableClock, StableId};
@@ -20,16 +20,16 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{MalformedChanges, Store};
 use crate::core::wire::ProgressReport;
 
-/// One record.
+/// A record of the log. The order of the variants and their fields is part of the stored format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// A process begins this generation.
+    /// A process has started with this generation. The record is repeated at a clean shutdown.
     Generation(Generation),
-    /// A checkpoint of format 1. These are only read.
+    /// A checkpoint of format 1. This version reads these but never writes them.
     Format1(Box<format1::CheckpointV1>),
-    /// A segment begins, which is of use together with all from the first one on.
-    Begun {
-        /// The number of the first segment that is needed.
+    /// The first record of every segment.
+    SegmentStart {
+        /// The number of the oldest segment that recovery needs together with this one.
         first: u64,
     },
     /// Changed keys, and the replica's state after these changes.
@@ -37,22 +37,23 @@ pub(super) enum Record {
 }
 
 impl Record {
-    /// Decodes only [`Record::whole_slots`] from the bytes of a record.
-    pub(super) fn whole(bytes: &[u8]) -> Option<SlotSet> {
+    /// Returns [`Record::complete_slots`] of an encoded record, without decoding the rest of it.
+    pub(super) fn decode_complete_slots(bytes: &[u8]) -> Option<SlotSet> {
         const CHECKPOINT_KINDS: [u32; 2] = [1, 3];
         let (kind, rest) = postcard::take_from_bytes::<u32>(bytes).ok()?;
-        let whole = postcard::take_from_bytes(rest).map(|(whole, _)| whole);
+        let slots = postcard::take_from_bytes(rest).map(|(slots, _)| slots);
         CHECKPOINT_KINDS
             .contains(&kind)
-            .then(|| whole.unwrap_or_default())
+            .then(|| slots.unwrap_or_default())
     }
 
-    /// Returns the slots whose keys are all in this record, if it is a checkpoint.
-    pub(super) fn whole_slots(&self) -> Option<&SlotSet> {
+    /// Returns the slots of which this record holds a complete copy, or `None` if it is not a
+    /// checkpoint.
+    pub(super) fn complete_slots(&self) -> Option<&SlotSet> {
         match self {
-            Self::Checkpoint(checkpoint) => Some(&checkpoint.whole),
-            Self::Format1(checkpoint) => Some(&checkpoint.whole),
-            Self::Generation(_) | Self::Begun { .. } => None,
+            Self::Checkpoint(checkpoint) => Some(&checkpoint.complete_slots),
+            Self::Format1(checkpoint) => Some(&checkpoint.complete_slots),
+            Self::Generation(_) | Self::SegmentStart { .. } => None,
         }
     }
 
@@ -60,58 +61,62 @@ impl Record {
     pub(super) fn stable_entries(&self) -> usize {
         match self {
             Self::Checkpoint(it) => it.stable_clocks.iter().map(|clock| clock.len()).sum(),
-            Self::Format1(_) | Self::Generation(_) | Self::Begun { .. } => 0,
+            Self::Format1(_) | Self::Generation(_) | Self::SegmentStart { .. } => 0,
         }
     }
 }
 
-/// See [`Record::Checkpoint`].
+/// The stored form of a [`PersistBatch`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CheckpointRecord {
-    whole: SlotSet,
+    /// The slots of which `changes` holds a complete copy. This must stay the first field, for
+    /// [`Record::decode_complete_slots`].
+    complete_slots: SlotSet,
     changes: Bytes,
     collected: Clock,
     member: Member,
     generation: Generation,
-    time: Timestamp,
+    hlc: Timestamp,
     report: Arc<ProgressReport>,
     stable: Arc<Watermark>,
     merge_marks: MergeMarks,
     /// `None` if unchanged since the previous checkpoint of the segment.
     cluster: Option<Arc<ClusterState>>,
-    /// The stable clock parts that the report names and the previous one of the segment did not.
+    /// The stable clock parts that `report` refers to, except those that the segment's previous
+    /// checkpoint also referred to.
     stable_clocks: Vec<Arc<Clock>>,
 }
 
-/// The seldom-changing parts of the segment's previous checkpoint, which are not written again.
+/// Builds the checkpoint records of one segment. It omits the cluster state and the stable clock
+/// parts if they are unchanged since the previous checkpoint.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct CheckpointEncoder {
     cluster: Option<Arc<ClusterState>>,
     stable_clocks: Vec<StableId>,
 }
 
-impl Known {
-    /// Builds the record of a checkpoint.
-    pub(super) fn record(&mut self, save: PersistBatch) -> Record {
+impl CheckpointEncoder {
+    /// Builds the record for the next batch.
+    pub(super) fn encode(&mut self, batch: PersistBatch) -> Record {
         let PersistBatch {
             changes,
-            checkpoint: memory,
+            checkpoint,
             ..
-        } = save;
-        let previous = self.cluster.replace(memory.cluster.clone());
-        let is_new = previous.is_none_or(|previous| !Arc::ptr_eq(&previous, &memory.cluster));
+        } = batch;
+        let previous = self.cluster.replace(checkpoint.cluster.clone());
+        let is_new = previous.is_none_or(|previous| !Arc::ptr_eq(&previous, &checkpoint.cluster));
         Record::Checkpoint(CheckpointRecord {
-            whole: changes.complete_slots,
+            complete_slots: changes.complete_slots,
             changes: changes.bytes.into(),
             collected: changes.collected,
-            member: memory.member,
-            generation: memory.generation,
-            time: memory.hlc,
-            stable_clocks: self.new_stable_clocks(&memory.report),
-            report: memory.report,
-            stable: memory.stable,
-            merge_marks: memory.merge_marks,
-            cluster: is_new.then_some(memory.cluster),
+            member: checkpoint.member,
+            generation: checkpoint.generation,
+            hlc: checkpoint.hlc,
+            stable_clocks: self.new_stable_clocks(&checkpoint.report),
+            report: checkpoint.report,
+            stable: checkpoint.stable,
+            merge_marks: checkpoint.merge_marks,
+            cluster: is_new.then_some(checkpoint.cluster),
         })
     }
 
@@ -136,68 +141,71 @@ fn stable_clocks(report: &ProgressReport) -> impl Iterator<Item = &StableClock> 
         .map(|it| it.coverage.clock.stable())
 }
 
-/// Replays the records of a log.
+/// Rebuilds a replica's state from the records of a log.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct Recovery {
+    /// The latest generation in any record so far.
     generation: Generation,
-    readers: Readers,
-    /// The last checkpoint, with its cluster filled in and its clocks resolved as far as possible.
+    pool: ReplayPool,
+    /// The latest checkpoint so far, with its omitted parts filled in from earlier ones.
     last: Option<CheckpointRecord>,
     last_of_format1: Option<format1::CheckpointV1>,
 }
 
-impl Told {
-    pub(super) fn nothing() -> Self {
+impl Recovery {
+    pub(super) fn start() -> Self {
         Self {
             generation: Generation::UNKNOWN,
-            readers: Readers::start(),
+            pool: ReplayPool::start(),
             last: None,
             last_of_format1: None,
         }
     }
 
-    /// Replays the next record, except for its changes in the `void` slots.
-    pub(super) fn take(&mut self, record: Record, void: &Arc<SlotSet>) {
+    /// Replays the next record, skipping its changes in the `superseded` slots.
+    pub(super) fn replay(&mut self, record: Record, superseded: &Arc<SlotSet>) {
         match record {
             Record::Generation(generation) => self.generation = self.generation.max(generation),
-            Record::Begun { .. } => {}
+            Record::SegmentStart { .. } => {}
             Record::Format1(checkpoint) => {
-                self.readers.take(checkpoint.changes.clone(), void);
+                self.pool.push(checkpoint.changes.clone(), superseded);
                 self.generation = self.generation.max(checkpoint.generation);
-                self.last_of_format1 = Some(checkpoint.after(self.last_of_format1.take()));
+                self.last_of_format1 = Some(checkpoint.inherit(self.last_of_format1.take()));
             }
             Record::Checkpoint(checkpoint) => {
-                self.readers.take(checkpoint.changes.clone(), void);
+                self.pool.push(checkpoint.changes.clone(), superseded);
                 self.generation = self.generation.max(checkpoint.generation);
-                self.last = Some(checkpoint.after(self.last.take()));
+                self.last = Some(checkpoint.inherit(self.last.take()));
             }
         }
     }
 
-    /// Returns the latest generation that was begun, the replica's state, and its keys.
+    /// Returns the latest generation in the log, the last checkpoint if there is one, and the
+    /// store.
     ///
     /// # Errors
-    /// When the changes cannot be decoded, or the last checkpoint is incomplete.
+    /// Fails if the changes cannot be decoded, or the last checkpoint refers to parts that are not
+    /// in the log.
     pub(super) fn finish(
         self,
     ) -> Result<(Generation, Option<ReplicaCheckpoint>, Store), MalformedChanges> {
-        let mut store = self.readers.finish()?;
-        let memory = match (self.last, self.last_of_format1) {
-            (Some(last), _) => Some(last.into_memory(&mut store).ok_or(MalformedChanges)?),
+        let mut store = self.pool.finish()?;
+        let checkpoint = match (self.last, self.last_of_format1) {
+            (Some(last), _) => Some(last.into_checkpoint(&mut store).ok_or(MalformedChanges)?),
             (None, old) => old.and_then(|old| old.migrate(&mut store)),
         };
-        let memory = memory.map(|memory| ReplicaCheckpoint {
-            // Peers may have heard of a generation that ended before its first checkpoint.
+        let checkpoint = checkpoint.map(|checkpoint| ReplicaCheckpoint {
+            // Peers may know of a generation that ended before it wrote its first checkpoint.
             generation: self.generation,
-            ..memory
+            ..checkpoint
         });
-        Ok((self.generation, memory, store))
+        Ok((self.generation, checkpoint, store))
     }
 }
 
 impl CheckpointRecord {
-    /// Fills in the parts that are unchanged since the previous checkpoint.
-    fn after(mut self, previous: Option<Self>) -> Self {
+    /// Fills in the parts that were omitted because they were unchanged since `previous`.
+    fn inherit(mut self, previous: Option<Self>) -> Self {
         let new = self.stable_clocks.drain(..).map(Arc::unwrap_or_clone);
         let mut known: Vec<StableClock> = new.map(StableClock::new).collect();
         if let Some(previous) = previous {
@@ -211,13 +219,13 @@ impl CheckpointRecord {
         self
     }
 
-    fn into_memory(self, store: &mut Store) -> Option<ReplicaCheckpoint> {
+    fn into_checkpoint(self, store: &mut Store) -> Option<ReplicaCheckpoint> {
         let is_resolved = stable_clocks(&self.report).all(StableClock::is_resolved);
         store.record_collected(&self.collected);
         Some(ReplicaCheckpoint {
             member: self.member,
             generation: self.generation,
-            hlc: self.time,
+            hlc: self.hlc,
             report: self.report,
             stable: self.stable,
             cluster: self.cluster.filter(|_| is_resolved)?,

@@ -1,4 +1,5 @@
-//! To `Broadcaster`, and from it on to its `PeerLink` children, which take the same messages.
+//! Messages to `Broadcaster` and its `PeerLink` children. `Broadcaster` forwards most of them
+//! unchanged to the link of the peer that they concern.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,60 +12,65 @@ use crate::core::id::Address;
 use crate::core::id::writer::Generation;
 use crate::core::wire::{PushResponse, RepairRequest, WriteBatch};
 
-/// `Causality` → `Broadcaster` → the `PeerLink` of everybody who keeps a key of this node's group: a write was made here; push it.
+/// `Causality` → `Broadcaster` → `PeerLink`: pushes a write made at this node to the other owners
+/// of its shard range.
 #[derive(Debug, Clone)]
 pub struct PushWrite {
-    /// The write.
+    /// The write, with the timestamp of its writer's previous write.
     pub pushed: PushedWrite,
-    /// Who gets it, by the map under which it was made.
+    /// The peers to push to, according to the shard map under which the write was made.
     pub recipients: Arc<BTreeSet<Address>>,
 }
 
-/// `Causality` → `Broadcaster` → every `PeerLink`: time for a heartbeat.
+/// `Causality` → `Broadcaster` → every `PeerLink`: sends a heartbeat to the peer.
 #[derive(Debug, Clone)]
 pub struct SendHeartbeat {
-    /// The bytes of a [`Heartbeat`](crate::core::wire::Heartbeat), the same for every peer.
+    /// An encoded [`Heartbeat`](crate::core::wire::Heartbeat), the same for every peer.
     pub heartbeat: Bytes,
 }
 
-/// `Causality` → `Broadcaster` → one `PeerLink`: ask this peer for what is lacking here. Answered by
-/// a `JoinEnded`, whatever happens.
+/// `Causality` → `Broadcaster` → one `PeerLink`: sends a repair request to a peer. `Causality`
+/// always gets a [`RepairFetched`](super::causality::RepairFetched) in return, even on failure.
 #[derive(Debug, Clone)]
 pub struct FetchRepair {
-    /// Whom.
+    /// The peer to ask.
     pub peer: Address,
-    /// What to ask.
+    /// The request to send.
     pub request: RepairRequest,
 }
 
-/// `View` → `Broadcaster` → `PeerLink`: a peer's heartbeat came in.
+/// `View` → `Broadcaster` → `PeerLink`: a heartbeat has arrived from a peer. If the peer's
+/// generation is new, the link sends a heartbeat back at once.
 #[derive(Debug, Clone, Copy)]
 pub struct HeartbeatReceived {
-    /// Whose.
+    /// The sender's address.
     pub from: Address,
-    /// In which life.
+    /// The sender's generation.
     pub generation: Generation,
 }
 
-/// http → `Broadcaster` → `PeerLink`: a peer's batch came in.
+/// Service → `Broadcaster` → `PeerLink`: hands over a batch of writes that a peer has pushed. The
+/// link passes it to `Causality`, or refuses it if the link is not steady or the peer is removed.
 #[derive(Debug)]
 pub struct ReceiveBatch {
-    /// It, checked to be of one stream.
+    /// The batch, already validated: its writes have one writer and ascending timestamps.
     pub batch: WriteBatch,
-    /// Gets the answer for the peer.
+    /// Receives the response for the peer.
     pub reply: Reply<PushResponse>,
 }
 
-/// `View` → `Broadcaster`: who is to hear of this node. Sent once at the start and then only on a change.
+/// `View` → `Broadcaster`: the set of peers that need a link has changed. Sent once at startup and
+/// then on each change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinksChanged {
-    /// Everybody, and whether they stand removed, and so get no writes; sorted by address.
+    /// Each peer's address, and true if an operator has removed it; sorted by address.
     pub links: Vec<(Address, bool)>,
 }
 
-/// `Broadcaster` → `PeerLink`: whether the peer stands removed, and so gets no writes.
+/// `Broadcaster` → `PeerLink`: records whether an operator has removed the peer. A removed peer
+/// still gets heartbeats, but no writes are pushed to it or accepted from it.
 #[derive(Debug, Clone, Copy)]
 pub struct SetRemoved {
-    /// Whether it does.
+    /// True if the peer is removed.
     pub removed: bool,
 }

@@ -1,5 +1,7 @@
-//! To `Store`, which holds the winners. All from `Causality`, over one kind of edge, in order: so
-//! what the clock covers is in the store, or before the read in its mailbox.
+//! Messages to `Store`, the actor that holds the current version of each key.
+//!
+//! `Causality` sends all of them, and they arrive in the order in which they were sent. A read
+//! therefore sees every write that the replica's vector clock covered when the read was sent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,147 +19,166 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{ListQuery, PageQuery, StoreSnapshot};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
 
-/// Apply writes of peers.
+/// Applies writes that peers have pushed. A write is ignored if its key already has a version with
+/// the same or a larger write ID.
 #[derive(Debug)]
 pub struct ApplyWrites {
-    /// In this order.
+    /// The writes, in the order in which they are applied.
     pub writes: Vec<Write>,
 }
 
-/// Answer a peer once all that was told before is saved, if it is to be.
+/// Sends the response to a peer's push. A store with a disk holds the response back until the next
+/// [`Persist`] has completed, so that only persisted writes are acknowledged.
 #[derive(Debug)]
 pub struct AcknowledgePush {
-    /// How.
+    /// The response to send.
     pub response: PushResponse,
-    /// The peer's.
+    /// Delivers the response to the peer.
     pub reply: Reply<PushResponse>,
 }
 
-/// Take over what another replica has.
+/// Applies one page of a repair. For a full repair this also removes the keys whose versions the
+/// peer's vector clock covers but the peer no longer has.
 #[derive(Debug)]
 pub struct ApplyPage {
-    /// It.
+    /// The page, without the writes that the replica's vector clock already covered.
     pub page: RepairPage,
 }
 
-/// Apply a write that was just made here, and answer its client.
+/// Applies a write that a client made at this node, and responds to the client. A store with a disk
+/// holds the response back until the next [`Persist`] has completed.
 #[derive(Debug)]
 pub struct ApplyLocalWrite {
-    /// The write; its stamp is above everything applied here.
+    /// The write. Its timestamp is later than that of every write applied at this node.
     pub write: Write,
-    /// The client's.
+    /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
 
-/// Answer a GET.
+/// Looks up the current version of a key for a client's GET.
 #[derive(Debug)]
 pub struct ReadKey {
-    /// Where.
+    /// The key to look up.
     pub key: Key,
-    /// The time by which the client is told what has expired.
+    /// The time of the request. A value whose deadline is at or before it counts as absent.
     pub now: Timestamp,
-    /// The client's.
+    /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
 
-/// A write that depends on what its key has: answer it if that is another thing, else confirm it to `Causality`, which makes it.
-/// So a delete of nothing makes no write.
+/// Checks a delete or a conditional write against the current version of its key.
+///
+/// If the condition fails, or a delete finds no value, `Store` responds to the client and no write
+/// is made. Otherwise it returns the request to `Causality` as
+/// [`ConditionConfirmed`](super::causality::ConditionConfirmed), and `Causality` makes the write.
 #[derive(Debug)]
 pub struct CheckCondition {
-    /// It.
+    /// The write that the client requested.
     pub change: ClientWrite,
-    /// What the client has observed; was found to be met.
+    /// The client's causal metadata. `Causality` has already checked that its dependencies are met.
     pub metadata: Metadata,
-    /// The time by which it is told what has expired.
+    /// The time of the request. A value whose deadline is at or before it counts as absent.
     pub now: Timestamp,
-    /// Of the key, when this was sent.
+    /// The write counter of the key's slot when this message was sent. If the counter has changed
+    /// by the time of the confirmation, `Causality` repeats the check.
     pub change_counter: (u32, u32),
-    /// The client's.
+    /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
 
-/// Answer a list.
+/// Lists one page of keys for a client. The request is refused while `Store` is still building its
+/// first key index.
 #[derive(Debug)]
 pub struct ReadList {
-    /// Which keys.
+    /// The prefix, starting point and size of the page.
     pub query: ListQuery,
-    /// Of which shard.
+    /// Only keys in this shard range are listed.
     pub shard_range: ShardRange,
-    /// The time by which the client is told what has expired.
+    /// The time of the request. A value whose deadline is at or before it counts as absent.
     pub now: Timestamp,
-    /// Everybody has everything up to there.
+    /// The stable watermark. All members have the writes at or below it, so the page's causal
+    /// metadata omits them.
     pub stable_watermark: Arc<Watermark>,
-    /// The client's.
+    /// Delivers the page to the client.
     pub reply: ClientReply,
 }
 
-/// Answer a peer's request for what it lacks.
+/// Reads one page of the writes that a peer lacks, in response to its repair request.
 #[derive(Debug)]
 pub struct ReadPage {
-    /// What is here at this point of the mailbox, and what the peer has.
+    /// This replica's range states when the message was sent, each with the peer's vector clock for
+    /// the same slots.
     pub ranges: Vec<PageQuery>,
-    /// The merge mark to pass on, or zero.
+    /// The merge mark to pass on to the peer, or zero if none is pending.
     pub merge_mark: Timestamp,
-    /// The peer's.
+    /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
 }
 
-/// Give out all that is here at this point of the mailbox.
+/// Takes a snapshot of the store for an export. Later writes do not change the snapshot.
 #[derive(Debug)]
 pub struct ReadSnapshot {
-    /// Of these slots.
+    /// The slots to include.
     pub slots: SlotSet,
-    /// Values that have expired by this time are left out.
+    /// Values whose deadline is at or before this time are omitted.
     pub now: Timestamp,
-    /// Gets it.
+    /// Receives the snapshot.
     pub reply: Reply<StoreSnapshot>,
 }
 
-/// Complete a digest report.
+/// Fills in the key counts, size and hash of a [`DigestReport`], over the slots that this node
+/// owns.
 #[derive(Debug)]
 pub struct ReadSummary {
-    /// Without sizes.
+    /// The report, complete except for its `summary`.
     pub report: DigestReport,
-    /// Values that have expired by this time are not counted.
+    /// Values whose deadline is at or before this time are counted as tombstones.
     pub now: Timestamp,
-    /// Gets the report; see [`ReadDigest`](super::causality::ReadDigest).
+    /// Receives the completed report; see [`ReadDigest`](super::causality::ReadDigest).
     pub reply: Reply<DigestReport>,
 }
 
-/// Let go of what has expired, and of tombstones: all members have everything up to this stamp.
+/// Replaces expired values by tombstones, and removes the tombstones that no member needs any more.
 #[derive(Debug)]
 pub struct CollectGarbage {
-    /// Values whose deadline is at most this time are removed.
+    /// Values whose deadline is at or before this time become tombstones.
     pub expire_upto: Timestamp,
-    /// The writers whose collected tombstones have to be remembered.
+    /// The store remembers the latest collected tombstone of these writers only.
     pub recent_writers: BTreeSet<Writer>,
-    /// Those stamped at or below.
+    /// Tombstones at or below this timestamp are removed.
     pub gc_horizon: Timestamp,
-    /// Slots that are held for others, whose keys are counted.
+    /// The slots that this node keeps only until their new owners have them. Their keys are counted
+    /// for a gauge.
     pub handoff_copies: SlotSet,
 }
 
-/// Let go of slots that others keep, and have.
+/// Removes all keys of slots that this node no longer owns, once their new owners have them.
 #[derive(Debug)]
 pub struct ReleaseSlots {
-    /// Which.
+    /// The slots to empty.
     pub slots: SlotSet,
 }
 
-/// Compute a digest of the values, and send it to `Causality` as `DigestComputed`.
+/// Computes a hash of the stored values and sends it to `Causality` as
+/// [`DigestComputed`](super::causality::DigestComputed).
 #[derive(Debug)]
 pub struct ComputeDigest {
-    /// The replica's clocks at this point of the mailbox, and the values to omit.
+    /// Identifies the replica's vector clocks when the message was sent, and the expiring values to
+    /// omit.
     pub scope: DigestScope,
     /// The slots to include.
     pub slots: SlotSet,
 }
 
-/// Save all that was told before this, together with what the replica knows at this point.
+/// Writes all changes since the previous `Persist` to disk, together with a checkpoint.
+///
+/// On success, `Store` sends the responses that waited for these changes, and then sends
+/// [`Persisted`](super::causality::Persisted) to `Causality`. A store without a disk ignores the
+/// message.
 #[derive(Debug)]
 pub struct Persist {
-    /// That.
+    /// The replica's state after these changes.
     pub checkpoint: ReplicaCheckpoint,
-    /// Whether it has to outlive a power cut before it is answered.
+    /// True if the data must be synced to the disk before the responses are sent.
     pub sync: bool,
 }

@@ -1,4 +1,4 @@
-//! To and from `View`, the actor that owns the membership.
+//! Messages to and from `View`, the actor that owns the membership and the shard map.
 
 use std::sync::Arc;
 
@@ -15,119 +15,128 @@ use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::{Heartbeat, HeartbeatResponse};
 
-/// http → `View`: the replicas believed up, this one included (unless removed), sorted numerically.
+/// Service → `View`: returns the view, which is the sorted addresses of the members believed to be
+/// up. It includes this node unless an operator has removed it.
 #[derive(Debug)]
 pub struct ReadView {
-    /// Gets the view.
+    /// Receives the view.
     pub reply: Reply<Vec<Address>>,
 }
 
-/// http → `View`: take this replica into the view (contract §3, PUT).
+/// Service → `View`: adds a node to the view, or readmits a removed one (contract §3, PUT).
 #[derive(Debug)]
 pub struct AddMember {
-    /// Who.
+    /// The address of the node to add.
     pub address: Address,
-    /// What came of it.
+    /// Receives the outcome.
     pub reply: Reply<AddOutcome>,
 }
 
-/// http → `View`: take this replica out of all views (contract §3, DELETE).
+/// Service → `View`: removes a node from the views of all members (contract §3, DELETE).
 #[derive(Debug)]
 pub struct RemoveMember {
-    /// Who.
+    /// The address of the node to remove.
     pub address: Address,
-    /// Whether nobody is to wait for it any longer either; it may then be down, or this very node.
+    /// True to also forget the node, so that no member waits for it any more. A node that is down
+    /// can be forgotten, although it is not in the view.
     pub forget: bool,
-    /// What came of it.
+    /// Receives the outcome.
     pub reply: Reply<RemoveOutcome>,
 }
 
-/// transport → `View`: a SWIM datagram arrived.
+/// Transport → `View`: a SWIM datagram has arrived.
 #[derive(Debug)]
 pub struct DatagramReceived {
-    /// Its bytes, undecoded.
+    /// The datagram, not yet decoded or validated.
     pub bytes: Bytes,
 }
 
-/// http → `View`: a peer's heartbeat arrived.
+/// Service → `View`: merges the cluster state in a peer's heartbeat. `View` then forwards the
+/// heartbeat to `Causality`, if the sender is a member in its current generation.
 #[derive(Debug)]
 pub struct ReceiveHeartbeat {
-    /// It.
+    /// The peer's heartbeat.
     pub heartbeat: Heartbeat,
-    /// Gets the answer for the peer.
+    /// Receives the response for the peer.
     pub reply: Reply<HeartbeatResponse>,
 }
 
-/// `PeerLink` → `View`: a peer has answered a heartbeat by what it knows of the cluster, since that is not what this node knows.
+/// `PeerLink` → `View`: a peer's response to a heartbeat included its cluster state, because that
+/// state differs from this node's. `View` merges it.
 #[derive(Debug)]
 pub struct ClusterReported {
-    /// Who.
+    /// The peer that responded.
     pub from: NodeIdentity,
-    /// As it knows it.
+    /// The peer's cluster state.
     pub cluster: Arc<ClusterState>,
 }
 
-/// `Causality` → `View`: there are too many tombstones, which some member holds back; forget the one that has been down for
-/// longest, if any is. Said once in a heartbeat, as long as it is so.
+/// `Causality` → `View`: asks to forget the member that has been down longest, because the
+/// tombstone limit is reached and a member blocks garbage collection. It is sent once per heartbeat
+/// interval while that lasts; `View` decides whether and when to act.
 #[derive(Debug, Clone, Copy)]
 pub struct ForgetLongestDown {
-    /// For how long it has been so.
+    /// How long the tombstone limit has been reached, in milliseconds.
     pub over_limit_ms: Millis,
 }
 
-/// `Causality` → `View`: whether this replica has what there is to have. Sent on each change.
+/// `Causality` → `View`: this replica has finished its bootstrap, or has to bootstrap again. Only a
+/// bootstrapped node forgets members without an operator's request.
 #[derive(Debug, Clone, Copy)]
 pub struct BootstrapChanged {
-    /// Whether it does.
+    /// True if the bootstrap is complete.
     pub bootstrapped: bool,
 }
 
-/// `Causality` → `View`: all who are up have what is theirs by the pending map.
+/// `Causality` → `View`: every member that is up has copied the slots that the pending shard map
+/// assigns to it, so the map can become active.
 #[derive(Debug, Clone, Copy)]
 pub struct MapReady {
-    /// Which map.
+    /// The ID of that map. The message is ignored if a newer map is pending by now.
     pub id: MapId,
 }
 
-/// node → `View`: say goodbye, so that peers drop this node from their views at once. Afterwards
-/// datagrams are ignored and nothing more is sent.
+/// Node → `View`: announces that this node is leaving, so that peers drop it from their views at
+/// once. Afterwards `View` ignores datagrams and sends none.
 #[derive(Debug)]
 pub struct Leave {
-    /// Answered when the goodbye was sent.
+    /// Notified when the announcements have been sent.
     pub reply: Reply<()>,
 }
 
-/// `View` → `Causality`: the membership has changed. Sent once at the start and then only on a change.
+/// `View` → `Causality`: the membership has changed. Sent once at startup and then on each change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewChanged {
-    /// It.
+    /// The new membership.
     pub membership: MembershipSnapshot,
 }
 
-/// `PeerLink` → `View`: a peer has fallen silent, or answers again.
+/// `PeerLink` → `View`: a peer has stopped responding, or responds again.
 #[derive(Debug, Clone, Copy)]
 pub struct ReachabilityChanged {
-    /// Who.
+    /// The peer's address.
     pub peer: Address,
-    /// Whether it answers.
+    /// True if the peer responds. Routing avoids peers that do not.
     pub reachable: bool,
 }
 
-/// http → `View`: a peer knows a map that holds before the one it was asked under.
+/// Service → `View`: a peer responded to a forwarded request with a newer shard map than the one by
+/// which the request was routed.
 #[derive(Debug)]
 pub struct MapLearned {
-    /// It.
+    /// The peer's map. It becomes the pending map, unless this node knows a newer one.
     pub map: ShardMap,
 }
 
-/// http → `View`: make the next shard map (contract §4).
+/// Service → `View`: creates the next shard map (contract §4).
 #[derive(Debug)]
 pub struct ChangeMap {
-    /// What is to be different.
+    /// How the new map differs from the newest known one.
     pub change: MapChange,
-    /// What came of it, at once: other nodes hear of the new map later.
+    /// Receives the outcome immediately, before other nodes have learned of the new map.
     pub reply: Reply<MapOutcome>,
 }
 
-/// What `View` shows to whoever routes requests, read without asking. Nobody else shows anything by it.
+/// The routing information that `View` publishes. Any thread can read it without sending a message;
+/// only `View` updates it.
 pub type SharedTopology = SharedValue<Topology>;

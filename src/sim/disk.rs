@@ -158,7 +158,7 @@ struct SimulatedDisk {
 }
 
 impl Disk for SimulatedDisk {
-    fn save(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
+    fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
         let (image, process_number) = (self.image.clone(), self.process_number);
         let sync = batch.sync;
         if image.borrow().process_number == process_number {

@@ -234,7 +234,11 @@ fn assert_refused_unchanged(directory: &str, words: &[&str]) {
 fn a_directory_with_other_files_in_it_is_refused_and_left_alone() {
     let folder = Folder::new();
     fs::write(folder.path("thesis.txt"), "All of it.").unwrap();
-    let words = ["no data directory of causet", "thesis.txt", "an empty one"];
+    let words = [
+        "is not a causet data directory",
+        "thesis.txt",
+        "an empty one",
+    ];
     assert_refused_unchanged(&folder.text(""), &words);
 }
 
@@ -297,7 +301,7 @@ fn a_directory_that_cannot_be_made_is_told_and_the_file_in_its_place_is_left_alo
     let folder = Folder::new();
     fs::write(folder.path("file"), "mine").unwrap();
     for directory in ["file", "file/data"] {
-        assert_refused(&folder.text(directory), &["cannot make the directory"]);
+        assert_refused(&folder.text(directory), &["cannot create the directory"]);
         assert_eq!(fs::read(folder.path("file")).unwrap(), b"mine");
     }
 }
@@ -383,7 +387,7 @@ fn a_replica_whose_disk_refuses_a_write_ends_and_comes_back_with_all_that_was_ac
     let written: Vec<V> = written.collect();
     assert!((1..100).contains(&written.len()), "{}", written.len());
     assert_eq!(replica.await_exit(PATIENCE).code(), Some(1));
-    assert!(replica.log().contains("mend that and start again"));
+    assert!(replica.log().contains("fix the problem and restart"));
     replica.restart();
     replica.await_ready();
     for (n, v) in written.iter().enumerate() {

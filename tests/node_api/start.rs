@@ -196,7 +196,7 @@ fn a_peer_that_does_not_understand_a_replica_is_named_in_its_log() {
         io::Result::Ok(())
     });
     let replica = Launch::new().view(&name).start();
-    let complaint = format!("{name} does not understand this replica");
+    let complaint = format!("{name} rejected our heartbeat");
     until(PATIENCE, "it says so", || {
         replica.log().contains(&complaint)
     });

@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
+use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use super::super::record::{Known, Told};
+use super::super::record::{CheckpointEncoder, Recovery};
 use super::super::{DataDirectory, Disk, PersistBatch, PersistOutcome};
 use super::*;
 use crate::core::causality::clock::{Clock, Watermark};
@@ -20,22 +20,22 @@ use crate::core::store::{Store, StoreChanges};
 use crate::core::testing::{member, write_after, write_id};
 use crate::core::wire::{ProgressReport, ServingStatus};
 
-/// A directory of its own, which goes with the test.
-struct Place(PathBuf);
+/// A temporary directory for one log.
+struct LogDirectory(TempDir);
 
-impl Place {
+impl LogDirectory {
     fn new() -> Self {
-        static MADE: AtomicU64 = AtomicU64::new(0);
-        let (process, number) = (std::process::id(), MADE.fetch_add(1, Ordering::Relaxed));
-        let path = std::env::temp_dir().join(format!("causet-log-{process}-{number}"));
-        fs::create_dir(&path).unwrap();
-        Self(path)
+        Self(TempDir::new().unwrap())
     }
 
-    /// The lives that the log tells of, in order.
+    fn path(&self) -> &Path {
+        self.0.path()
+    }
+
+    /// Opens the log and returns the numbers of its generation records; see [`write_generations`].
     fn read(&self) -> Result<Vec<u64>, LogError> {
         let mut generations = Vec::new();
-        Log::open(&self.0, |record, _| {
+        Log::open(self.path(), |record, _| {
             if let Record::Generation(generation) = record {
                 generations.push(generation.wall_ms() - 1_000);
             }
@@ -44,129 +44,132 @@ impl Place {
     }
 
     fn last_segment(&self) -> PathBuf {
-        let last = numbers(&self.0).unwrap().into_iter().max().unwrap();
-        segment(&self.0, last)
+        let last = segment_numbers(self.path())
+            .unwrap()
+            .into_iter()
+            .max()
+            .unwrap();
+        segment_path(self.path(), last)
     }
 }
 
-impl Drop for Place {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-/// A log of lives 1, 2, …, which take as many bytes each, and of which the first `synced` were synced. Its bytes, and where the first one begins.
-fn log_of(place: &Place, records: u64, synced: u64) -> (Vec<u8>, usize) {
-    let mut log = Log::open(&place.0, |_, _| ()).unwrap();
-    let begins = fs::read(place.last_segment()).unwrap().len();
+/// Writes equally long generation records numbered 1 to `records`, and syncs after number `synced`.
+/// Returns the segment's bytes and the offset of the first generation record.
+fn write_generations(directory: &LogDirectory, records: u64, synced: u64) -> (Vec<u8>, usize) {
+    let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+    let start = fs::read(directory.last_segment()).unwrap().len();
     for n in 1..=records {
         let record = Record::Generation(Generation::new(1_000 + n, 0));
         log.write(&record, n == synced).unwrap();
     }
-    (fs::read(place.last_segment()).unwrap(), begins)
+    (fs::read(directory.last_segment()).unwrap(), start)
 }
 
 #[test]
-fn a_log_that_ends_anywhere_in_a_record_has_all_before_it() {
-    let place = Place::new();
-    let (bytes, begins) = log_of(&place, 3, 1);
-    let (file, record) = (place.last_segment(), (bytes.len() - begins) / 3);
-    for length in begins + record..bytes.len() {
+fn a_log_truncated_within_a_record_keeps_all_earlier_records() {
+    let directory = LogDirectory::new();
+    let (bytes, start) = write_generations(&directory, 3, 1);
+    let (file, record) = (directory.last_segment(), (bytes.len() - start) / 3);
+    for length in start + record..bytes.len() {
         fs::write(&file, &bytes[..length]).unwrap();
-        let whole = ((length - begins) / record) as u64;
-        assert_eq!(place.read().unwrap(), (1..=whole).collect::<Vec<_>>());
-        let next = place.last_segment();
-        assert_ne!(next, file, "it goes on in another segment");
+        let complete = ((length - start) / record) as u64;
+        assert_eq!(
+            directory.read().unwrap(),
+            (1..=complete).collect::<Vec<_>>()
+        );
+        let next = directory.last_segment();
+        assert_ne!(next, file, "opening starts a new segment");
         fs::remove_file(next).unwrap();
     }
 }
 
 #[test]
-fn a_log_that_ends_while_a_segment_is_begun_opens_at_every_later_start() {
-    for length in [0, HEAD] {
-        let place = Place::new();
-        let (bytes, _) = log_of(&place, 2, 2);
-        fs::write(segment(&place.0, 2), &bytes[..length]).unwrap();
+fn a_log_whose_last_segment_was_never_completely_created_opens_repeatedly() {
+    for length in [0, HEADER_BYTES] {
+        let directory = LogDirectory::new();
+        let (bytes, _) = write_generations(&directory, 2, 2);
+        fs::write(segment_path(directory.path(), 2), &bytes[..length]).unwrap();
         for _ in 0..3 {
-            assert_eq!(place.read().unwrap(), [1, 2]);
+            assert_eq!(directory.read().unwrap(), [1, 2]);
         }
     }
 }
 
 #[test]
-fn a_flipped_bit_is_damage_if_it_had_reached_the_disk_and_else_the_end() {
-    let place = Place::new();
-    let (bytes, begins) = log_of(&place, 4, 2);
-    let (file, record) = (place.last_segment(), (bytes.len() - begins) / 4);
-    let unsynced = begins + 2 * record;
+fn a_flipped_bit_is_corruption_in_synced_data_and_the_end_of_the_log_in_unsynced_data() {
+    let directory = LogDirectory::new();
+    let (bytes, start) = write_generations(&directory, 4, 2);
+    let (file, record) = (directory.last_segment(), (bytes.len() - start) / 4);
+    let unsynced = start + 2 * record;
     for at in 0..bytes.len() {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 1 << (at % 8);
-        fs::write(&file, &damaged).unwrap();
-        match place.read() {
-            // The last two were written when these were known to be on the disk.
-            Err(LogError::Damaged(path, _)) => assert!(at < unsynced && path == file, "{at}"),
+        let mut corrupted = bytes.clone();
+        corrupted[at] ^= 1 << (at % 8);
+        fs::write(&file, &corrupted).unwrap();
+        match directory.read() {
+            // The headers of the last two records show that the first two were synced.
+            Err(LogError::Corrupt(path, _)) => assert!(at < unsynced && path == file, "{at}"),
             Err(other) => panic!("{other:?}"),
             Ok(generations) => {
                 assert!(at >= unsynced, "{at}");
-                let before = ((at - begins) / record) as u64;
+                let before = ((at - start) / record) as u64;
                 assert_eq!(generations, (1..=before).collect::<Vec<_>>());
-                fs::remove_file(place.last_segment()).unwrap();
+                fs::remove_file(directory.last_segment()).unwrap();
             }
         }
     }
 }
 
 #[test]
-fn a_segment_that_is_missing_or_cut_is_told_unless_it_is_the_last() {
-    let place = Place::new();
-    let (bytes, _) = log_of(&place, 2, 0);
-    let first = place.last_segment();
-    log_of(&place, 1, 0);
+fn a_missing_or_truncated_segment_is_an_error_unless_it_is_the_last() {
+    let directory = LogDirectory::new();
+    let (bytes, _) = write_generations(&directory, 2, 0);
+    let first = directory.last_segment();
+    write_generations(&directory, 1, 0);
     for length in [0, bytes.len() - 1] {
         fs::write(&first, &bytes[..length]).unwrap();
-        assert!(matches!(place.read(), Err(LogError::Damaged(..))));
+        assert!(matches!(directory.read(), Err(LogError::Corrupt(..))));
     }
     fs::remove_file(&first).unwrap();
-    let read = place.read();
+    let read = directory.read();
     assert!(matches!(read, Err(LogError::Missing(path)) if path == first));
 }
 
 #[test]
-fn a_log_opens_again_after_segments_have_gone_that_nobody_needs() {
-    let place = Place::new();
-    let mut log = Log::open(&place.0, |_, _| ()).unwrap();
-    let memory = memory(Generation::new(1_000, 0));
-    let mut save = |whole: SlotSet| {
+fn a_log_reopens_after_obsolete_segments_were_deleted() {
+    let directory = LogDirectory::new();
+    let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+    let checkpoint = checkpoint(Generation::new(1_000, 0));
+    let mut persist = |complete_slots: SlotSet| {
         let changes = StoreChanges {
             bytes: vec![0; 700_000],
-            complete_slots: whole,
+            complete_slots,
             ..StoreChanges::default()
         };
-        let (memory, sync) = (memory.clone(), false);
-        let save = PersistBatch {
+        let (checkpoint, sync) = (checkpoint.clone(), false);
+        let batch = PersistBatch {
             changes,
-            checkpoint: memory,
+            checkpoint,
             sync,
         };
-        log.write(&Known::default().record(save), sync).unwrap();
+        log.write(&CheckpointEncoder::default().encode(batch), sync)
+            .unwrap();
     };
-    (0..5).for_each(|_| save(SlotSet::empty()));
-    let first = fs::read(segment(&place.0, 1)).unwrap();
-    save(SlotSet::all());
-    save(SlotSet::empty());
-    assert!(!segment(&place.0, 1).exists());
+    (0..5).for_each(|_| persist(SlotSet::empty()));
+    let first = fs::read(segment_path(directory.path(), 1)).unwrap();
+    persist(SlotSet::all());
+    persist(SlotSet::empty());
+    assert!(!segment_path(directory.path(), 1).exists());
     drop(log);
-    // A power cut may undo one removal and keep a later one.
-    assert!(!segment(&place.0, 2).exists());
-    fs::write(segment(&place.0, 1), first).unwrap();
+    // A power failure may undo one deletion and keep a later one.
+    assert!(!segment_path(directory.path(), 2).exists());
+    fs::write(segment_path(directory.path(), 1), first).unwrap();
     for _ in 0..2 {
-        Log::open(&place.0, |_, _| ()).unwrap();
+        Log::open(directory.path(), |_, _| ()).unwrap();
     }
 }
 
-/// What a replica that knows next to nothing saves along with what its store has.
-fn memory(generation: Generation) -> ReplicaCheckpoint {
+/// Returns the checkpoint of a new replica without peers.
+fn checkpoint(generation: Generation) -> ReplicaCheckpoint {
     let cluster = ClusterState::new(member(1), generation, &[], ShardMap::unsharded());
     ReplicaCheckpoint {
         member: member(1),
@@ -193,16 +196,16 @@ fn contents(store: &Store) -> BTreeMap<Key, u64> {
         .collect()
 }
 
-/// Writes, deletes that are collected, and slots that go, saved one by one; then any part of what was not synced is gone.
+/// Persists random writes and slot releases, then loses a random part of the unsynced data.
 #[test]
-fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
+fn after_a_power_failure_the_store_recovers_to_the_last_synced_checkpoint_or_a_later_one() {
     for seed in 0..30 {
-        let (mut rng, place) = (ChaCha8Rng::seed_from_u64(seed), Place::new());
-        let mut log = Log::open(&place.0, |_, _| ()).unwrap();
-        let (mut store, mut known) = (Store::default(), Known::default());
+        let (mut rng, directory) = (ChaCha8Rng::seed_from_u64(seed), LogDirectory::new());
+        let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+        let (mut store, mut encoder) = (Store::default(), CheckpointEncoder::default());
         store.start_change_log(0);
-        let memory = memory(Generation::new(1_000, 0));
-        let (mut saved, mut synced) = (vec![contents(&store)], 0);
+        let checkpoint = checkpoint(Generation::new(1_000, 0));
+        let (mut persisted, mut synced) = (vec![contents(&store)], 0);
         for n in 1..=40 {
             for _ in 0..rng.random_range(1..6) {
                 let mut write = write_after(1, 10 * n + rng.random_range(0..10), &[write_id(2, 7)]);
@@ -210,63 +213,86 @@ fn whatever_the_power_takes_all_before_it_is_there_and_nothing_that_was_gone() {
                 store.apply(write);
             }
             if rng.random_bool(0.1) {
-                let gone = (0..SLOTS).filter(|_| rng.random_bool(0.3)).collect();
-                drop(store.release(&gone));
+                let released = (0..SLOTS).filter(|_| rng.random_bool(0.3)).collect();
+                drop(store.release(&released));
             }
             let sync = rng.random_bool(0.2);
-            let save = PersistBatch {
+            let batch = PersistBatch {
                 changes: store.take_changes(),
-                checkpoint: memory.clone(),
+                checkpoint: checkpoint.clone(),
                 sync,
             };
-            log.write(&known.record(save), sync).unwrap();
-            saved.push(contents(&store));
-            synced = if sync { saved.len() - 1 } else { synced };
+            log.write(&encoder.encode(batch), sync).unwrap();
+            persisted.push(contents(&store));
+            synced = if sync { persisted.len() - 1 } else { synced };
         }
-        let (file, on_disk) = (place.last_segment(), usize::try_from(log.synced).unwrap());
+        let (file, synced_bytes) = (
+            directory.last_segment(),
+            usize::try_from(log.synced).unwrap(),
+        );
         let mut bytes = fs::read(&file).unwrap();
-        let (from, to) = (rng.random_range(on_disk..=bytes.len()), bytes.len());
+        let (from, to) = (rng.random_range(synced_bytes..=bytes.len()), bytes.len());
         if rng.random_bool(0.5) {
             bytes.truncate(from);
         } else {
-            // The length was written, and not the rest, or only what comes later.
+            // The file has its full length, but a range of it never reached the disk.
             bytes[from..rng.random_range(from..=to)].fill(0);
         }
         fs::write(&file, bytes).unwrap();
-        let mut told = Told::nothing();
-        Log::open(&place.0, |record, void| told.take(record, void)).unwrap();
-        let found = contents(&told.finish().unwrap().2);
-        assert!(saved[synced..].contains(&found), "seed {seed}: {found:?}");
+        let mut recovery = Recovery::start();
+        Log::open(directory.path(), |record, superseded| {
+            recovery.replay(record, superseded);
+        })
+        .unwrap();
+        let found = contents(&recovery.finish().unwrap().2);
+        assert!(
+            persisted[synced..].contains(&found),
+            "seed {seed}: {found:?}"
+        );
     }
 }
 
-fn empty_save(sync: bool) -> PersistBatch {
+fn empty_batch(sync: bool) -> PersistBatch {
     PersistBatch {
         changes: StoreChanges::default(),
-        checkpoint: memory(Generation::new(1_000, 0)),
+        checkpoint: checkpoint(Generation::new(1_000, 0)),
         sync,
     }
 }
 
 #[tokio::test]
-async fn after_a_sync_has_failed_nothing_is_saved_and_the_replica_is_told_to_end() {
-    let place = Place::new();
-    let mut log = Log::open(&place.0, |_, _| ()).unwrap();
-    // A pipe takes writes and refuses syncs.
+async fn a_failed_sync_is_reported_and_fails_all_later_batches() {
+    let directory = LogDirectory::new();
+    let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+    // A pipe accepts writes but cannot be synced.
     let (_reader, writer) = io::pipe().unwrap();
     let segment = std::mem::replace(&mut log.file, std::os::fd::OwnedFd::from(writer).into());
     let (failed, failure) = oneshot::channel();
-    let disk =
-        DataDirectory::start(log, (place.0.clone(), Generation::UNKNOWN), segment, failed).unwrap();
-    assert_ne!(disk.save(empty_save(false)).await, PersistOutcome::Failed);
-    assert_eq!(disk.save(empty_save(true)).await, PersistOutcome::Failed);
-    assert_eq!(disk.save(empty_save(false)).await, PersistOutcome::Failed);
-    let said = failure.await.unwrap().to_string();
-    assert!(said.contains("mend that and start again"), "{said}");
+    let disk = DataDirectory::start(
+        log,
+        (directory.path().to_owned(), Generation::UNKNOWN),
+        segment,
+        failed,
+    )
+    .unwrap();
+    assert_ne!(
+        disk.persist(empty_batch(false)).await,
+        PersistOutcome::Failed
+    );
+    assert_eq!(
+        disk.persist(empty_batch(true)).await,
+        PersistOutcome::Failed
+    );
+    assert_eq!(
+        disk.persist(empty_batch(false)).await,
+        PersistOutcome::Failed
+    );
+    let message = failure.await.unwrap().to_string();
+    assert!(message.contains("fix the problem and restart"), "{message}");
 }
 
 #[test]
-fn the_stable_clock_is_written_once_a_segment_and_read_back_with_the_merge_state() {
+fn the_stable_clock_is_written_once_per_segment_and_recovered_with_the_merge_state() {
     let mut range_state = RangeState::default();
     for n in 0..1_000 {
         let mut write = write_id(2, 7 + n);
@@ -277,28 +303,34 @@ fn the_stable_clock_is_written_once_a_segment_and_read_back_with_the_merge_state
             .raise(write.writer, write.timestamp);
     }
     range_state.coverage.clock.stabilize(|_, _| true);
-    let mut saved = memory(Generation::new(1_000, 0));
-    Arc::make_mut(&mut saved.report).range_states = vec![range_state];
-    saved.merge_marks.latest = Timestamp::from_ms(9);
+    let mut persisted = checkpoint(Generation::new(1_000, 0));
+    Arc::make_mut(&mut persisted.report).range_states = vec![range_state];
+    persisted.merge_marks.latest = Timestamp::from_ms(9);
 
-    let place = Place::new();
-    let (mut log, mut known) = (Log::open(&place.0, |_, _| ()).unwrap(), Known::default());
+    let directory = LogDirectory::new();
+    let (mut log, mut encoder) = (
+        Log::open(directory.path(), |_, _| ()).unwrap(),
+        CheckpointEncoder::default(),
+    );
     let collected: Clock = [(write_id(1, 5).writer, Timestamp::from_ms(5))]
         .into_iter()
         .collect();
     let [first, second] = [(); 2].map(|()| {
-        let mut save = empty_save(true);
-        (save.checkpoint, save.changes.collected) = (saved.clone(), collected.clone());
-        log.write(&known.record(save), true).unwrap()
+        let mut batch = empty_batch(true);
+        (batch.checkpoint, batch.changes.collected) = (persisted.clone(), collected.clone());
+        log.write(&encoder.encode(batch), true).unwrap()
     });
     assert!(first > 10_000 && second < 500, "{first}, {second}");
 
-    let mut told = Told::nothing();
-    Log::open(&place.0, |record, void| told.take(record, void)).unwrap();
-    let (_, read, mut store) = told.finish().unwrap();
+    let mut recovery = Recovery::start();
+    Log::open(directory.path(), |record, superseded| {
+        recovery.replay(record, superseded);
+    })
+    .unwrap();
+    let (_, read, mut store) = recovery.finish().unwrap();
     let clock = &read.as_ref().unwrap().report.range_states[0].coverage.clock;
     assert_eq!(clock.stable().entries().len(), 1_000);
-    assert_eq!(read, Some(saved));
+    assert_eq!(read, Some(persisted));
     store.start_change_log(0);
     assert_eq!(store.take_changes().collected, collected);
 }

@@ -1,38 +1,39 @@
-//! The file that says what a directory is: its format, its identity, and its cluster.
+//! The `causet-format` file, which marks a data directory. Its lines are the format number, the
+//! directory's ID and, optionally, the cluster name.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use super::error::{DiskError, system};
+use super::error::{DiskError, io_error};
 use super::log;
 
-/// The format that is written here. Every earlier one is read, too.
+/// The format that this version writes. It also reads all earlier formats.
 const FORMAT: u32 = 2;
-/// Tells what the directory is, to people and to later versions.
-const LABEL: &str = "causet-format";
-/// A file system of its own has this at its top.
-const NOBODYS: &str = "lost+found";
+const FILE_NAME: &str = "causet-format";
+/// The entry that a file system has at its root. A directory with only this entry counts as empty.
+const LOST_AND_FOUND: &str = "lost+found";
 
-/// What the file says after the format, a line each.
+/// The contents of the `causet-format` file.
 #[derive(Debug)]
-pub(super) struct Label {
-    /// Tells the directory from all others but its copies.
+pub(super) struct FormatFile {
+    /// The directory's random ID. Only copies of the directory have the same one.
     pub(super) id: String,
     cluster: Option<String>,
     /// The format that the file named when it was read.
     format: u32,
 }
 
-impl Label {
-    /// Makes sure that the directory is one of causet's, of a known format, and of no other cluster. An empty or missing one becomes that.
-    pub(super) fn claim(
+impl FormatFile {
+    /// Reads the file, and checks that the format is supported and that the directory belongs to no
+    /// other cluster. An empty or missing directory is initialized, with `random` as its ID.
+    pub(super) fn open_or_create(
         path: &Path,
         cluster: Option<&str>,
         random: u64,
     ) -> Result<Self, DiskError> {
-        make(path).map_err(|error| system(path, "make the directory", error))?;
-        let file = path.join(LABEL);
+        create_directory(path).map_err(|error| io_error(path, "create the directory", error))?;
+        let file = path.join(FILE_NAME);
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -46,7 +47,7 @@ impl Label {
                 }
                 .write(path);
             }
-            Err(error) => return Err(system(&file, "read", error)),
+            Err(error) => return Err(io_error(&file, "read", error)),
         };
         let mut lines = text.lines().map(str::trim);
         let format = check_format(path, lines.next().unwrap_or_default())?;
@@ -66,8 +67,9 @@ impl Label {
         }
     }
 
-    /// Records the first cluster name that the directory is used with, and the current format. This
-    /// precedes any record of that format, which an earlier version would take for damage.
+    /// Records the current format, and the cluster name if the directory had none. Call this before
+    /// writing any record, because an earlier version would report records of a newer format as
+    /// corruption.
     pub(super) fn update(self, path: &Path, cluster: Option<&str>) -> Result<Self, DiskError> {
         if self.cluster.as_deref() == cluster && self.format == FORMAT {
             return Ok(self);
@@ -76,31 +78,32 @@ impl Label {
         Self { cluster, ..self }.write(path)
     }
 
-    /// It is there as a whole, or not at all.
+    /// Replaces the file atomically and syncs it.
     fn write(self, path: &Path) -> Result<Self, DiskError> {
-        let label = path.join(LABEL);
-        let draft = label.with_extension("new");
-        let written = File::create(&draft).and_then(|mut file| {
+        let target = path.join(FILE_NAME);
+        let temporary = target.with_extension("new");
+        let written = File::create(&temporary).and_then(|mut file| {
             writeln!(file, "{FORMAT}\n{}", self.id)?;
             if let Some(cluster) = &self.cluster {
                 writeln!(file, "{cluster}")?;
             }
             file.sync_all()?;
-            fs::rename(&draft, label)?;
+            fs::rename(&temporary, target)?;
             File::open(path)?.sync_all()
         });
-        written.map_err(|error| system(path, "write into", error))?;
+        written.map_err(|error| io_error(path, "write to", error))?;
         Ok(self)
     }
 }
 
-/// It is there after a power cut, too.
-fn make(path: &Path) -> io::Result<()> {
+/// Creates a directory and its missing ancestors, and syncs their parents so that they survive a
+/// power failure.
+fn create_directory(path: &Path) -> io::Result<()> {
     let missing = path.ancestors().take_while(|path| !path.exists());
     let missing: Vec<&Path> = missing.collect();
     fs::create_dir_all(path)?;
-    for made in missing {
-        let parent = made
+    for created in missing {
+        let parent = created
             .parent()
             .filter(|parent| !parent.as_os_str().is_empty());
         File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
@@ -108,16 +111,20 @@ fn make(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Checks that a directory without a `causet-format` file is empty. If it holds log segments, it is
+/// a damaged data directory.
 fn check_empty(path: &Path) -> Result<(), DiskError> {
-    let entries = fs::read_dir(path).map_err(|error| system(path, "read the directory", error))?;
+    let entries =
+        fs::read_dir(path).map_err(|error| io_error(path, "read the directory", error))?;
     let names = entries.flatten().map(|entry| entry.file_name());
     let mut names = names.map(|name| name.to_string_lossy().into_owned());
-    let Some(found) = names.find(|name| name != NOBODYS && !name.starts_with(LABEL)) else {
+    let Some(found) = names.find(|name| name != LOST_AND_FOUND && !name.starts_with(FILE_NAME))
+    else {
         return Ok(());
     };
     let path = path.to_owned();
-    if log::is_there(&path).is_ok_and(|is_ours| is_ours) {
-        let problem = format!("{LABEL} is missing");
+    if log::has_segments(&path).is_ok_and(|has_segments| has_segments) {
+        let problem = format!("{FILE_NAME} is missing");
         Err(DiskError::Corrupt { path, problem })
     } else {
         Err(DiskError::NotDataDirectory { path, found })
@@ -134,7 +141,7 @@ fn check_format(path: &Path, format: &str) -> Result<u32, DiskError> {
         }),
         _ => Err(DiskError::Corrupt {
             path: path.to_owned(),
-            problem: format!("{LABEL} does not name a format"),
+            problem: format!("{FILE_NAME} does not start with a format number"),
         }),
     }
 }

@@ -1,0 +1,112 @@
+//! Persists the store's changes, and holds back the responses to writes until they are on disk.
+//!
+//! `Causality` decides when to persist. A store without a disk sends every response at once.
+
+use actix::{ActorFutureExt, AsyncContext, Context, Handler, WrapFuture};
+use tokio::time::Instant;
+
+use super::Store;
+use crate::disk::{PersistBatch, PersistOutcome};
+use crate::messages::causality::{ClientOutcome, ClientReply, Persisted};
+use crate::messages::mailbox::{DepthGuard, Mail};
+use crate::messages::store::{AcknowledgePush, Persist};
+
+/// The responses and mailbox places that are held until the next batch has been persisted.
+#[derive(Debug, Default)]
+pub(super) struct AwaitingPersist {
+    client_responses: Vec<(ClientReply, ClientOutcome)>,
+    push_acknowledgements: Vec<AcknowledgePush>,
+    /// Keeps unpersisted messages counted in the mailbox depth. If the disk is slower than the
+    /// writes, the mailbox therefore fills up and new writes are refused.
+    depth_guards: Vec<DepthGuard>,
+}
+
+impl AwaitingPersist {
+    /// Sends the responses and frees the mailbox places.
+    fn release(self) {
+        for (reply, outcome) in self.client_responses {
+            reply.send(outcome);
+        }
+        self.push_acknowledgements.into_iter().for_each(acknowledge);
+        drop(self.depth_guards);
+    }
+}
+
+impl Store {
+    /// Opens a message that may change keys. If the store has a disk, the message keeps counting
+    /// towards the mailbox depth until its changes are persisted.
+    pub(super) fn open_mutation<M>(&mut self, mail: Mail<M>) -> M {
+        let (message, guard) = mail.open_with_guard();
+        if self.parts.disk.is_some() {
+            self.awaiting_persist.depth_guards.push(guard);
+        }
+        message
+    }
+
+    /// Responds to a client once the next batch is persisted, or at once if there is no disk.
+    pub(super) fn respond_when_persisted(&mut self, reply: ClientReply, outcome: ClientOutcome) {
+        if self.parts.disk.is_some() {
+            self.awaiting_persist
+                .client_responses
+                .push((reply, outcome));
+        } else {
+            reply.send(outcome);
+        }
+    }
+
+    /// Writes the changes since the previous batch to disk, then sends the responses that waited
+    /// for them and notifies `Causality`.
+    fn persist(&mut self, Persist { checkpoint, sync }: Persist, ctx: &mut Context<Self>) {
+        let Some(disk) = self.parts.disk.clone() else {
+            return;
+        };
+        let awaiting = std::mem::take(&mut self.awaiting_persist);
+        let (report, started_at) = (checkpoint.report.clone(), Instant::now());
+        let outcome = disk.persist(PersistBatch {
+            changes: self.versions.take_changes(),
+            checkpoint,
+            sync,
+        });
+        let completion = outcome
+            .into_actor(self)
+            .map(move |outcome, store: &mut Self, _| {
+                // After a failure the node stops. The responses are dropped, because their writes
+                // may be lost.
+                if let PersistOutcome::Persisted { disk_full } = outcome {
+                    let label = if sync { "true" } else { "false" };
+                    let durations = store.parts.metrics.saves.with_label_values(&[label]);
+                    durations.observe(started_at.elapsed().as_secs_f64());
+                    store.disk_full = disk_full;
+                    store.report_sizes();
+                    awaiting.release();
+                    store.parts.persisted.tell(Persisted { report });
+                }
+            });
+        ctx.spawn(completion);
+    }
+}
+
+fn acknowledge(AcknowledgePush { response, reply }: AcknowledgePush) {
+    let _ = reply.send(response);
+}
+
+impl Handler<Mail<AcknowledgePush>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<AcknowledgePush>, _: &mut Context<Self>) {
+        let message = mail.open();
+        if self.parts.disk.is_some() {
+            self.awaiting_persist.push_acknowledgements.push(message);
+        } else {
+            acknowledge(message);
+        }
+    }
+}
+
+impl Handler<Mail<Persist>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<Persist>, ctx: &mut Context<Self>) {
+        self.persist(mail.open(), ctx);
+    }
+}
