@@ -10,6 +10,7 @@
 //! and ADR 14 is in `docs/adr/`.
 
 pub mod actors;
+pub mod admin_client;
 pub mod checker;
 pub mod cli;
 pub mod config;

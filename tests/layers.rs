@@ -68,10 +68,20 @@ const ARROWS: &[(&str, &[&str])] = &[
             "transport",
         ],
     ),
-    ("verify/", &["checker", "time", "transport", "verify"]),
+    ("admin_client/", &["admin_client", "core"]),
+    ("verify/", &["admin_client", "checker", "time", "verify"]),
     (
         "cli/",
-        &["checker", "cli", "config", "core", "node", "time", "verify"],
+        &[
+            "admin_client",
+            "checker",
+            "cli",
+            "config",
+            "core",
+            "node",
+            "time",
+            "verify",
+        ],
     ),
 ];
 

@@ -1,15 +1,15 @@
-//! `causet cluster`: replicas on this machine, each a process of its own, to try things out with.
+//! `causet cluster`: runs a trial cluster on this machine, with one process for each replica.
 //!
-//! Nothing outlives this process: every replica watches its standard input, a pipe that only this
-//! process holds and that the kernel closes however this process ends. Closing it is also how
-//! replicas are asked to stop, gracefully. They are in process groups of their own, so that Ctrl-C
-//! reaches this process alone and the order of the stop is its own.
+//! No replica outlives this process. Each replica watches its standard input, a pipe that only this
+//! process holds and that the kernel closes however this process ends. Closing the pipe is also how
+//! this process requests a graceful stop. The replicas run in their own process groups, so that
+//! Ctrl-C reaches only this process, which then controls the shutdown.
 
-mod conversation;
 mod demo;
 mod logs;
-mod member;
 mod plan;
+mod process;
+mod walkthrough;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,23 +17,24 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::demo::{DemoArgs, run as run_demo};
-use self::logs::Logs;
-use self::member::Member;
+use self::logs::LogMerger;
 pub(super) use self::plan::ClusterArgs;
-use self::plan::{Plan, PortInUse};
+use self::plan::{ClusterPlan, PortInUse};
+use self::process::ReplicaProcess;
+use super::output::print;
 use super::signals::Signals;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, ask, fail, probe, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::AdminClient;
 use crate::config::SettingsError;
 
-/// Replicas that are not ready by then never will be.
-const READY_WITHIN: Duration = Duration::from_secs(10);
-/// A graceful stop takes below 2 s; whoever needs longer than this is killed.
-const STOP_WITHIN: Duration = Duration::from_secs(9);
-/// Between two questions whether all are ready.
-const ASK_AGAIN: Duration = Duration::from_millis(20);
+/// The start fails if the replicas are not ready within this time.
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A replica that has not stopped within this time is killed. A graceful stop takes under 2 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(9);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Why there is no cluster. Whatever was started has been ended.
+/// The reason why the cluster failed. All replicas that were started have been stopped.
 #[derive(Debug, thiserror::Error)]
 enum ClusterError {
     #[error(transparent)]
@@ -48,117 +49,112 @@ enum ClusterError {
     NotReady(String),
     #[error("all replicas have ended")]
     AllEnded,
-    #[error("stopped at once by a second signal")]
+    #[error("aborted by a second signal")]
     StoppedTwice,
 }
 
-/// Runs until a signal, then ends every replica.
+/// Runs the cluster until a signal arrives, and then stops every replica.
 pub(super) fn run(args: &ClusterArgs, variables: &Variables) -> ExitCode {
-    match wait_for(run_cluster(args, variables)) {
+    match block_on(run_cluster(args, variables)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error @ ClusterError::Settings(_)) => fail(MISUSED, &error),
+        Err(error @ ClusterError::Settings(_)) => fail(USAGE_ERROR, &error),
         Err(error) => fail(FAILED, &error),
     }
 }
 
 async fn run_cluster(args: &ClusterArgs, variables: &Variables) -> Result<(), ClusterError> {
-    let plan = Plan::new(args, variables)?;
+    let plan = ClusterPlan::new(args, variables)?;
     let mut signals = Signals::listen().map_err(ClusterError::Signals)?;
     plan.check_ports()?;
-    let logs = Logs::start().map_err(ClusterError::Start)?;
-    let mut members = Vec::new();
-    // From here on every way out passes by `stop`.
-    let result = serve(&plan, &logs, &mut members, &mut signals).await;
-    let stopped = stop(members, &mut signals, &logs).await;
+    let logs = LogMerger::start().map_err(ClusterError::Start)?;
+    let mut replicas = Vec::new();
+    // There is no early return below, so `stop` always runs.
+    let result = serve(&plan, &logs, &mut replicas, &mut signals).await;
+    let stopped = stop(replicas, &mut signals, &logs).await;
     logs.finish().await;
     result.and(stopped)
 }
 
+/// Starts the replicas, prints the walkthrough, and waits for a signal or for all replicas to exit.
 async fn serve(
-    plan: &Plan,
-    logs: &Logs,
-    members: &mut Vec<Member>,
+    plan: &ClusterPlan,
+    logs: &LogMerger,
+    replicas: &mut Vec<ReplicaProcess>,
     signals: &mut Signals,
 ) -> Result<(), ClusterError> {
     for &address in &plan.addresses {
-        members.push(Member::start(plan, address, logs).map_err(ClusterError::Start)?);
+        replicas.push(ReplicaProcess::start(plan, address, logs).map_err(ClusterError::Start)?);
     }
     tokio::select! {
         biased;
         _ = signals.next() => return Ok(()),
-        result = become_ready(plan, members) => result?,
+        result = wait_until_ready(plan, replicas) => result?,
     }
-    let pids: Vec<u32> = members.iter().map(|member| member.pid).collect();
-    // Replicas with data directories go by the shards that they had.
-    let answer = probe::get(plan.addresses[0], "/shard/status").await.ok();
-    let standing = answer.as_ref().and_then(ask::parsed);
-    let silent = || ClusterError::NotReady(format!("{} does not answer", plan.addresses[0]));
-    print(&conversation::text(
-        plan,
-        &standing.ok_or_else(silent)?,
-        &pids,
-    ));
+    let pids: Vec<u32> = replicas.iter().map(|replica| replica.pid).collect();
+    // The shards are queried because replicas with data directories keep their previous shards.
+    let (client, first) = (AdminClient::new().without_timeout(), plan.addresses[0]);
+    let status = client.status(&first.into()).await;
+    let status = status.map_err(|_| ClusterError::NotReady(format!("{first} does not respond")))?;
+    print(&walkthrough::text(plan, &status, &pids));
     tokio::select! {
         biased;
         _ = signals.next() => {}
-        () = watch(members, logs) => return Err(ClusterError::AllEnded),
+        () = watch(replicas, logs) => return Err(ClusterError::AllEnded),
     }
     Ok(())
 }
 
-/// Returns once every replica is ready and sees all.
-async fn become_ready(plan: &Plan, members: &mut [Member]) -> Result<(), ClusterError> {
+/// Waits until every replica is ready and has all others in its view. Fails if a replica exits
+/// first.
+async fn wait_until_ready(
+    plan: &ClusterPlan,
+    replicas: &mut [ReplicaProcess],
+) -> Result<(), ClusterError> {
     let all_ready = async {
-        while !member::all_ready(&plan.addresses).await {
-            sleep(ASK_AGAIN).await;
+        while !process::all_ready(&plan.addresses).await {
+            sleep(READY_POLL_INTERVAL).await;
         }
     };
-    let limit = format!("the replicas were not ready within {READY_WITHIN:?}");
+    let limit = format!("the replicas were not ready within {READY_TIMEOUT:?}");
     tokio::select! {
         biased;
-        (_, how) = member::next_end(members) => Err(ClusterError::NotReady(how)),
-        ready = timeout(READY_WITHIN, all_ready) => ready.map_err(|_| ClusterError::NotReady(limit)),
+        (_, exit) = process::next_exit(replicas) => Err(ClusterError::NotReady(exit)),
+        ready = timeout(READY_TIMEOUT, all_ready) => ready.map_err(|_| ClusterError::NotReady(limit)),
     }
 }
 
-/// Says so when a replica ends; the others go on, which is what replicas are for. Returns when none is left.
-async fn watch(members: &mut Vec<Member>, logs: &Logs) {
-    while !members.is_empty() {
-        let (place, how) = member::next_end(members).await;
-        let again = members.remove(place).again;
-        let left = members.len();
-        logs.say(&format!(
-            "{how}; {left} of the replicas go on; to have it back: {again}"
+/// Reports each replica that exits, while the others keep running. Returns when none is left.
+async fn watch(replicas: &mut Vec<ReplicaProcess>, logs: &LogMerger) {
+    while !replicas.is_empty() {
+        let (index, exit) = process::next_exit(replicas).await;
+        let restart = replicas.remove(index).restart_command;
+        let running = replicas.len();
+        logs.note(&format!(
+            "{exit}; {running} still running; to restart it: {restart}"
         ));
     }
 }
 
-/// Asks all to stop and waits for it; kills whoever does not, all at once on a second signal.
+/// Stops all replicas gracefully. Kills those that are still running after [`STOP_TIMEOUT`] or a
+/// second signal.
 async fn stop(
-    mut members: Vec<Member>,
+    mut replicas: Vec<ReplicaProcess>,
     signals: &mut Signals,
-    logs: &Logs,
+    logs: &LogMerger,
 ) -> Result<(), ClusterError> {
-    members.iter_mut().for_each(Member::ask_to_stop);
+    replicas.iter_mut().for_each(ReplicaProcess::request_stop);
     let ended = async {
-        for member in &mut members {
-            member.end().await;
+        for replica in &mut replicas {
+            replica.wait().await;
         }
     };
     let result = tokio::select! {
         biased;
-        _ = timeout(STOP_WITHIN, ended) => Ok(()),
+        _ = timeout(STOP_TIMEOUT, ended) => Ok(()),
         _ = signals.next() => Err(ClusterError::StoppedTwice),
     };
-    for member in &mut members {
-        member.kill(logs).await;
+    for replica in &mut replicas {
+        replica.kill_if_running(logs).await;
     }
     result
-}
-
-/// To standard output, where nobody may be listening: the cluster runs all the same.
-fn print(text: &str) {
-    use std::io::Write;
-    let mut out = std::io::stdout().lock();
-    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

@@ -1,221 +1,178 @@
-//! `causet export`: all keys of a running cluster, as lines of JSON.
+//! `causet export`: writes all keys of a running cluster as JSON lines.
+//!
+//! Each shard is read from one of its replicas. The shards add up to the whole key space only if
+//! all are read under the same shard map, so the export fails if the map changes.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use awc::http::StatusCode;
-use futures::StreamExt;
-use serde::Deserialize;
-
-use super::ask::{ANSWER_WITHIN, Standing, read};
-use super::node::NodeArgs;
+use super::node_args::{NODE_HINT, NodeArgs};
+use super::progress::KeyCounter;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
-use crate::verify::Node;
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::{AdminClient, AdminError, Endpoint, ExportStream, RequestError};
 
-/// A replica that is catching up is asked again for so long.
-const READY_WITHIN: Duration = Duration::from_secs(10);
-const ASKED_EVERY: Duration = Duration::from_millis(250);
+/// How long a replica is retried while it returns 503, as it does while it catches up.
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-const RESHARDED: &str =
-    "the shards have changed during the export, so keys may be missing; export again";
-
-/// Write all keys of a running cluster to standard output, as lines of JSON.
+/// Write all keys of a running cluster to standard output, as JSON lines.
 ///
-/// Each line is {"key": KEY, "value": VALUE}, and {…, "expires": SECONDS SINCE 1970} if that is not for ever. What a line depends on, of the keys of its shard, is there, too: each shard is written as
-/// one replica had it at one moment. Of a cluster with shards others than --node are asked, too. Writes go on meanwhile. `causet import` reads the lines.
+/// Each line is {"key": KEY, "value": VALUE}; a key that expires also has "expires", in seconds
+/// since 1970. Each shard is a snapshot of one replica, so it includes the dependencies of its keys
+/// within that shard. In a sharded cluster, the command also contacts replicas other than --node.
+/// The cluster keeps accepting writes. `causet import` reads the output.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER)]
+#[command(after_long_help = AFTER_HELP)]
 pub(super) struct ExportArgs {
     #[command(flatten)]
     node: NodeArgs,
 }
 
-const AFTER: &str = "\
+const AFTER_HELP: &str = "\
 Example:
 
   causet export --node http://127.0.0.1:8082 > backup.jsonl
 
 Exit codes: 0 all keys were written, 1 some are missing, 2 bad arguments.";
 
-/// 0 once all keys were written.
+/// The reason why an export is incomplete. Lines may already have been written.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error("{0}; {NODE_HINT}")]
+    Query(#[from] AdminError),
+    #[error(transparent)]
+    NotStarted(AdminError),
+    #[error("{0} refused the export with status {1}")]
+    Refused(Endpoint, u16),
+    #[error("the export from {0} was interrupted: {1}")]
+    Interrupted(Endpoint, RequestError),
+    #[error("the shards changed during the export, so keys may be missing; export again")]
+    Resharded,
+    #[error("no replica of shard {0} is up")]
+    ShardDown(String),
+    #[error(
+        "shard {0} is missing: {1}. Run this command where all replicas are reachable, such as in \
+         one of their containers"
+    )]
+    ShardUnreachable(String, Box<Self>),
+    #[error("cannot write to standard output: {0}")]
+    Output(#[from] io::Error),
+}
+
 pub(super) fn run(args: &ExportArgs, variables: &Variables) -> ExitCode {
-    let node = match wait_for(args.node.chosen(variables)) {
+    let node = match block_on(args.node.choose(variables)) {
         Ok(node) => node,
-        Err(reason) => return fail(MISUSED, &reason),
+        Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    match wait_for(export(&node)) {
+    match block_on(export(&node)) {
         Ok(keys) => {
-            say(&format!("{keys} keys written"));
+            KeyCounter::overwrite(&format!("{keys} keys written"));
             ExitCode::SUCCESS
         }
-        Err(reason) => fail(FAILED, &reason),
+        Err(error) => fail(FAILED, &error),
     }
 }
 
-async fn export(node: &Node) -> Result<u64, String> {
-    #[derive(Deserialize)]
-    struct Ids {
-        #[serde(rename = "shard-ids")]
-        ids: Vec<String>,
-    }
-    #[derive(Deserialize)]
-    struct Own {
-        #[serde(rename = "node-shard-id")]
-        id: Option<String>,
-    }
-    #[derive(Deserialize)]
-    struct Members {
-        #[serde(rename = "shard-members")]
-        members: Vec<String>,
-    }
-    let client = client();
-    let mut written = Written {
-        map: map_of(node).await?,
-        ..Written::default()
+/// Writes all shards, and returns the number of keys.
+async fn export(node: &Endpoint) -> Result<u64, ExportError> {
+    let client = AdminClient::new();
+    let mut exporter = Exporter {
+        client: &client,
+        map: client.active_map(node).await?,
+        keys: 0,
+        counter: KeyCounter::default(),
     };
-    let Ids { ids } = read(node, "/shard/ids").await?;
-    let Own { id: own } = read(node, "/shard/node-shard-id").await?;
-    for id in ids {
-        if own.as_ref() == Some(&id) {
-            written.take(&client, node).await?;
-            continue;
-        }
-        let Members { members } = read(node, &format!("/shard/members/{id}")).await?;
-        let mut failed = format!("shard {id} has no member that is up");
-        let before = written.keys;
-        for member in members {
-            let member: Node = member.parse().map_err(|_| format!("{member} is no node"))?;
-            match written.take(&client, &member).await {
-                Ok(()) => {
-                    failed.clear();
-                    break;
-                }
-                // Lines that were written cannot be taken back.
-                Err(error) if written.keys > before || error == RESHARDED => return Err(error),
-                Err(error) => {
-                    failed = format!(
-                        "shard {id} is missing: {error}. Run this where the replicas reach each other, such as in one of their containers"
-                    );
-                }
-            }
-        }
-        if !failed.is_empty() {
-            return Err(failed);
+    let shards = client.shard_ids(node).await?;
+    let own_shard = client.own_shard(node).await?;
+    for shard in shards {
+        if own_shard.as_ref() == Some(&shard) {
+            exporter.copy_from(node).await?;
+        } else {
+            exporter.copy_other_shard(node, shard).await?;
         }
     }
-    let Standing { nodes, .. } = read(node, "/shard/status").await?;
-    for down in nodes.iter().filter(|node| !node.up) {
-        let down = down.socket_address;
-        say(&format!(
-            "{down} is down: what only it has is not in this export"
+    let status = client.status(node).await?;
+    for member in status.members.iter().filter(|member| !member.up) {
+        KeyCounter::overwrite(&format!(
+            "{} is down: writes that only it has are not in this export",
+            member.address
         ));
     }
-    Ok(written.keys)
+    Ok(exporter.keys)
 }
 
-/// The shard map that this node goes by.
-async fn map_of(node: &Node) -> Result<String, String> {
-    #[derive(Deserialize)]
-    struct Status {
-        map: String,
-    }
-    let Status { map } = read(node, "/shard/status").await?;
-    Ok(map)
-}
-
-pub(super) fn client() -> awc::Client {
-    let connector = awc::Connector::new().timeout(ANSWER_WITHIN).limit(0);
-    let client = awc::Client::builder().connector(connector);
-    client.disable_timeout().disable_redirects().finish()
-}
-
-/// The last line of what a replica sends.
-#[derive(Deserialize)]
-struct End {
-    end: u64,
-}
-
-/// What was written so far.
-#[derive(Debug, Default)]
-struct Written {
-    /// Shards add up to all keys only if all are of this one map.
+/// An export in progress.
+struct Exporter<'a> {
+    client: &'a AdminClient,
+    /// The shard map at the start of the export. Every replica that is read must use it.
     map: String,
+    /// The number of keys written so far.
     keys: u64,
-    told: Option<Instant>,
+    counter: KeyCounter,
 }
 
-impl Written {
-    async fn check_map(&self, node: &Node) -> Result<(), String> {
-        let is_same = map_of(node).await? == self.map;
-        is_same.then_some(()).ok_or_else(|| RESHARDED.to_owned())
-    }
-
-    /// Writes all keys that this node keeps.
-    async fn take(&mut self, client: &awc::Client, node: &Node) -> Result<(), String> {
-        self.check_map(node).await?;
-        let began = tokio::time::Instant::now();
-        let answer = loop {
-            let asked = client.get(format!("http://{node}/internal/v1/export"));
-            let answer = asked.send().await;
-            let answer = answer.map_err(|error| format!("{node} does not answer: {error}"))?;
-            match answer.status() {
-                StatusCode::OK => break answer,
-                StatusCode::SERVICE_UNAVAILABLE if began.elapsed() < READY_WITHIN => {
-                    tokio::time::sleep(ASKED_EVERY).await;
-                }
-                status => return Err(format!("{node} answers {status}")),
+impl Exporter<'_> {
+    /// Writes a shard that `node` does not own, trying the shard's replicas in turn.
+    async fn copy_other_shard(
+        &mut self,
+        node: &Endpoint,
+        shard: String,
+    ) -> Result<(), ExportError> {
+        let keys_before = self.keys;
+        let mut last_error = None;
+        for owner in self.client.shard_members(node, &shard).await? {
+            match self.copy_from(&owner.into()).await {
+                Ok(()) => return Ok(()),
+                Err(ExportError::Resharded) => return Err(ExportError::Resharded),
+                // Another replica would repeat the lines that were already written.
+                Err(error) if self.keys > keys_before => return Err(error),
+                Err(error) => last_error = Some(error),
             }
-        };
-        // Its keys are those of a moment between the two checks.
+        }
+        Err(match last_error {
+            Some(error) => ExportError::ShardUnreachable(shard, Box::new(error)),
+            None => ExportError::ShardDown(shard),
+        })
+    }
+
+    /// Writes all keys that `node` owns.
+    async fn copy_from(&mut self, node: &Endpoint) -> Result<(), ExportError> {
+        // The node takes its snapshot between the two checks, and therefore under the same map.
         self.check_map(node).await?;
-        let broken = |error: &dyn std::fmt::Display| format!("{node} has broken off: {error}");
-        let (mut answer, mut line, mut keys) = (answer, Vec::new(), 0);
-        while let Some(bytes) = answer.next().await {
-            let bytes = bytes.map_err(|error| broken(&error))?;
-            line.extend_from_slice(&bytes);
-            // The last line waits: it may be the end.
-            let Some(last) = line[..line.len().saturating_sub(1)]
-                .iter()
-                .rposition(|byte| *byte == b'\n')
-            else {
-                continue;
+        let mut stream = self.start_stream(node).await?;
+        self.check_map(node).await?;
+        let interrupted = |cause| ExportError::Interrupted(node.clone(), cause);
+        while let Some(batch) = stream.next_batch().await.map_err(interrupted)? {
+            let mut out = io::stdout().lock();
+            out.write_all(&batch.bytes).and_then(|()| out.flush())?;
+            self.keys += batch.lines;
+            self.counter.update(self.keys);
+        }
+        Ok(())
+    }
+
+    async fn check_map(&self, node: &Endpoint) -> Result<(), ExportError> {
+        let is_same = self.client.active_map(node).await? == self.map;
+        is_same.then_some(()).ok_or(ExportError::Resharded)
+    }
+
+    /// Requests the node's export, and retries for a while if the node is not ready.
+    async fn start_stream(&self, node: &Endpoint) -> Result<ExportStream, ExportError> {
+        let start = Instant::now();
+        loop {
+            let status = match self.client.export(node).await {
+                Ok(stream) => return Ok(stream),
+                Err(AdminError::Unexpected { response, .. }) => response.status,
+                Err(error) => return Err(ExportError::NotStarted(error)),
             };
-            let rest = line.split_off(last + 1);
-            let whole = std::mem::replace(&mut line, rest);
-            keys += self.write(&whole)?;
-        }
-        let end = serde_json::from_slice::<End>(&line);
-        match end {
-            Ok(End { end }) if end == keys => Ok(()),
-            _ => Err(broken(&"the end is missing")),
+            if status != 503 || start.elapsed() >= READY_TIMEOUT {
+                return Err(ExportError::Refused(node.clone(), status));
+            }
+            sleep(RETRY_INTERVAL).await;
         }
     }
-
-    fn write(&mut self, lines: &[u8]) -> Result<u64, String> {
-        let keys = lines.split_inclusive(|byte| *byte == b'\n').count() as u64;
-        let mut out = io::stdout().lock();
-        let written = out.write_all(lines).and_then(|()| out.flush());
-        written.map_err(|error| format!("cannot write to standard output: {error}"))?;
-        self.keys += keys;
-        progress(&mut self.told, || format!("{} keys", self.keys));
-        Ok(keys)
-    }
-}
-
-/// Says once a second how far it is, if somebody watches.
-pub(super) fn progress(told: &mut Option<Instant>, text: impl FnOnce() -> String) {
-    let is_due = told.is_none_or(|told| told.elapsed() >= Duration::from_secs(1));
-    if is_due && io::stderr().is_terminal() {
-        *told = Some(Instant::now());
-        let _ = write!(io::stderr(), "\r{} ", text());
-    }
-}
-
-pub(super) fn say(text: &str) {
-    let begin = if io::stderr().is_terminal() { "\r" } else { "" };
-    let _ = writeln!(io::stderr(), "{begin}{text}");
 }

@@ -3,91 +3,91 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
-use serde::Deserialize;
-
-use super::ask::{ANSWER_WITHIN, ask, shown};
-use super::node::NodeArgs;
+use super::node_args::NodeArgs;
+use super::output::{eprint_line, print};
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::{AdminClient, AdminError, Endpoint, ForgetOutcome};
 use crate::core::id::Address;
-use crate::verify::Node;
 
-/// Have a cluster no longer wait for a replica that is gone.
+/// Stop the cluster from waiting for a replica that is gone.
 ///
-/// As long as a replica is only down, the others wait for it: requests that depend on writes that only it holds get
-/// 503, and deleted keys leave tombstones that are kept for it. A replica that is forgotten is waited for no
-/// longer, at any of the others. One that is down for ten days is forgotten by itself, if more than half of all are up
-/// (--forget-after-ms of `causet replica`).
+/// While a replica is only down, the others wait for it: requests that depend on writes that only
+/// it has get 503, and the tombstones of deleted keys are kept for it. Once it is forgotten, no
+/// other replica waits for it. A replica that has been down for ten days is forgotten automatically
+/// if more than half of all members are up (see --forget-after-ms of `causet replica`).
 ///
 /// Forgetting destroys no data. Writes that only the forgotten replica has are missing until it
 /// returns; it then keeps its data and merges. To discard its writes, start it empty.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER)]
+#[command(after_long_help = AFTER_HELP)]
 pub(super) struct ForgetArgs {
-    /// The replica to forget, as the view names it
+    /// The address of the replica to forget, as causet view prints it
     #[arg(value_name = "IP:PORT")]
     address: Address,
     #[command(flatten)]
     node: NodeArgs,
-    /// Do not ask whether it is meant
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
 
-const AFTER: &str = "\
-Example: the replica at 10.10.0.4:8090 is gone for good; one that lives takes requests at port 8082 of this machine:
+const AFTER_HELP: &str = "\
+Example: the replica at 10.10.0.4:8090 is gone for good, and a live replica listens on port 8082 \
+of this machine:
 
   causet forget 10.10.0.4:8090 --node http://127.0.0.1:8082
 
-Exit codes: 0 it is forgotten, 1 it is not, or nobody knows, 2 bad arguments, or no terminal to ask at and no --yes.";
+Exit codes: 0 the replica is forgotten, 1 failure or unknown outcome, 2 bad arguments, or no \
+terminal and no --yes.";
 
-/// 0 once the replica is forgotten.
 pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
     if !args.yes && !io::stdin().is_terminal() {
-        let reason = "standard input is no terminal to ask at: say --yes if it is meant";
-        return fail(MISUSED, &reason);
+        let reason = "cannot ask for confirmation without a terminal; pass --yes to proceed";
+        return fail(USAGE_ERROR, &reason);
     }
     let address = args.address;
-    let node = match wait_for(args.node.chosen(variables)) {
+    let node = match block_on(args.node.choose(variables)) {
         Ok(node) => &node.clone(),
-        Err(reason) => return fail(MISUSED, &reason),
+        Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    let up = match wait_for(read_view(node)) {
+    let up = match block_on(async { AdminClient::new().view(node).await }) {
         Ok(view) => view.contains(&address),
         Err(reason) => return fail(FAILED, &reason),
     };
-    say(&consequences(address, node, up));
-    if !args.yes && !is_agreed(address, &mut io::stdin().lock()) {
+    eprint_line(&consequences(address, node, up));
+    if !args.yes && !confirm(address, &mut io::stdin().lock()) {
         return fail(FAILED, &"nothing was done");
     }
-    match wait_for(forget(address, node)) {
+    match block_on(forget(address, node)) {
         Ok(()) => {
-            // Where nobody listens any more the exit code says it alone.
-            let _ = writeln!(io::stdout(), "{address} is forgotten");
+            print(&format!("{address} is forgotten\n"));
             ExitCode::SUCCESS
         }
         Err(reason) => fail(FAILED, &reason),
     }
 }
 
-/// The replica's present state, and the effects of forgetting it.
-fn consequences(address: Address, node: &Node, up: bool) -> String {
-    let stands = if up {
-        format!("{address} is up, as {node} sees it. It will answer no client any more.")
+/// Describes the replica's current state and the effects of forgetting it.
+fn consequences(address: Address, node: &Endpoint, up: bool) -> String {
+    let state = if up {
+        format!("{address} is up, as {node} sees it. It will stop serving clients.")
     } else {
         format!("{address} is not in the view of {node}: it is down, or was removed.")
     };
     format!(
-        "{stands} To forget it means:
-- No member waits for it any more. Its address is not called again until it calls, as after a restart, or `causet view add` names it.
+        "{state} If you forget it:
+- No member waits for it any more. Its address is not called again until it calls, for example \
+after a restart, or until you run `causet view add` for it.
 - Writes that only it has are missing, and reported as \"lost\", until it returns.
-- When it returns, it keeps its data and merges. Such a write can then undo a later delete or expiry of its key.
+- When it returns, it keeps its data and merges. One of its writes can then undo a later delete \
+or expiry of the same key.
 - To discard its writes instead, start it empty."
     )
 }
 
-/// Whether whoever reads this says yes; anything else is a no.
-fn is_agreed(address: Address, input: &mut impl BufRead) -> bool {
+/// Asks for confirmation. True only if the user types `y` or `yes`, in any letter case.
+fn confirm(address: Address, input: &mut impl BufRead) -> bool {
     let mut err = io::stderr();
     let _ = write!(err, "Forget {address}? [y/N] ").and_then(|()| err.flush());
     let mut line = String::new();
@@ -96,34 +96,16 @@ fn is_agreed(address: Address, input: &mut impl BufRead) -> bool {
     read && (answer.eq_ignore_ascii_case("y") || answer.eq_ignore_ascii_case("yes"))
 }
 
-async fn read_view(node: &Node) -> Result<Vec<Address>, String> {
-    #[derive(Deserialize)]
-    struct View {
-        view: Vec<Address>,
-    }
-    let answer = ask(node, ("GET", "/view"), "", ANSWER_WITHIN).await?;
-    let view = serde_json::from_str::<View>(&answer.body);
-    match view {
-        Ok(View { view }) if answer.status == 200 => Ok(view),
-        _ => Err(format!(
-            "{node} answers as no replica does: {}",
-            shown(&answer)
+async fn forget(address: Address, node: &Endpoint) -> Result<(), String> {
+    match AdminClient::new().forget(node, address).await {
+        Ok(ForgetOutcome::Forgotten) => Ok(()),
+        Ok(ForgetOutcome::UnknownMember) => Err(format!("{node} knows no replica {address}")),
+        Err(AdminError::Unexpected { response, .. }) => Err(format!(
+            "{address} was not forgotten: {}",
+            response.summary()
         )),
+        Err(error) => Err(error.to_string()),
     }
-}
-
-async fn forget(address: Address, node: &Node) -> Result<(), String> {
-    let body = format!(r#"{{"socket-address":"{address}","forget":true}}"#);
-    let answer = ask(node, ("DELETE", "/view"), &body, ANSWER_WITHIN).await?;
-    match answer.status {
-        200 => Ok(()),
-        404 => Err(format!("{node} knows no replica {address}")),
-        _ => Err(format!("{address} is not forgotten: {}", shown(&answer))),
-    }
-}
-
-fn say(text: &str) {
-    let _ = writeln!(io::stderr(), "{text}");
 }
 
 #[cfg(test)]
@@ -131,9 +113,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_yes_is_a_yes() {
+    fn only_y_or_yes_confirms() {
         let address = "10.10.0.4:8090".parse().unwrap();
-        for (typed, agreed) in [
+        for (typed, confirmed) in [
             ("y\n", true),
             (" YES \n", true),
             ("\n", false),
@@ -142,8 +124,8 @@ mod tests {
             ("yy\n", false),
         ] {
             assert_eq!(
-                is_agreed(address, &mut typed.as_bytes()),
-                agreed,
+                confirm(address, &mut typed.as_bytes()),
+                confirmed,
                 "{typed:?}"
             );
         }

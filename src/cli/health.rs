@@ -1,38 +1,40 @@
-//! `causet health`: does the replica in this container live? For Docker's HEALTHCHECK.
+//! `causet health`: checks whether the local replica is alive, for Docker's `HEALTHCHECK`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use super::settings::Text;
+use super::settings::RawParser;
 use super::variables::Variables;
-use super::{FAILED, fail, probe, running, wait_for};
+use super::{FAILED, block_on, fail, local_replica};
+use crate::admin_client::{AdminClient, AdminError};
 use crate::config::{RawSetting, SettingsError};
 
-/// The port inside a container.
+/// The port on which the container image's replica listens by default.
 const DEFAULT_PORT: u16 = 8090;
 
-/// A replica that takes longer to say that it lives does not.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// A replica that takes longer than this to respond is unhealthy.
+const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Without --port the replica is asked that runs here, at the port and the address that it was told.
+/// Without flags, the command finds the replica process on this machine and uses its address.
 #[derive(Debug, clap::Args)]
 pub(super) struct HealthArgs {
-    #[arg(long, value_parser = Text("port"), help = "Port to ask at 127.0.0.1 [env: CAUSET_HEALTH_PORT] [default: that of the replica that runs here, else of the address, else 8090]")]
+    #[arg(long, value_parser = RawParser("port"), help = "Port to check at 127.0.0.1 [env: CAUSET_HEALTH_PORT] [default: the port of the local replica, else that of --socket-address, else 8090]")]
     port: Option<RawSetting>,
-    #[arg(long, value_name = "IP:PORT", value_parser = Text("socket-address"), help = "Address of the replica, of which the port is used [env: SOCKET_ADDRESS]")]
+    #[arg(long, value_name = "IP:PORT", value_parser = RawParser("socket-address"), help = "Address of the replica; only its port is used [env: SOCKET_ADDRESS]")]
     socket_address: Option<RawSetting>,
-    #[arg(long, value_name = "IP", value_parser = Text("listen"), help = "IP address it listens on, asked instead of 127.0.0.1 unless it stands for all interfaces [env: CAUSET_LISTEN]")]
+    #[arg(long, value_name = "IP", value_parser = RawParser("listen"), help = "IP address on which the replica listens; replaces 127.0.0.1 unless it is a wildcard [env: CAUSET_LISTEN]")]
     listen: Option<RawSetting>,
 }
 
 impl HealthArgs {
-    /// Where to ask: where these flags say, else where the replica is that runs here, else where variables say.
+    /// Returns the address to check. Flags and `CAUSET_HEALTH_PORT` take precedence, then the
+    /// settings of the local replica process, then the other environment variables.
     fn target(&self, variables: &Variables) -> Result<SocketAddr, SettingsError> {
         let port = variables.flag_or(self.port.as_ref(), "port", "CAUSET_HEALTH_PORT");
-        let is_told = port.is_some() || self.socket_address.is_some() || self.listen.is_some();
-        if !is_told && let Some(replica) = running::replica(variables) {
-            return Ok(reached(replica.listen, replica.address.port()));
+        let is_explicit = port.is_some() || self.socket_address.is_some() || self.listen.is_some();
+        if !is_explicit && let Some(replica) = local_replica::find(variables) {
+            return Ok(local_address(replica.listen, replica.address.port()));
         }
         let address = variables.flag_or(
             self.socket_address.as_ref(),
@@ -46,12 +48,12 @@ impl HealthArgs {
             (None, None) => DEFAULT_PORT,
         };
         let ip = listen.map_or(Ok(Ipv4Addr::UNSPECIFIED.into()), |listen| listen.ip())?;
-        Ok(reached(ip, port))
+        Ok(local_address(ip, port))
     }
 }
 
-/// Where whoever listens at `ip` is reached from this machine.
-fn reached(ip: IpAddr, port: u16) -> SocketAddr {
+/// Returns the address at which this machine reaches a server that listens on `ip`.
+fn local_address(ip: IpAddr, port: u16) -> SocketAddr {
     let ip = if ip.is_unspecified() {
         Ipv4Addr::LOCALHOST.into()
     } else {
@@ -60,24 +62,25 @@ fn reached(ip: IpAddr, port: u16) -> SocketAddr {
     SocketAddr::new(ip, port)
 }
 
-/// 0 when the replica answers that it lives, else 1 (2 is reserved by Docker) and why on standard error.
+/// Exits with 0 if the replica is alive and with 1 otherwise. Docker reserves exit code 2.
 pub(super) fn run(args: &HealthArgs, variables: &Variables) -> ExitCode {
     let target = match args.target(variables) {
         Ok(target) => target,
         Err(error) => return fail(FAILED, &error),
     };
-    match wait_for(check(target)) {
+    match block_on(check(target)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => fail(FAILED, &format_args!("{target} is not healthy: {reason}")),
     }
 }
 
 async fn check(target: SocketAddr) -> Result<(), String> {
-    let asked = tokio::time::timeout(ANSWER_WITHIN, probe::get(target, "/health")).await;
-    match asked {
-        Err(_) => Err(format!("no answer within {ANSWER_WITHIN:?}")),
-        Ok(Err(error)) => Err(error.to_string()),
-        Ok(Ok(answer)) if answer.status == 200 => Ok(()),
-        Ok(Ok(answer)) => Err(format!("GET /health answered {}", answer.status)),
-    }
+    let client = AdminClient::new().with_timeout(TIMEOUT);
+    let result = client.check_health(&target.into()).await;
+    result.map_err(|error| match error {
+        AdminError::NoResponse { cause, .. } => cause.to_string(),
+        AdminError::Unexpected { response, .. } => {
+            format!("GET /health returned {}", response.status)
+        }
+    })
 }

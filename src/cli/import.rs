@@ -1,4 +1,4 @@
-//! `causet import`: writes lines of JSON into a running cluster.
+//! `causet import`: writes JSON lines into a running cluster, one PUT for each line.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -6,163 +6,179 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use awc::http::Method;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
-use super::ask::read;
-use super::export::{client, progress, say};
-use super::node::NodeArgs;
-use super::output::typed_or_piped;
+use super::node_args::{NodeArgs, with_hint};
+use super::output::stdin_with_hint;
+use super::progress::KeyCounter;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::{AdminClient, DEFAULT_TIMEOUT, Endpoint, KeyRequest, KeyResponse};
 use crate::core::id::Key;
 use crate::time::{SystemClock, WallClock};
-use crate::verify::Node;
 
-/// Requests on their way at once.
-const AT_ONCE: usize = 32;
-/// For so long a line is tried again while the cluster cannot take it.
-const TRIED_FOR: Duration = Duration::from_secs(30);
-const TRIED_EVERY: Duration = Duration::from_millis(200);
-/// Refused lines that are named.
-const NAMED: u64 = 10;
+/// The maximum number of PUTs in flight.
+const CONCURRENCY: usize = 32;
+/// How long a line is retried while the cluster cannot accept it. After that, the import stops.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The number of refused lines that are reported individually. Further ones are only counted.
+const REPORTED_REFUSALS_MAX: u64 = 10;
 
-/// Write the lines of `causet export` into a running cluster.
+/// Write the output of `causet export` into a running cluster.
 ///
-/// Each line is {"key": KEY, "value": VALUE}, and {…, "expires": SECONDS SINCE 1970} if that is not for ever; other members are ignored. A key that exists gets the value of its line. What has begun can be
-/// begun again: the same lines lead to the same keys.
+/// Each line is {"key": KEY, "value": VALUE}, with an optional "expires" in seconds since 1970.
+/// Other members are ignored. Existing keys are overwritten. It is safe to repeat an interrupted
+/// import: the same lines produce the same keys.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER)]
+#[command(after_long_help = AFTER_HELP)]
 pub(super) struct ImportArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Where the lines are [default: standard input]
+    /// The file to read [default: standard input]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }
 
-const AFTER: &str = "\
+const AFTER_HELP: &str = "\
 Example:
 
   causet import --node http://127.0.0.1:8082 backup.jsonl
 
 Exit codes: 0 all lines were written, 1 some were not, 2 bad arguments.";
 
-/// What became of the lines.
+/// The number of lines with each outcome.
 #[derive(Debug, Default)]
-struct Done {
+struct Totals {
     created: u64,
     replaced: u64,
     refused: u64,
     expired: u64,
 }
 
-impl Done {
+impl Totals {
     fn all(&self) -> u64 {
         self.created + self.replaced + self.refused + self.expired
     }
+
+    /// Counts the outcome of line `number`. Fails if the import must stop.
+    fn record(&mut self, number: u64, outcome: LineOutcome) -> Result<(), String> {
+        match outcome {
+            LineOutcome::Created => self.created += 1,
+            LineOutcome::Replaced => self.replaced += 1,
+            LineOutcome::Expired => self.expired += 1,
+            LineOutcome::Refused(reason) => {
+                self.refused += 1;
+                if self.refused <= REPORTED_REFUSALS_MAX {
+                    KeyCounter::overwrite(&format!("line {number}: {reason}"));
+                }
+            }
+            LineOutcome::Failed(reason) => {
+                return Err(format!(
+                    "line {number}: {reason}; fix that, then import again"
+                ));
+            }
+        }
+        Ok(())
+    }
 }
 
-/// What became of one.
-enum Line {
+/// The outcome of importing one line.
+enum LineOutcome {
     Created,
     Replaced,
-    /// Its time is over, and nothing was written.
+    /// The key has already expired. Nothing was written.
     Expired,
-    /// It cannot be written, whoever is asked.
+    /// The line is invalid, so no replica would accept it. The import continues.
     Refused(String),
-    /// The cluster does not take it.
+    /// The cluster did not accept the line before the retries ran out. The import stops.
     Failed(String),
 }
 
-/// 0 once all lines were written.
 pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
-    let node = match wait_for(args.node.chosen(variables)) {
+    let node = match block_on(args.node.choose(variables)) {
         Ok(node) => node,
-        Err(reason) => return fail(MISUSED, &reason),
+        Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    let mut done = Done::default();
+    let mut totals = Totals::default();
     let lines: Box<dyn BufRead + Send> = match &args.file {
-        None => Box::new(BufReader::new(typed_or_piped())),
+        None => Box::new(BufReader::new(stdin_with_hint())),
         Some(path) => match File::open(path) {
             Ok(file) => Box::new(BufReader::new(file)),
-            Err(error) => return fail(MISUSED, &format_args!("{}: {error}", path.display())),
+            Err(error) => return fail(USAGE_ERROR, &format_args!("{}: {error}", path.display())),
         },
     };
-    let ended = wait_for(import(&node, lines, &mut done));
-    let Done {
+    let result = block_on(import(&node, lines, &mut totals));
+    let Totals {
         created,
         replaced,
         refused,
         expired,
-    } = &done;
+    } = &totals;
     let expired = match expired {
         0 => String::new(),
         expired => format!(", {expired} had expired"),
     };
-    say(&format!(
+    KeyCounter::overwrite(&format!(
         "{created} keys created, {replaced} replaced, {refused} lines refused{expired}"
     ));
-    match ended {
+    match result {
         Err(reason) => fail(FAILED, &reason),
-        Ok(()) if done.all() == 0 => fail(FAILED, &"there are no lines"),
+        Ok(()) if totals.all() == 0 => fail(FAILED, &"the input has no lines"),
         Ok(()) if *refused > 0 => fail(FAILED, &"not all lines were written"),
         Ok(()) => ExitCode::SUCCESS,
     }
 }
 
-async fn import(node: &Node, from: Box<dyn BufRead + Send>, done: &mut Done) -> Result<(), String> {
-    // Else it would take long to find out that nobody answers.
-    let IgnoredAny = read(node, "/health").await?;
-    let (lines, mut read) = mpsc::channel::<(u64, io::Result<String>)>(AT_ONCE);
-    // Reading blocks.
+/// Reads the lines, numbered from 1, on a separate thread, because reading blocks.
+fn read_in_background(input: Box<dyn BufRead + Send>) -> mpsc::Receiver<(u64, io::Result<String>)> {
+    let (sender, lines) = mpsc::channel(CONCURRENCY);
     std::thread::spawn(move || {
-        for (number, line) in (1..).zip(from.lines()) {
-            if lines.blocking_send((number, line)).is_err() {
+        for numbered in (1..).zip(input.lines()) {
+            if sender.blocking_send(numbered).is_err() {
                 break;
             }
         }
     });
-    let (ended, mut results) = mpsc::unbounded_channel();
-    let (client, mut under_way, mut told) = (client(), 0, None);
-    let mut is_read = false;
-    while !is_read || under_way > 0 {
+    lines
+}
+
+async fn import(
+    node: &Endpoint,
+    input: Box<dyn BufRead + Send>,
+    totals: &mut Totals,
+) -> Result<(), String> {
+    // Without this check, a wrong address would only be reported after all retries.
+    let check = AdminClient::new().check_is_replica(node).await;
+    check.map_err(with_hint)?;
+    let client = AdminClient::pooled(DEFAULT_TIMEOUT).without_timeout();
+    let mut lines = read_in_background(input);
+    let (sender, mut outcomes) = mpsc::unbounded_channel();
+    let mut counter = KeyCounter::default();
+    let (mut in_flight, mut is_at_end) = (0, false);
+    while !is_at_end || in_flight > 0 {
         tokio::select! {
             biased;
-            Some((number, line)) = results.recv() => {
-                under_way -= 1;
-                match line {
-                    Line::Created => done.created += 1,
-                    Line::Replaced => done.replaced += 1,
-                    Line::Expired => done.expired += 1,
-                    Line::Refused(why) => {
-                        done.refused += 1;
-                        if done.refused <= NAMED {
-                            say(&format!("line {number}: {why}"));
-                        }
-                    }
-                    Line::Failed(why) => {
-                        return Err(format!("line {number}: {why}; begin again when that is mended"));
-                    }
-                }
-                progress(&mut told, || format!("{} keys", done.created + done.replaced));
+            Some((number, outcome)) = outcomes.recv() => {
+                in_flight -= 1;
+                totals.record(number, outcome)?;
+                counter.update(totals.created + totals.replaced);
             }
-            line = read.recv(), if !is_read && under_way < AT_ONCE => match line {
-                None => is_read = true,
+            line = lines.recv(), if !is_at_end && in_flight < CONCURRENCY => match line {
+                None => is_at_end = true,
                 Some((number, Err(error))) => {
-                    return Err(format!("what comes after line {} cannot be read: {error}", number - 1));
+                    return Err(format!("cannot read the input after line {}: {error}", number - 1));
                 }
                 Some((_, Ok(line))) if line.trim().is_empty() => {}
                 Some((number, Ok(line))) => {
-                    under_way += 1;
-                    let (client, node, ended) = (client.clone(), node.clone(), ended.clone());
+                    in_flight += 1;
+                    let (client, node, sender) = (client.clone(), node.clone(), sender.clone());
                     actix_rt::spawn(async move {
-                        let _ = ended.send((number, write(&client, &node, &line).await));
+                        let _ = sender.send((number, import_line(&client, &node, &line).await));
                     });
                 }
             },
@@ -171,21 +187,17 @@ async fn import(node: &Node, from: Box<dyn BufRead + Send>, done: &mut Done) -> 
     Ok(())
 }
 
-async fn write(client: &awc::Client, node: &Node, line: &str) -> Line {
+async fn import_line(client: &AdminClient, node: &Endpoint, line: &str) -> LineOutcome {
     #[derive(Deserialize)]
     #[serde(expecting = "an object with a key and a value")]
     struct Entry<'a> {
         key: String,
         #[serde(borrow)]
         value: &'a RawValue,
-        /// In seconds since 1970.
+        /// The expiry time, in seconds since the Unix epoch.
         expires: Option<f64>,
     }
-    #[derive(Deserialize)]
-    struct Problem {
-        error: String,
-    }
-    // Windows saves files so.
+    // Files saved on Windows may start with a byte order mark.
     let Entry {
         key,
         value,
@@ -196,43 +208,48 @@ async fn write(client: &awc::Client, node: &Node, line: &str) -> Line {
             let error = error
                 .to_string()
                 .replace(" at line 1 column ", " at character ");
-            return Line::Refused(format!("expected {{\"key\": …, \"value\": …}}: {error}"));
+            return LineOutcome::Refused(format!("expected {{\"key\": …, \"value\": …}}: {error}"));
         }
     };
     if Key::new(&key).is_none() {
-        return Line::Refused(format!("a key has 1 to {} characters", Key::MAX_CHARS));
+        return LineOutcome::Refused(format!("a key has 1 to {} characters", Key::MAX_CHARS));
     }
-    let key = utf8_percent_encode(&key, NON_ALPHANUMERIC);
-    let url = format!("http://{node}/kvs/{key}");
-    let body = match expires {
-        None => format!(r#"{{"value":{value}}}"#),
-        Some(end) => {
-            let left = end - Duration::from_millis(SystemClock.now_ms()).as_secs_f64();
-            if left <= 0.0 {
-                return Line::Expired;
-            }
-            format!(r#"{{"value":{value},"ttl":{left}}}"#)
-        }
+    let now_s = Duration::from_millis(SystemClock.now_ms()).as_secs_f64();
+    let ttl_s = expires.map(|expires| expires - now_s);
+    if ttl_s.is_some_and(|ttl_s| ttl_s <= 0.0) {
+        return LineOutcome::Expired;
+    }
+    let request = KeyRequest {
+        value: Some(value.get()),
+        ttl_s,
+        metadata: None,
+        ..KeyRequest::new(Method::PUT, &key)
     };
-    let began = Instant::now();
+    put_with_retries(client, node, &request).await
+}
+
+async fn put_with_retries(
+    client: &AdminClient,
+    node: &Endpoint,
+    request: &KeyRequest<'_>,
+) -> LineOutcome {
+    let start = Instant::now();
     loop {
-        let asked = client.put(&url).content_type("application/json");
-        let why = match asked.send_body(body.clone()).await {
-            Err(error) => format!("{node} does not answer: {error}"),
-            Ok(mut answer) => {
-                let problem = answer.json::<Problem>().await;
-                let problem = problem.map_or_else(|_| String::new(), |problem| problem.error);
-                match answer.status().as_u16() {
-                    201 => return Line::Created,
-                    200 => return Line::Replaced,
-                    400 | 413 => return Line::Refused(problem),
-                    status => format!("{node} answers {status} {problem}"),
+        let reason = match client.send_key_request(node, request).await {
+            Err(error) => format!("no response from {node}: {error}"),
+            Ok(KeyResponse { http, .. }) => {
+                let error = || http.error_text().unwrap_or_default();
+                match http.status {
+                    201 => return LineOutcome::Created,
+                    200 => return LineOutcome::Replaced,
+                    400 | 413 => return LineOutcome::Refused(error()),
+                    status => format!("{node} returned {status} {}", error()),
                 }
             }
         };
-        if began.elapsed() > TRIED_FOR {
-            return Line::Failed(why);
+        if start.elapsed() > RETRY_TIMEOUT {
+            return LineOutcome::Failed(reason);
         }
-        tokio::time::sleep(TRIED_EVERY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }

@@ -1,4 +1,5 @@
-//! `causet get`, `put`, `delete` and `list`: keys of a running cluster, by the client that programs use, too.
+//! `causet get`, `put`, `delete` and `list`: read and write keys through the `causet-client`
+//! library.
 
 mod session_file;
 
@@ -14,145 +15,146 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use self::session_file::SessionFile;
-use super::ask::ADVICE;
-use super::output::typed_or_piped;
+use super::node_args::{DEFAULT_NODE, NODE_VARIABLE, with_hint};
+use super::output::{eprint_line, stdin_with_hint};
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
 
-/// The key does not exist.
+/// The exit code if the key does not exist.
 const ABSENT: u8 = 3;
-/// The key is not as `--if-unchanged` has it.
+/// The exit code if the key's version is not the one given to `--if-unchanged`.
 const CHANGED: u8 = 4;
 
-const DEFAULT_NODE: &str = "http://127.0.0.1:8090";
+/// If a command takes longer than this, a notice on the terminal says that it is still trying.
+const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(1);
 
-/// Whoever waits for longer is told why.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The maximum number of keys that `list` fetches in one request.
+const PAGE_SIZE: usize = 100;
 
-/// So many keys of a list are asked for at once.
-const PAGE: usize = 100;
-
-/// What all of them take.
+/// The flags that all key commands share.
 #[derive(Debug, clap::Args)]
-struct Common {
+struct CommonArgs {
     #[arg(
         long = "node",
         value_name = "http://HOST:PORT",
         value_delimiter = ',',
-        help = "Where replicas take requests, separated by commas: the first one that works is asked [env: CAUSET_NODE] [default: http://127.0.0.1:8090]"
+        help = "Comma-separated replicas; the first one that works is used [env: CAUSET_NODE] [default: http://127.0.0.1:8090]"
     )]
     nodes: Vec<String>,
     #[arg(
         long,
         value_name = "FILE",
-        help = "What was seen so far: no later call with the same file is shown anything older [env: CAUSET_SESSION] [default: causet/session.json in ~/.local/state]"
+        help = "File that stores the session; later commands with the same file never see older data [env: CAUSET_SESSION] [default: causet/session.json in ~/.local/state]"
     )]
     session: Option<PathBuf>,
-    /// Begin as somebody who has seen nothing
+    /// Start a new session, ignoring the contents of the session file
     #[arg(long)]
     fresh: bool,
-    /// Print JSON, an object on each line
+    /// Print JSON, one object per line
     #[arg(long)]
     json: bool,
 }
 
 /// Print the value of a key.
 ///
-/// A text is printed as it is, all else as JSON. With --json, the line also has what is left of the key's "ttl", and its "version" for
-/// --if-unchanged.
+/// A string is printed without quotes, and any other value as JSON. With --json, the output also
+/// has the key's remaining "ttl", and its "version" for use with --if-unchanged.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER_GET)]
+#[command(after_long_help = GET_AFTER_HELP)]
 pub(super) struct GetArgs {
-    /// 1 to 50 characters, of any kind
+    /// The key: 1 to 50 characters of any kind
     key: String,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 /// Write the value of a key.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER_PUT)]
+#[command(after_long_help = PUT_AFTER_HELP)]
 pub(super) struct PutArgs {
-    /// 1 to 50 characters, of any kind
+    /// The key: 1 to 50 characters of any kind
     key: String,
-    /// JSON, or else a text; `-` stands for standard input, of which a line break at the end is left out [default: -]
+    /// The value: JSON if it parses as JSON, else a string; `-` reads standard input, without a
+    /// final line break [default: -]
     #[arg(allow_negative_numbers = true)]
     value: Option<String>,
-    /// Take the value for a text, also if it is JSON
+    /// Store the value as a string, even if it is valid JSON
     #[arg(long)]
     text: bool,
-    /// Have the key gone after so long
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    /// Make the key expire after this time
+    #[arg(long, value_name = "SECONDS", value_parser = parse_seconds)]
     ttl: Option<Duration>,
     #[command(flatten)]
-    comparing: Comparing,
+    condition: ConditionArgs,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 /// Delete a key.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = EXIT_CODES)]
+#[command(after_long_help = DELETE_AFTER_HELP)]
 pub(super) struct DeleteArgs {
-    /// 1 to 50 characters, of any kind
+    /// The key: 1 to 50 characters of any kind
     key: String,
     #[command(flatten)]
-    comparing: Comparing,
+    condition: ConditionArgs,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
-/// Print the keys that begin with a text, sorted.
+/// Print the keys that start with a prefix, in sorted order.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER_LIST)]
+#[command(after_long_help = LIST_AFTER_HELP)]
 pub(super) struct ListArgs {
-    /// What the keys begin with [default: all keys]
+    /// The prefix [default: all keys]
     #[arg(default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Print the values, too: behind a tab, as JSON
+    /// Also print each value as JSON, after a tab
     #[arg(long)]
     values: bool,
-    /// Print so many at most
+    /// Print at most this many keys
     #[arg(long, value_name = "KEYS")]
     limit: Option<usize>,
     #[command(flatten)]
-    common: Common,
+    common: CommonArgs,
 }
 
 #[derive(Debug, clap::Args)]
-struct Comparing {
-    /// Do it only if the key still has the "version" that --json has shown; null stands for no such key
+struct ConditionArgs {
+    /// Proceed only if the key still has this "version", as printed by --json; null requires that
+    /// the key does not exist
     #[arg(long, value_name = "VERSION")]
     if_unchanged: Option<Version>,
 }
 
-const EXIT_CODES: &str = "\
-Exit codes: 0 done, 1 it did not work, 2 bad arguments, 3 the key does not exist, 4 it has changed (--if-unchanged).";
+const DELETE_AFTER_HELP: &str = "\
+Exit codes: 0 deleted, 1 failure, 2 bad arguments, 3 the key does not exist, 4 the key has changed \
+(--if-unchanged).";
 
-const AFTER_GET: &str = "\
+const GET_AFTER_HELP: &str = "\
 Example:
 
   causet get dinner --node http://127.0.0.1:8090,http://127.0.0.1:8091
 
-Exit codes: 0 found, 1 it did not work, 2 bad arguments, 3 the key does not exist.";
+Exit codes: 0 found, 1 failure, 2 bad arguments, 3 the key does not exist.";
 
-const AFTER_PUT: &str = "\
+const PUT_AFTER_HELP: &str = "\
 Examples:
 
   causet put dinner '{\"dish\": \"soup\"}'
   causet put motd --ttl 3600 < message.txt
   causet put dinner salad --if-unchanged \"$(causet get dinner --json | jq -c .version)\"
 
-Exit codes: 0 written, 1 it did not work, 2 bad arguments, 4 the key has changed (--if-unchanged).";
+Exit codes: 0 written, 1 failure, 2 bad arguments, 4 the key has changed (--if-unchanged).";
 
-const AFTER_LIST: &str = "\
+const LIST_AFTER_HELP: &str = "\
 Example:
 
   causet list user/ --values --limit 20
 
-Exit codes: 0 listed, also if there is none, 1 it did not work, 2 bad arguments.";
+Exit codes: 0 success, even if no key matches, 1 failure, 2 bad arguments.";
 
-fn seconds(text: &str) -> Result<Duration, String> {
+fn parse_seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok();
     let seconds = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     seconds.ok_or_else(|| "expected a number of seconds, such as 90 or 0.5".to_owned())
@@ -165,15 +167,15 @@ pub(super) fn get(args: &GetArgs, variables: &Variables) -> ExitCode {
         let Some(entry) = session.get::<Box<RawValue>>(key).await? else {
             return Ok(absent(key));
         };
-        let line = Line {
+        let line = JsonLine {
             value: Some(entry.value),
-            ttl: entry.expires_in.map(|left| left.as_secs_f64()),
-            version: raw(&entry.version),
-            ..Line::of(key)
+            ttl: entry.expires_in.map(|remaining| remaining.as_secs_f64()),
+            version: version_json(&entry.version),
+            ..JsonLine::new(key)
         };
         match &line.value {
-            Some(value) if !common.json => print(&shown(value)),
-            _ => print(&line.json()),
+            Some(value) if !common.json => print_line(&display_value(value)),
+            _ => print_line(&line.json()),
         };
         Ok(ExitCode::SUCCESS)
     })
@@ -183,11 +185,11 @@ pub(super) fn get(args: &GetArgs, variables: &Variables) -> ExitCode {
 pub(super) fn put(args: &PutArgs, variables: &Variables) -> ExitCode {
     let PutArgs { key, common, .. } = args;
     let text = match args.value.as_deref() {
-        None | Some("-") => from_input(),
+        None | Some("-") => read_stdin(),
         Some(value) => Ok(value.to_owned()),
     };
     let value = match text {
-        Ok(text) => value(text, args.text),
+        Ok(text) => parse_value(text, args.text),
         Err(error) => return fail(FAILED, &format_args!("cannot read the value: {error}")),
     };
     common.run(variables, async |session| {
@@ -195,13 +197,13 @@ pub(super) fn put(args: &PutArgs, variables: &Variables) -> ExitCode {
         if let Some(ttl) = args.ttl {
             put = put.ttl(ttl);
         }
-        if let Some(version) = &args.comparing.if_unchanged {
+        if let Some(version) = &args.condition.if_unchanged {
             put = put.if_unchanged(version);
         }
-        let version = raw(&put.await?);
+        let version = version_json(&put.await?);
         if common.json {
-            let key = Line::of(key);
-            print(&Line { version, ..key }.json());
+            let key = JsonLine::new(key);
+            print_line(&JsonLine { version, ..key }.json());
         }
         Ok(ExitCode::SUCCESS)
     })
@@ -212,11 +214,11 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
     let DeleteArgs { key, common, .. } = args;
     common.run(variables, async |session| {
         let mut delete = session.delete(key);
-        if let Some(version) = &args.comparing.if_unchanged {
+        if let Some(version) = &args.condition.if_unchanged {
             delete = delete.if_unchanged(version);
         }
-        let was_there = delete.await?;
-        Ok(if was_there {
+        let existed = delete.await?;
+        Ok(if existed {
             ExitCode::SUCCESS
         } else {
             absent(key)
@@ -224,98 +226,100 @@ pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
     })
 }
 
-/// Prints keys, until there are no more, or nobody reads on.
+/// Prints matching keys until the list ends, the limit is reached, or standard output is closed.
 pub(super) fn list(args: &ListArgs, variables: &Variables) -> ExitCode {
     let common = &args.common;
     common.run(variables, async |session| {
-        let mut left = args.limit.unwrap_or(usize::MAX);
-        let mut keys = session.list(&args.prefix).page_size(left.clamp(1, PAGE));
+        let mut remaining = args.limit.unwrap_or(usize::MAX);
+        let mut keys = session
+            .list(&args.prefix)
+            .page_size(remaining.clamp(1, PAGE_SIZE));
         if args.values {
             let mut entries = keys.with_values();
-            while left > 0
+            while remaining > 0
                 && let Some((key, value)) = entries.next::<Box<RawValue>>().await?
-                && print(&common.line(&key, Some(value)))
+                && print_line(&common.line(&key, Some(value)))
             {
-                left -= 1;
+                remaining -= 1;
             }
         } else {
-            while left > 0
+            while remaining > 0
                 && let Some(key) = keys.next().await?
-                && print(&common.line(&key, None))
+                && print_line(&common.line(&key, None))
             {
-                left -= 1;
+                remaining -= 1;
             }
         }
         Ok(ExitCode::SUCCESS)
     })
 }
 
-impl Common {
-    /// Does the work in a session that goes on from the last call, and keeps what was seen for the next one.
+impl CommonArgs {
+    /// Loads the session from its file, runs `work` with it, and saves it for the next command.
     fn run(
         &self,
         variables: &Variables,
         work: impl AsyncFnOnce(&Session) -> Result<ExitCode, Error>,
     ) -> ExitCode {
-        let named = variables.text("CAUSET_NODE").unwrap_or(DEFAULT_NODE);
+        let named = variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE);
         let session = match &*self.nodes {
             [] => Session::new(named.split(',').filter(|node| !node.trim().is_empty())),
             nodes => Session::new(nodes),
         };
         let session = match session {
             Ok(session) => session,
-            Err(error) => return fail(MISUSED, &error),
+            Err(error) => return fail(USAGE_ERROR, &error),
         };
-        let file = SessionFile::begin(self.session.as_deref(), variables, &session, self.fresh);
+        let file = SessionFile::load(self.session.as_deref(), variables, &session, self.fresh);
         let file = match file {
             Ok(file) => file,
             Err(reason) => return fail(FAILED, &reason),
         };
-        let done = wait_for(async {
+        let result = block_on(async {
             let work = pin!(work(&session));
-            match select(work, pin!(tokio::time::sleep(PATIENCE))).await {
-                Either::Left((done, _)) => done,
+            match select(work, pin!(tokio::time::sleep(SLOW_NOTICE_AFTER))).await {
+                Either::Left((result, _)) => result,
                 Either::Right(((), work)) => {
                     if io::stderr().is_terminal() {
-                        let _ = writeln!(io::stderr(), "no answer yet; trying for 10 s");
+                        eprint_line("no response yet; trying for up to 10 s");
                     }
                     work.await
                 }
             }
         });
-        let kept = file.map_or(Ok(()), |file| file.keep(&session));
-        match (done, kept) {
+        let saved = file.map_or(Ok(()), |file| file.save(&session));
+        match (result, saved) {
             (Ok(code), Ok(())) => code,
             (Ok(_), Err(reason)) => fail(FAILED, &reason),
-            (Err(error), _) => self.failed(&error),
+            (Err(error), _) => self.report_error(&error),
         }
     }
 
-    fn failed(&self, error: &Error) -> ExitCode {
+    fn report_error(&self, error: &Error) -> ExitCode {
         match error {
             Error::Changed(changed) => {
                 if self.json {
-                    let line = Line {
+                    let line = JsonLine {
                         value: changed.value().ok().flatten(),
-                        version: raw(&changed.version),
-                        ..Line::of(&changed.key)
+                        version: version_json(&changed.version),
+                        ..JsonLine::new(&changed.key)
                     };
-                    print(&line.json());
+                    print_line(&line.json());
                 }
                 fail(CHANGED, error)
             }
-            Error::Input(_) => fail(MISUSED, error),
-            Error::NoAnswer { .. } => fail(FAILED, &format_args!("{error}; {ADVICE}")),
+            Error::Input(_) => fail(USAGE_ERROR, error),
+            Error::NoAnswer { .. } => fail(FAILED, &with_hint(error)),
             _ => fail(FAILED, error),
         }
     }
 
-    /// A key of a list.
+    /// Formats one line of the output of `list`.
     fn line(&self, key: &str, value: Option<Box<RawValue>>) -> String {
         match &value {
-            _ if self.json => Line {
+            _ if self.json => JsonLine {
                 value,
-                ..Line::of(key)
+                ..JsonLine::new(key)
             }
             .json(),
             Some(value) => format!("{key}\t{}", on_one_line(value.get())),
@@ -324,9 +328,9 @@ impl Common {
     }
 }
 
-/// A key as `--json` shows it.
+/// One line of `--json` output.
 #[derive(Debug, Serialize)]
-struct Line<'a> {
+struct JsonLine<'a> {
     key: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Box<RawValue>>,
@@ -336,8 +340,8 @@ struct Line<'a> {
     version: Option<Box<RawValue>>,
 }
 
-impl<'a> Line<'a> {
-    fn of(key: &'a str) -> Self {
+impl<'a> JsonLine<'a> {
+    fn new(key: &'a str) -> Self {
         Self {
             key,
             value: None,
@@ -347,11 +351,11 @@ impl<'a> Line<'a> {
     }
 
     fn json(&self) -> String {
-        on_one_line(&serde_json::to_string(self).expect("a key and JSON"))
+        on_one_line(&serde_json::to_string(self).expect("strings and raw JSON always serialize"))
     }
 }
 
-fn raw(version: &Version) -> Option<Box<RawValue>> {
+fn version_json(version: &Version) -> Option<Box<RawValue>> {
     RawValue::from_string(version.to_string()).ok()
 }
 
@@ -359,43 +363,43 @@ fn absent(key: &str) -> ExitCode {
     fail(ABSENT, &format_args!("{key:?} does not exist"))
 }
 
-/// All of standard input, but for a byte order mark, and a line break at the end.
-fn from_input() -> io::Result<String> {
-    let text = io::read_to_string(typed_or_piped())?;
+/// Reads all of standard input, and removes a leading byte order mark and a final line break.
+fn read_stdin() -> io::Result<String> {
+    let text = io::read_to_string(stdin_with_hint())?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
     Ok(line.unwrap_or(text).to_owned())
 }
 
-/// What is meant by a text: itself, unless it is JSON.
-fn value(text: String, as_text: bool) -> Box<RawValue> {
-    let quoted = serde_json::value::to_raw_value(&text).expect("a text is JSON");
+/// Returns `text` as a JSON value: unchanged if it is valid JSON and `as_text` is false, and as a
+/// JSON string otherwise. Warns if the text looks like malformed JSON.
+fn parse_value(text: String, as_text: bool) -> Box<RawValue> {
+    let quoted = serde_json::value::to_raw_value(&text).expect("a string always serializes");
     if as_text {
         return quoted;
     }
-    let seems_json = text.trim_start().starts_with(['{', '[', '"']);
+    let looks_like_json = text.trim_start().starts_with(['{', '[', '"']);
     RawValue::from_string(text).unwrap_or_else(|error| {
-        if seems_json {
-            let _ = writeln!(
-                io::stderr(),
-                "written as a text, since it is no JSON: {error}"
-            );
+        if looks_like_json {
+            eprint_line(&format!(
+                "written as a string, because it is not valid JSON: {error}"
+            ));
         }
         quoted
     })
 }
 
-/// A value as people read it.
-fn shown(value: &RawValue) -> String {
+/// Returns the contents of a JSON string, or the JSON text of any other value.
+fn display_value(value: &RawValue) -> String {
     serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
 }
 
-/// Line breaks in JSON are blanks: within strings they are escaped.
+/// Replaces line breaks with spaces. This is safe in JSON, where strings escape their line breaks.
 fn on_one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }
 
-/// `false` where nobody reads any more, such as `head`.
-fn print(line: &str) -> bool {
+/// Prints a line. Returns false if standard output is closed, for example by `head`.
+fn print_line(line: &str) -> bool {
     writeln!(io::stdout(), "{line}").is_ok()
 }

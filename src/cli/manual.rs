@@ -1,4 +1,5 @@
-//! `causet completions` and `causet man`: what shells and `man` want to know, made of the command line itself.
+//! `causet completions` and `causet man`: shell completions and manual pages, generated from the
+//! definition of the command line.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,18 +8,18 @@ use std::process::ExitCode;
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use super::output::try_print;
-use super::{Cli, FAILED, MISUSED, fail};
+use super::output::print;
+use super::{Cli, FAILED, USAGE_ERROR, fail};
 
-/// Print what a shell needs to complete the commands and flags of causet
+/// Print a completion script for a shell
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = COMPLETIONS_AFTER)]
+#[command(after_long_help = COMPLETIONS_AFTER_HELP)]
 pub(super) struct CompletionsArgs {
-    /// For which shell
+    /// The shell to generate the script for
     shell: Shell,
 }
 
-const COMPLETIONS_AFTER: &str = "\
+const COMPLETIONS_AFTER_HELP: &str = "\
 Examples:
 
   source <(causet completions bash)                                       in ~/.bashrc
@@ -27,29 +28,29 @@ Examples:
 
 /// Print the manual page of causet, or of one of its commands
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = MAN_AFTER)]
+#[command(after_long_help = MAN_AFTER_HELP)]
 pub(super) struct ManArgs {
-    /// Such as status [default: causet itself]
+    /// The command, such as status [default: causet itself]
     command: Option<String>,
     /// Write all pages into this directory instead
     #[arg(long, value_name = "DIR", conflicts_with = "command")]
     dir: Option<PathBuf>,
 }
 
-const MAN_AFTER: &str = "\
+const MAN_AFTER_HELP: &str = "\
 Examples:
 
   causet man status | man -l -
   causet man --dir /usr/local/share/man/man1";
 
-/// 0 once it is printed.
+/// Runs `causet completions`.
 pub(super) fn complete(args: &CompletionsArgs) -> ExitCode {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "causet", &mut script);
-    printed(&script)
+    print_and_succeed(&script)
 }
 
-/// 0 once it is printed or written.
+/// Runs `causet man`.
 pub(super) fn man(args: &ManArgs) -> ExitCode {
     let mut causet = Cli::command();
     if let Some(dir) = &args.dir {
@@ -63,18 +64,17 @@ pub(super) fn man(args: &ManArgs) -> ExitCode {
     let name = args.command.as_deref();
     let Some(page) = name.map_or(Some(&causet), |name| causet.find_subcommand(name)) else {
         let name = name.unwrap_or_default();
-        let reason = format!("there is no command {name}; see causet --help");
-        return fail(MISUSED, &reason);
+        let reason = format!("unknown command {name}; see causet --help");
+        return fail(USAGE_ERROR, &reason);
     };
     let mut text = Vec::new();
     match clap_mangen::Man::new(page.clone()).render(&mut text) {
-        Ok(()) => printed(&text),
+        Ok(()) => print_and_succeed(&text),
         Err(error) => fail(FAILED, &error),
     }
 }
 
-fn printed(text: &[u8]) -> ExitCode {
-    // A reader that went away has what it wanted.
-    let _ = try_print(&String::from_utf8_lossy(text));
+fn print_and_succeed(text: &[u8]) -> ExitCode {
+    print(&String::from_utf8_lossy(text));
     ExitCode::SUCCESS
 }

@@ -1,28 +1,31 @@
-//! How much memory this process may use.
+//! Determines how much memory this process may use.
 
 use std::fs;
 use std::path::Path;
 
-/// Bytes: what the machine has, or less where a control group that this process is in allows less, as those of
-/// containers and services do. `None` where the system does not say.
+/// Returns the machine's memory in bytes, or the process's cgroup limit if that is lower, as in a
+/// container or a systemd service. Returns `None` if `/proc/meminfo` cannot be read.
 pub(super) fn usable() -> Option<u64> {
-    least(|path| fs::read_to_string(path).ok())
+    usable_from(|path| fs::read_to_string(path).ok())
 }
 
-fn least(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+fn usable_from(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let machine = read(Path::new("/proc/meminfo"))?;
     let machine = machine
         .lines()
         .find_map(|line| line.strip_prefix("MemTotal:"))?;
     let machine: u64 = machine.trim().strip_suffix(" kB")?.parse().ok()?;
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
-    let limits = groups.lines().filter_map(|group| limit(group, &read));
+    let limits = groups
+        .lines()
+        .filter_map(|group| cgroup_limit(group, &read));
     limits.chain([machine << 10]).min()
 }
 
-/// The least limit of a group and of those that it is in. `group` is a line such as `0::/system.slice/causet.service`, or
-/// `4:memory:/docker/1234` where groups are of version 1.
-fn limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+/// Returns the lowest memory limit of a cgroup and its ancestors. `group` is a line of
+/// `/proc/self/cgroup`, such as `0::/system.slice/causet.service`, or `4:memory:/docker/1234` with
+/// cgroup v1.
+fn cgroup_limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let (_, group) = group.split_once(':')?;
     let (controllers, path) = group.split_once(':')?;
     let (root, file) = match controllers {
@@ -30,10 +33,13 @@ fn limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
         "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
         _ => return None,
     };
-    // A container may be told its path on the machine, which it does not see: its own limit is at the root then.
+    // A container may see its host's cgroup path, which is not mounted inside it. Its own limit is
+    // then found at the root.
     let groups = Path::new(path.trim_start_matches('/')).ancestors();
     let limits = groups.filter_map(|group| read(&Path::new(root).join(group).join(file)));
-    limits.filter_map(|limit| limit.trim().parse().ok()).min()
+    limits
+        .filter_map(|cgroup_limit| cgroup_limit.trim().parse().ok())
+        .min()
 }
 
 #[cfg(test)]
@@ -42,9 +48,9 @@ mod tests {
 
     const MEBIBYTE: u64 = 1 << 20;
 
-    /// On a machine with 1 GiB that has these files besides.
+    /// Returns the usable memory on a machine that has 1 GiB and these additional files.
     fn usable_with(files: &[(&str, &str)]) -> Option<u64> {
-        least(|path| {
+        usable_from(|path| {
             let machine = (
                 "/proc/meminfo",
                 "MemTotal:        1048576 kB\nMemFree: 5 kB\n",
@@ -56,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_may_use_what_the_narrowest_of_its_groups_allows() {
+    fn a_service_gets_the_lowest_limit_of_its_cgroups() {
         let in_service = ("/proc/self/cgroup", "0::/system.slice/causet.service\n");
         let service = "/sys/fs/cgroup/system.slice/causet.service/memory.max";
         let slice = "/sys/fs/cgroup/system.slice/memory.max";
@@ -69,23 +75,20 @@ mod tests {
     }
 
     #[test]
-    fn a_container_may_use_what_it_was_given_whatever_path_it_sees() {
-        let second = ("/sys/fs/cgroup/memory.max", "268435456\n");
-        let first = ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "268435456\n");
-        for (group, limit) in [
-            ("0::/\n", second),
-            (
-                "5:cpu:/docker/12\n4:memory:/docker/12\n0::/docker/12\n",
-                first,
-            ),
+    fn a_container_gets_its_limit_whichever_cgroup_path_it_sees() {
+        let v2 = ("/sys/fs/cgroup/memory.max", "268435456\n");
+        let v1 = ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "268435456\n");
+        for (group, cgroup_limit) in [
+            ("0::/\n", v2),
+            ("5:cpu:/docker/12\n4:memory:/docker/12\n0::/docker/12\n", v1),
         ] {
-            let usable = usable_with(&[("/proc/self/cgroup", group), limit]);
+            let usable = usable_with(&[("/proc/self/cgroup", group), cgroup_limit]);
             assert_eq!(usable, Some(256 * MEBIBYTE), "{group}");
         }
     }
 
     #[test]
-    fn without_groups_it_is_what_the_machine_has() {
+    fn without_cgroups_all_memory_of_the_machine_is_usable() {
         assert_eq!(usable_with(&[]), Some(1_024 * MEBIBYTE));
     }
 }

@@ -1,22 +1,23 @@
-//! The command line. Every setting is a flag and a variable; the flag wins.
+//! The command line: parses arguments, runs a command, and prints its result.
 //!
-//! Exit codes: 0 as asked, 1 it did not work, 2 it was not asked rightly (nothing was started).
+//! Every setting has a flag and an environment variable, and the flag takes precedence. The exit
+//! code is 0 for success, 1 for failure, and 2 for a usage error, in which case nothing was
+//! started. The key commands define two more exit codes.
 
-mod ask;
 mod cluster;
 mod export;
 mod forget;
 mod health;
 mod import;
 mod keys;
+mod local_replica;
 mod manual;
 mod memory;
-mod node;
+mod node_args;
 mod output;
-mod probe;
+mod progress;
 mod replica;
 mod reshard;
-mod running;
 mod settings;
 mod shards;
 mod signals;
@@ -37,14 +38,15 @@ use clap::{CommandFactory, Parser, Subcommand};
 use self::variables::Variables;
 use crate::config::{SETTINGS, Setting};
 
-/// It did not work.
+/// The exit code of a command that failed.
 const FAILED: u8 = 1;
-/// It was not asked rightly.
-const MISUSED: u8 = 2;
+/// The exit code for invalid arguments or settings.
+const USAGE_ERROR: u8 = 2;
 
 /// A causally consistent, replicated key-value store.
 ///
-/// Without a command: `replica` when `SOCKET_ADDRESS`, `VIEW` or `SHARD_COUNT` is set, or given as a flag; else `cluster`.
+/// With no command, causet runs `replica` if `SOCKET_ADDRESS`, `VIEW` or `SHARD_COUNT` is set or
+/// given as a flag, and `cluster` otherwise.
 #[derive(Debug, Parser)]
 #[command(name = "causet", version, max_term_width = 110)]
 struct Cli {
@@ -57,10 +59,10 @@ enum Command {
     /// Run one replica until SIGTERM or SIGINT
     #[command(next_line_help = true)]
     Replica(replica::ReplicaArgs),
-    /// Run several replicas on this machine, to try things out, until Ctrl-C
+    /// Run a trial cluster on this machine until Ctrl-C
     Cluster(cluster::ClusterArgs),
     Demo(cluster::DemoArgs),
-    /// Say by the exit code whether the replica on this machine lives
+    /// Check whether the replica on this machine is alive; the exit code is the result
     Health(health::HealthArgs),
     #[command(display_order = 100)]
     Completions(manual::CompletionsArgs),
@@ -74,7 +76,7 @@ enum Command {
     Forget(forget::ForgetArgs),
     Export(export::ExportArgs),
     Import(import::ImportArgs),
-    /// Put a running cluster to the test: is it causally consistent?
+    /// Test a running cluster for causal consistency
     Verify(verify::VerifyArgs),
     Get(keys::GetArgs),
     Put(keys::PutArgs),
@@ -82,13 +84,13 @@ enum Command {
     List(keys::ListArgs),
 }
 
-/// Does what the command line asks; returns when that is done.
+/// Runs the command that the process's arguments name, and returns its exit code.
 pub fn run() -> ExitCode {
-    let variables = Variables::own();
+    let variables = Variables::from_process();
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let cli = match parse(arguments.clone(), &variables) {
         Ok(cli) => cli,
-        Err(error) => return refuse(&error, arguments.get(1)),
+        Err(error) => return report_parse_error(&error, arguments.get(1)),
     };
     match cli.command {
         Command::Replica(args) => replica::run(&args, &variables),
@@ -113,15 +115,15 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// What is meant by `arguments`, the program's name first, beside `variables`.
+/// Parses `arguments`, which start with the program's name. `variables` select the default command.
 fn parse(arguments: Vec<OsString>, variables: &Variables) -> Result<Cli, clap::Error> {
-    let replica = is_replica_meant(&arguments, variables);
+    let replica = implies_replica(&arguments, variables);
     Cli::try_parse_from(with_default_command(arguments, replica))
 }
 
-/// Whoever gives one of the contract's settings means a replica, also where the others are forgotten.
-fn is_replica_meant(arguments: &[OsString], variables: &Variables) -> bool {
-    let of_the_contract = SETTINGS
+/// True if any of `SOCKET_ADDRESS`, `VIEW` and `SHARD_COUNT` is given, as a variable or as a flag.
+fn implies_replica(arguments: &[OsString], variables: &Variables) -> bool {
+    let cluster_settings = SETTINGS
         .iter()
         .filter(|setting| !setting.variable.starts_with("CAUSET_"));
     let flags = arguments
@@ -131,31 +133,32 @@ fn is_replica_meant(arguments: &[OsString], variables: &Variables) -> bool {
         let is_flag = |flag: &str| flag.split('=').next() == Some(setting.flag);
         variables.text(setting.variable).is_some() || flags.clone().any(is_flag)
     };
-    of_the_contract.into_iter().any(is_given)
+    cluster_settings.into_iter().any(is_given)
 }
 
-/// Adds the command that is meant where none is written, so that its flags can be written all the same.
+/// Inserts `replica` or `cluster` if the arguments name no command, so that its flags are accepted.
 fn with_default_command(mut arguments: Vec<OsString>, replica: bool) -> Vec<OsString> {
     let first = arguments.get(1).map(|argument| argument.to_string_lossy());
-    let meant = match first.as_deref() {
+    let needs_default = match first.as_deref() {
         None => true,
         Some("-h" | "--help" | "-V" | "--version") => false,
         Some(argument) => argument.starts_with('-'),
     };
-    if meant {
+    if needs_default {
         let command = if replica { "replica" } else { "cluster" };
         arguments.insert(arguments.len().min(1), command.into());
     }
     arguments
 }
 
-/// Prints help and version where asked for; anything else clap has to say becomes one line. `first` is what may be the command.
-fn refuse(error: &clap::Error, first: Option<&OsString>) -> ExitCode {
+/// Prints the help or version if that was requested, and any other clap error as one line. `first`
+/// is the first argument, which may name a command.
+fn report_parse_error(error: &clap::Error, first: Option<&OsString>) -> ExitCode {
     if matches!(
         error.kind(),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
     ) {
-        // A reader that went away (`causet --help | head -1`) is no error.
+        // A closed pipe (`causet --help | head -1`) is not an error.
         let _ = error.print();
         return ExitCode::SUCCESS;
     }
@@ -175,24 +178,25 @@ fn refuse(error: &clap::Error, first: Option<&OsString>) -> ExitCode {
         .map(|_| format!("{first} "));
     let command = command.unwrap_or_default();
     fail(
-        MISUSED,
+        USAGE_ERROR,
         &format_args!("{line}{tip} (see causet {command}--help)"),
     )
 }
 
-/// Does this in a runtime of its own. Boxed, or each command would have a copy of the runtime compiled for it.
-fn wait_for<T>(work: impl Future<Output = T>) -> T {
-    let mut done = None;
+/// Runs `work` to completion in a new runtime. The future is boxed so that the runtime's code is
+/// compiled once, not once for each command.
+fn block_on<T>(work: impl Future<Output = T>) -> T {
+    let mut output = None;
     let work: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async {
-        done = Some(work.await);
+        output = Some(work.await);
     });
     actix_rt::System::new().block_on(work);
-    done.expect("the work has ended")
+    output.expect("the future has completed")
 }
 
-/// Says in one line on standard error why it ends.
+/// Prints `reason` as one line on standard error, and returns `code` as the exit code.
 fn fail(code: u8, reason: &dyn Display) -> ExitCode {
-    // Where nobody listens any more the exit code says it alone.
+    // If standard error is closed, the exit code still reports the failure.
     let _ = writeln!(std::io::stderr(), "causet: {reason}");
     ExitCode::from(code)
 }
@@ -216,19 +220,19 @@ mod tests {
     }
 
     #[test]
-    fn a_command_line_without_a_command_means_a_replica_or_a_cluster() {
+    fn the_default_command_is_inserted_only_if_no_command_is_given() {
         assert_eq!(completed(&["causet"], true), ["causet", "replica"]);
         assert_eq!(completed(&["causet"], false), ["causet", "cluster"]);
         assert_eq!(
             completed(&["causet", "--log", "warn"], true),
             ["causet", "replica", "--log", "warn"]
         );
-        for written in [
+        for explicit in [
             &["causet", "--help"],
             &["causet", "-V"],
             &["causet", "health"],
         ] {
-            assert_eq!(completed(written, true), written);
+            assert_eq!(completed(explicit, true), explicit);
         }
     }
 }

@@ -1,31 +1,36 @@
-//! What commands print: tables for people, who may see colours, and JSON for programs.
+//! Output helpers: printing, colours, tables, and human-readable numbers.
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 
 use super::variables::Variables;
 
-/// Where nobody listens any more the exit code says it alone.
+/// Writes `text` to standard output and ignores errors, such as a closed pipe.
 pub(super) fn print(text: &str) {
     let _ = try_print(text);
 }
 
-/// To standard output, at once.
+/// Writes `text` to standard output and flushes it.
 pub(super) fn try_print(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush())
 }
 
-/// Standard input. Whoever sits at a terminal is told that something is waited for.
-pub(super) fn typed_or_piped() -> io::Stdin {
+/// Writes `line` and a line break to standard error, and ignores errors.
+pub(super) fn eprint_line(line: &str) {
+    let _ = writeln!(io::stderr(), "{line}");
+}
+
+/// Returns standard input. If it is a terminal, first tells the user that input is expected.
+pub(super) fn stdin_with_hint() -> io::Stdin {
     let input = io::stdin();
     if input.is_terminal() {
-        let _ = writeln!(io::stderr(), "reading from the terminal; Ctrl-D ends it");
+        eprint_line("reading from the terminal; press Ctrl-D to finish");
     }
     input
 }
 
-/// What a text says by its colour, beside its words.
+/// The role of a piece of text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tone {
     Plain,
@@ -34,7 +39,7 @@ pub(super) enum Tone {
     Faint,
 }
 
-/// Whether there are colours at all.
+/// Whether output uses ANSI colours.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Colours(bool);
 
@@ -42,15 +47,16 @@ impl Colours {
     #[cfg(test)]
     pub(super) const NONE: Self = Self(false);
 
-    /// On a terminal that knows them, unless `NO_COLOR` is set.
-    pub(super) fn of_stdout(variables: &Variables) -> Self {
+    /// Enables colours if standard output is a terminal that supports them and `NO_COLOR` is unset.
+    pub(super) fn for_stdout(variables: &Variables) -> Self {
         let dumb = variables
             .text("TERM")
             .is_none_or(|terminal| terminal == "dumb");
-        let unwanted = variables.text("NO_COLOR").is_some();
-        Self(io::stdout().is_terminal() && !dumb && !unwanted)
+        let disabled = variables.text("NO_COLOR").is_some();
+        Self(io::stdout().is_terminal() && !dumb && !disabled)
     }
 
+    /// Returns `text` in the colour for `tone`, or unchanged if colours are disabled.
     pub(super) fn paint(self, text: &str, tone: Tone) -> String {
         let code = match tone {
             Tone::Good if self.0 => 32,
@@ -62,7 +68,7 @@ impl Colours {
     }
 }
 
-/// Columns below their names. A column in which nothing stands is left out.
+/// A text table with a header line. Columns whose cells are all empty are omitted.
 #[derive(Debug)]
 pub(super) struct Table {
     names: Vec<&'static str>,
@@ -77,13 +83,13 @@ impl Table {
         }
     }
 
-    /// As many cells as there are names.
+    /// Appends a row, which must have one cell for each column.
     pub(super) fn row(&mut self, cells: Vec<(String, Tone)>) {
         debug_assert_eq!(cells.len(), self.names.len());
         self.rows.push(cells);
     }
 
-    /// Lines, each with its end.
+    /// Renders the table. Every line ends with a line break.
     pub(super) fn text(&self, colours: Colours) -> String {
         let width = |column: usize| {
             let cells = self.rows.iter().map(|row| row[column].0.chars().count());
@@ -114,8 +120,8 @@ impl Table {
     }
 }
 
-/// `1.5 MiB`.
-pub(super) fn size(bytes: u64) -> String {
+/// Formats a size in binary units, such as `1.5 KiB` or `50 MiB`.
+pub(super) fn format_bytes(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut unit = 0;
     let mut rest = bytes;
@@ -132,8 +138,8 @@ pub(super) fn size(bytes: u64) -> String {
     }
 }
 
-/// `12 s`, `3 min`, `5 h`, `2 days`: never more than there were.
-pub(super) fn span(seconds: u64) -> String {
+/// Formats a duration, rounded down, such as `12 s`, `3 min`, `5 h` or `2 days`.
+pub(super) fn format_duration(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7_200 => format!("{} min", seconds / 60),
@@ -142,14 +148,14 @@ pub(super) fn span(seconds: u64) -> String {
     }
 }
 
-/// `1 key`, `2 keys`.
-pub(super) fn count(number: u64, what: &str) -> String {
-    let s = if number == 1 { "" } else { "s" };
-    format!("{number} {what}{s}")
+/// Formats a number with its noun: `1 key`, `2 keys`.
+pub(super) fn pluralize(number: u64, noun: &str) -> String {
+    let suffix = if number == 1 { "" } else { "s" };
+    format!("{number} {noun}{suffix}")
 }
 
-/// `a`, `a and b`, `a, b and c`.
-pub(super) fn list<T: ToString>(parts: impl IntoIterator<Item = T>) -> String {
+/// Joins items as in a sentence: `a`, `a and b`, `a, b and c`.
+pub(super) fn and_list<T: ToString>(parts: impl IntoIterator<Item = T>) -> String {
     let mut parts: Vec<String> = parts.into_iter().map(|part| part.to_string()).collect();
     let Some(last) = parts.pop() else {
         return String::new();
@@ -165,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_stand_below_their_names_and_empty_ones_are_left_out() {
+    fn columns_are_aligned_and_empty_columns_are_omitted() {
         let mut table = Table::new(&["NAME", "NONE", "KEYS"]);
         let cell = |text: &str| (text.to_owned(), Tone::Bad);
         table.row(vec![cell("a"), cell(""), cell("12")]);
@@ -175,25 +181,25 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_said_as_people_say_them() {
-        for (bytes, said) in [
+    fn sizes_durations_and_lists_are_formatted_for_people() {
+        for (bytes, expected) in [
             (0, "0 B"),
             (1_023, "1023 B"),
             (1_536, "1.5 KiB"),
             (50 << 20, "50 MiB"),
             (5 << 30, "5.0 GiB"),
         ] {
-            assert_eq!(size(bytes), said);
+            assert_eq!(format_bytes(bytes), expected);
         }
-        for (seconds, said) in [
+        for (seconds, expected) in [
             (5, "5 s"),
             (180, "3 min"),
             (7_200, "2 h"),
             (864_000, "10 days"),
         ] {
-            assert_eq!(span(seconds), said);
+            assert_eq!(format_duration(seconds), expected);
         }
-        assert_eq!(list(["a"]), "a");
-        assert_eq!(list(["a", "b", "c"]), "a, b and c");
+        assert_eq!(and_list(["a"]), "a");
+        assert_eq!(and_list(["a", "b", "c"]), "a, b and c");
     }
 }

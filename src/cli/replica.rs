@@ -1,7 +1,7 @@
-//! `causet replica`: one replica, from its settings to its exit code.
+//! `causet replica`: runs one replica until it is told to stop.
 //!
-//! The process may be number 1 of a container, for which the kernel has no default handlers: SIGTERM
-//! and SIGINT are handled before anything else starts.
+//! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
+//! The handlers for SIGTERM and SIGINT are therefore installed before the node starts.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -13,14 +13,14 @@ use tokio::sync::oneshot;
 use super::settings::SettingsArgs;
 use super::signals::Signals;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, memory, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail, memory};
 use crate::config::{RawSetting, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::node::{self, ServeError};
 
-/// A stop that takes longer than this is given up: before `docker stop` would end it by SIGKILL (10 s)
-/// without a word in the log.
-const STOP_AT_MOST: Duration = Duration::from_secs(8);
+/// A graceful stop is abandoned after this time, so that the failure is logged before `docker stop`
+/// sends SIGKILL at 10 s.
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ReplicaArgs {
@@ -29,41 +29,42 @@ pub(super) struct ReplicaArgs {
     #[arg(
         long,
         value_name = "IP:PORT",
-        help = "Address to use where neither SOCKET_ADDRESS nor VIEW is set: the replica is then alone"
+        help = "Address to use if neither SOCKET_ADDRESS nor VIEW is set; the replica then runs alone"
     )]
     alone_at: Option<Address>,
-    /// Stop when standard input ends: a replica then never outlives the process that started it.
+    /// Stop when standard input ends, so that the replica never outlives its parent process.
     #[arg(long, hide = true)]
     stop_on_stdin_eof: bool,
 }
 
-/// Where an address comes from that nobody gave.
+/// The source that error messages name for an address taken from `--alone-at`.
 const ALONE: SettingSource = SettingSource::Flag("alone-at");
 
 impl ReplicaArgs {
-    /// What flags say, else variables; else, where these name neither this replica nor others, that it is alone.
-    fn given(&self, variables: &Variables) -> Vec<RawSetting> {
-        let mut given = self.settings.or(variables);
-        let named = |given: &RawSetting| matches!(given.flag, "socket-address" | "view");
+    /// Returns the unparsed settings from flags and variables. `--alone-at` supplies the address if
+    /// neither an address nor a view is set.
+    fn raw(&self, variables: &Variables) -> Vec<RawSetting> {
+        let mut raw = self.settings.with_variables(variables);
+        let named = |raw: &RawSetting| matches!(raw.flag, "socket-address" | "view");
         if let Some(address) = self.alone_at
-            && !given.iter().any(named)
+            && !raw.iter().any(named)
         {
-            given.push(RawSetting::new(
+            raw.push(RawSetting::new(
                 "socket-address",
                 ALONE,
                 &address.to_string(),
             ));
         }
-        given
+        raw
     }
 
-    /// What is asked for by these flags, and by the variables of those that were not given.
+    /// Returns the validated settings. A flag takes precedence over its variable.
     pub(super) fn settings(&self, variables: &Variables) -> Result<Settings, SettingsError> {
-        let given = self.given(variables);
-        let mut settings = Settings::validated(&given)?;
-        // Shared with other programs, and hence taken as it is.
+        let raw = self.raw(variables);
+        let mut settings = Settings::validated(&raw)?;
+        // Other programs also read `RUST_LOG`, so its value is not validated.
         if let Some(filter) = variables.text("RUST_LOG")
-            && given.iter().all(|given| given.flag != "log")
+            && raw.iter().all(|raw| raw.flag != "log")
         {
             filter.clone_into(&mut settings.log);
         }
@@ -71,43 +72,47 @@ impl ReplicaArgs {
     }
 }
 
-/// Settings that are taken, but have lost their meaning.
-const IDLE: [&str; 2] = ["join-sessions-max", "join-session-ms"];
+/// Settings that are still accepted, but have no effect.
+const OBSOLETE_SETTINGS: [&str; 2] = ["join-sessions-max", "join-session-ms"];
 
-/// Settings about what is on disk.
-const OF_DISKS: [&str; 2] = ["sync", "sync-interval-ms"];
+/// Settings that only have an effect with a data directory.
+const DISK_SETTINGS: [&str; 2] = ["sync", "sync-interval-ms"];
 
-/// Runs until a signal (or the end of standard input, where that is asked for) and the graceful stop after it.
+/// Runs the replica until a signal arrives (or standard input ends, if that was requested), and
+/// then stops it gracefully.
 pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
     let mut settings = match args.settings(variables) {
         Ok(settings) => settings,
-        Err(error) => return fail(MISUSED, &error),
+        Err(error) => return fail(USAGE_ERROR, &error),
     };
     start_logging(&settings);
     abort_on_panic();
-    let given = args.given(variables);
+    let raw = args.raw(variables);
     if settings.view.len() == 1 && settings.storage.data_dir.is_none() {
-        info!("alone: for a cluster, set SOCKET_ADDRESS and VIEW at each replica");
+        info!("running alone: for a cluster, set SOCKET_ADDRESS and VIEW at each replica");
     }
-    for given in given.iter().filter(|given| IDLE.contains(&given.flag)) {
-        warn!("{} has no effect any more", given.source);
+    for raw in raw
+        .iter()
+        .filter(|raw| OBSOLETE_SETTINGS.contains(&raw.flag))
+    {
+        warn!("{} has no effect any more", raw.source);
     }
     if settings.storage.data_dir.is_none() {
-        info!("without --data-dir all is in memory, and goes with this process");
-        for given in given.iter().filter(|given| OF_DISKS.contains(&given.flag)) {
-            warn!("{} has no effect without --data-dir", given.source);
+        info!("no --data-dir: all data is kept in memory and is lost when this process ends");
+        for raw in raw.iter().filter(|raw| DISK_SETTINGS.contains(&raw.flag)) {
+            warn!("{} has no effect without --data-dir", raw.source);
         }
     }
     if let Some(memory) = memory::usable() {
-        fit_into(&mut settings, memory, &given);
+        fit_limits_to_memory(&mut settings, memory, &raw);
     }
-    match wait_for(serve(settings, args.stop_on_stdin_eof)) {
+    match block_on(serve(settings, args.stop_on_stdin_eof)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => fail(FAILED, &error),
     }
 }
 
-/// Why a replica ended other than as asked; it runs no more.
+/// The reason why a replica ended without a graceful stop.
 #[derive(Debug, thiserror::Error)]
 enum RunError {
     #[error(transparent)]
@@ -116,30 +121,31 @@ enum RunError {
     Signals(std::io::Error),
     #[error("cannot watch standard input: {0}")]
     Stdin(std::io::Error),
-    #[error("stopped at once by a second {0}")]
+    #[error("aborted by a second {0}")]
     StoppedTwice(&'static str),
-    #[error("the graceful stop took longer than {STOP_AT_MOST:?}")]
+    #[error("the graceful stop took longer than {STOP_TIMEOUT:?}")]
     StopTooSlow,
 }
 
 async fn serve(settings: Settings, stop_on_stdin_eof: bool) -> Result<(), RunError> {
-    let mut wishes = StopWishes::listen(stop_on_stdin_eof)?;
+    let mut requests = StopRequests::listen(stop_on_stdin_eof)?;
     let (begin_stop, stop) = oneshot::channel::<()>();
     let stop = async {
-        // The sender lives until the stop has begun: only its message ends the wait.
+        // The sender lives until the stop has begun, so only its message ends the wait.
         let _ = stop.await;
     };
     until_stopped(node::serve(settings, stop), begin_stop, async || {
-        wishes.next().await
+        requests.next().await
     })
     .await
 }
 
-/// Begins the stop at the first wish and gives it up at the second, or when it takes too long.
+/// Drives `serving` to its end. The first stop request begins a graceful stop; a second request, or
+/// [`STOP_TIMEOUT`], abandons it.
 async fn until_stopped<E>(
     serving: impl Future<Output = Result<(), E>>,
     begin_stop: oneshot::Sender<()>,
-    mut next_wish: impl AsyncFnMut() -> &'static str,
+    mut next_request: impl AsyncFnMut() -> &'static str,
 ) -> Result<(), RunError>
 where
     RunError: From<E>,
@@ -148,25 +154,25 @@ where
     tokio::select! {
         biased;
         result = &mut serving => return Ok(result?),
-        wish = next_wish() => info!("{wish}: stopping"),
+        request = next_request() => info!("{request}: stopping"),
     }
     let _ = begin_stop.send(());
     tokio::select! {
         biased;
         result = &mut serving => Ok(result?),
-        wish = next_wish() => Err(RunError::StoppedTwice(wish)),
-        () = tokio::time::sleep(STOP_AT_MOST) => Err(RunError::StopTooSlow),
+        request = next_request() => Err(RunError::StoppedTwice(request)),
+        () = tokio::time::sleep(STOP_TIMEOUT) => Err(RunError::StopTooSlow),
     }
 }
 
-/// All the ways to ask a replica to stop.
-struct StopWishes {
+/// The sources of stop requests: signals and, optionally, the end of standard input.
+struct StopRequests {
     signals: Signals,
-    /// `None` when standard input is not watched, or has ended already.
+    /// `None` if standard input is not watched or has already ended.
     stdin_end: Option<oneshot::Receiver<()>>,
 }
 
-impl StopWishes {
+impl StopRequests {
     fn listen(stop_on_stdin_eof: bool) -> Result<Self, RunError> {
         Ok(Self {
             signals: Signals::listen().map_err(RunError::Signals)?,
@@ -174,7 +180,7 @@ impl StopWishes {
         })
     }
 
-    /// The name of the next one.
+    /// Waits for the next stop request and returns its name, for the log.
     async fn next(&mut self) -> &'static str {
         let stdin_end = async {
             match &mut self.stdin_end {
@@ -193,7 +199,8 @@ impl StopWishes {
     }
 }
 
-/// A thread of its own: reading standard input blocks, and would hold up the end of the runtime.
+/// Returns a receiver that fires when standard input ends. A dedicated thread does the reading,
+/// because a blocking read would delay the shutdown of the runtime.
 fn watch_stdin() -> Result<oneshot::Receiver<()>, RunError> {
     let (ended, end) = oneshot::channel();
     let read_to_end = move || {
@@ -205,17 +212,21 @@ fn watch_stdin() -> Result<oneshot::Receiver<()>, RunError> {
     Ok(end)
 }
 
-/// Has the limits that nobody gave fit into `memory`, and says what is other than usual.
-fn fit_into(settings: &mut Settings, memory: u64, given: &[RawSetting]) {
-    let lowered = settings.fit_to_memory(memory, given);
+/// Lowers the default limits to fit into `memory` bytes and logs the changes. Limits that the
+/// operator set are kept, with a warning if they are too large.
+fn fit_limits_to_memory(settings: &mut Settings, memory: u64, raw: &[RawSetting]) {
+    let lowered = settings.fit_to_memory(memory, raw);
     if !lowered.is_empty() {
         let lowered = lowered
             .iter()
             .map(|(flag, value)| format!("{flag} = {value}"));
         let lowered = lowered.collect::<Vec<_>>().join(", ");
-        info!("{} MiB of memory, hence {lowered}", memory >> 20);
+        info!(
+            "limits lowered to fit {} MiB of memory: {lowered}",
+            memory >> 20
+        );
     }
-    if let Some(reason) = settings.memory_warning(memory, given) {
+    if let Some(reason) = settings.memory_warning(memory, raw) {
         warn!("{reason}");
     }
 }
@@ -227,7 +238,7 @@ fn start_logging(settings: &Settings) {
             let (at, level) = (::time::UtcDateTime::now(), record.level());
             let (date, (hour, minute, second)) = (at.date(), at.time().as_hms());
             let style = line.default_level_style(level);
-            // A message stays one entry, whatever is in it.
+            // Continuation lines are indented, so that a message cannot look like several entries.
             let message = record.args().to_string().replace('\n', "\n    ");
             let at = format_args!("{date}T{hour:02}:{minute:02}:{second:02}Z");
             writeln!(line, "[{at} {style}{level:<5}{style:#}] {message}")
@@ -235,11 +246,11 @@ fn start_logging(settings: &Settings) {
         .init();
 }
 
-/// A panic ends the process: a replica that has lost one of its actors would answer some requests and
-/// forget others, while one that is gone is detected, restarted and caught up.
+/// Makes any panic abort the process. A replica that has lost an actor would serve some requests
+/// and drop others, whereas a dead replica is detected, restarted and repaired.
 fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
-        error!("{panic}; aborting, since half a replica is worse than none");
+        error!("{panic}; aborting the process");
         std::process::abort();
     }));
 }
@@ -250,52 +261,53 @@ mod tests {
 
     use super::*;
 
-    /// A replica whose stop takes `needed`, asked to stop by `wishes`, one after the other.
-    async fn stopped(
-        needed: Duration,
-        wishes: &[&'static str],
+    /// Sends `requests` in order to a replica whose graceful stop takes `stop_duration`. Returns
+    /// the result and the elapsed time.
+    async fn stop_with(
+        stop_duration: Duration,
+        requests: &[&'static str],
     ) -> (Result<(), RunError>, Duration) {
         let (begin_stop, stop) = oneshot::channel();
         let serving = async {
             stop.await.expect("the stop begins");
-            sleep(needed).await;
+            sleep(stop_duration).await;
             Ok::<(), RunError>(())
         };
-        let mut wishes = wishes.iter();
-        let next_wish = async || match wishes.next() {
-            Some(wish) => *wish,
+        let mut requests = requests.iter();
+        let next_request = async || match requests.next() {
+            Some(request) => *request,
             None => std::future::pending().await,
         };
         let start = Instant::now();
-        let result = until_stopped(serving, begin_stop, next_wish).await;
+        let result = until_stopped(serving, begin_stop, next_request).await;
         (result, start.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_wish_is_granted_gracefully() {
-        let needed = Duration::from_millis(1_500);
-        let (result, took) = stopped(needed, &["SIGTERM"]).await;
+    async fn the_first_stop_request_stops_gracefully() {
+        let stop_duration = Duration::from_millis(1_500);
+        let (result, elapsed) = stop_with(stop_duration, &["SIGTERM"]).await;
         assert!(result.is_ok());
-        assert_eq!(took, needed);
+        assert_eq!(elapsed, stop_duration);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_second_wish_ends_it_at_once() {
-        let (result, took) = stopped(Duration::from_secs(5), &["SIGTERM", "SIGINT"]).await;
+    async fn a_second_stop_request_aborts_at_once() {
+        let (result, elapsed) = stop_with(Duration::from_secs(5), &["SIGTERM", "SIGINT"]).await;
         assert_eq!(
             result.unwrap_err().to_string(),
-            "stopped at once by a second SIGINT"
+            "aborted by a second SIGINT"
         );
-        assert_eq!(took, Duration::ZERO);
+        assert_eq!(elapsed, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stop_that_hangs_is_given_up_before_docker_would() {
-        let (result, took) = stopped(Duration::MAX, &["SIGTERM"]).await;
+    async fn a_stop_that_hangs_is_abandoned_before_docker_kills_the_process() {
+        let (result, elapsed) = stop_with(Duration::MAX, &["SIGTERM"]).await;
         assert_eq!(
             result.unwrap_err().to_string(),
             "the graceful stop took longer than 8s"
         );
-        assert_eq!(took, STOP_AT_MOST);
+        assert_eq!(elapsed, STOP_TIMEOUT);
     }
 }

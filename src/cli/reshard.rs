@@ -1,194 +1,197 @@
-//! `causet reshard` and `causet add-member`: who keeps which keys.
+//! `causet reshard` and `causet add-member`: change which replicas own which keys.
 
-use std::io::{self, Write};
+use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::ask::{ADVICE, ANSWER_WITHIN, Standing, ask, parsed, read, shown};
-use super::node::NodeArgs;
-use super::output::{count, print};
+use super::node_args::{NODE_HINT, NodeArgs, with_hint};
+use super::output::{eprint_line, pluralize, print};
+use super::progress::copy_progress;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, probe, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::{AdminClient, AdminError, ClusterStatus, Endpoint};
 use crate::core::id::Address;
-use crate::verify::Node;
 
-/// Between two looks at how far it is.
-const LOOKED_EVERY: Duration = Duration::from_millis(500);
+const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Deal the keys and the replicas of the view to another number of shards
+/// Parts of the replicas' error texts, each with the advice that is printed after it.
+const ADVICE: [(&str, &str); 5] = [
+    (
+        "Not enough nodes",
+        "each shard needs two replicas in the view; see causet view",
+    ),
+    (
+        "View has no such replica",
+        "causet view lists the replicas, and causet view add ADDRESS adds one",
+    ),
+    (
+        "No such shard",
+        "causet shards lists the shards, and causet reshard changes their number",
+    ),
+    (
+        "Node is in another shard",
+        "to spread the replicas evenly, run causet reshard with the current number of shards",
+    ),
+    (
+        "Another reshard",
+        "causet shards shows the current number of shards",
+    ),
+];
+
+/// Change the number of shards, and redistribute the keys and replicas
 ///
-/// Clients go on meanwhile. Every shard needs two replicas in the view. Who is not in the view keeps no shard afterwards: look at `causet view`
-/// first. Says who still copies keys, and ends when all have what they keep.
+/// The cluster keeps serving clients. Every shard needs two replicas in the view. A replica that is
+/// not in the view owns no shard afterwards, so check `causet view` first. The command reports
+/// which replicas are still copying keys, and ends when all have finished.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = RESHARD_AFTER)]
+#[command(after_long_help = RESHARD_AFTER_HELP)]
 pub(super) struct ReshardArgs {
-    /// How many shards there are to be; the present number shares the replicas out evenly again
+    /// The new number of shards; the current number spreads the replicas evenly again
     #[arg(value_name = "SHARDS", value_parser = clap::value_parser!(u32).range(1..))]
     shards: u32,
     #[command(flatten)]
     node: NodeArgs,
-    /// Print what the replica answers
+    /// Print the replica's JSON response
     #[arg(long)]
     json: bool,
 }
 
-const RESHARD_AFTER: &str = "\
+const RESHARD_AFTER_HELP: &str = "\
 Example:
 
   causet reshard 3 --node http://127.0.0.1:8082
 
-Ctrl-C ends this command, not what it has begun.
+Ctrl-C ends this command, but does not cancel the reshard.
 
-Exit codes: 0 done, 1 not, or nobody knows, 2 bad arguments.";
+Exit codes: 0 success, 1 failure or unknown outcome, 2 bad arguments.";
 
-/// Have one more replica of the view keep a shard
+/// Add a replica from the view to a shard
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = ADD_AFTER)]
+#[command(after_long_help = ADD_AFTER_HELP)]
 pub(super) struct AddMemberArgs {
-    /// Such as s0
+    /// The ID of the shard, such as s0
     #[arg(value_name = "SHARD", value_parser = parse_shard)]
     shard: String,
-    /// The replica, as the view names it
+    /// The replica's address, as causet view prints it
     #[arg(value_name = "HOST:PORT")]
     address: Address,
     #[command(flatten)]
     node: NodeArgs,
-    /// Print what the replica answers
+    /// Print the replica's JSON response
     #[arg(long)]
     json: bool,
 }
 
-const ADD_AFTER: &str = "\
+const ADD_AFTER_HELP: &str = "\
 Example:
 
   causet add-member s1 10.10.0.5:8090
 
-Exit codes: 0 it is a member, 1 it is not, or nobody knows, 2 bad arguments.";
+Exit codes: 0 the replica is a member, 1 failure or unknown outcome, 2 bad arguments.";
 
 fn parse_shard(text: &str) -> Result<String, &'static str> {
     let digits = text.strip_prefix('s').unwrap_or_default();
-    let is_one = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    is_one
+    let is_valid = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    is_valid
         .then(|| text.to_owned())
-        .ok_or("expected the ID of a shard, such as s0; causet shards has them")
+        .ok_or("expected a shard ID, such as s0; causet shards lists them")
 }
 
-/// 0 once all have what they keep.
+/// Runs `causet reshard`, which succeeds once all replicas have copied their keys.
 pub(super) fn run(args: &ReshardArgs, variables: &Variables) -> ExitCode {
-    let body = format!(r#"{{"shard-count":{}}}"#, args.shards);
-    let shards = count(args.shards.into(), "shard");
-    let done = Done {
-        path: "/shard/reshard".to_owned(),
-        body,
-        text: format!("resharded: {shards}, and all replicas have what they keep"),
-    };
-    change(&args.node, variables, &done, args.json)
+    let shards = pluralize(args.shards.into(), "shard");
+    let success = format!("resharded: {shards}, and all replicas have their keys");
+    let success = (!args.json).then_some(success);
+    run_change(&args.node, variables, success, async |client, node| {
+        client.reshard(node, args.shards).await
+    })
 }
 
-/// 0 once it keeps the shard.
+/// Runs `causet add-member`, which succeeds once the replica owns the shard.
 pub(super) fn run_add(args: &AddMemberArgs, variables: &Variables) -> ExitCode {
     let AddMemberArgs { shard, address, .. } = args;
-    let done = Done {
-        path: format!("/shard/add-member/{shard}"),
-        body: format!(r#"{{"socket-address":"{address}"}}"#),
-        text: format!("{address} keeps {shard}"),
-    };
-    change(&args.node, variables, &done, args.json)
+    let success = (!args.json).then(|| format!("{address} is a replica of {shard}"));
+    run_change(&args.node, variables, success, async |client, node| {
+        client.add_member(node, shard, *address).await
+    })
 }
 
-/// What is to be done, and what to say then.
-struct Done {
-    path: String,
-    body: String,
-    text: String,
-}
-
-fn change(node: &NodeArgs, variables: &Variables, what: &Done, json: bool) -> ExitCode {
-    let node = match wait_for(node.chosen(variables)) {
+/// Sends a request that changes the shards. On success, prints the `success` message, or the
+/// response body if that is `None`.
+fn run_change(
+    node: &NodeArgs,
+    variables: &Variables,
+    success: Option<String>,
+    request: impl AsyncFnOnce(&AdminClient, &Endpoint) -> Result<String, AdminError>,
+) -> ExitCode {
+    let node = match block_on(node.choose(variables)) {
         Ok(node) => node,
-        Err(reason) => return fail(MISUSED, &reason),
+        Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    match wait_for(put(&node, what)) {
-        Ok(answer) if json => print(&format!("{answer}\n")),
-        Ok(_) => print(&format!("{}\n", what.text)),
+    match block_on(send_with_progress(&node, request)) {
+        Ok(body) => print(&format!("{}\n", success.unwrap_or(body))),
         Err(reason) => return fail(FAILED, &reason),
     }
     ExitCode::SUCCESS
 }
 
-/// Waits for as long as it takes, and tells how far it is.
-async fn put(node: &Node, what: &Done) -> Result<String, String> {
-    // Else nobody would know whether it takes long or is not there.
-    let standing: Standing = read(node, "/shard/status").await?;
-    if let Some(shard) = standing.shard_down() {
+/// Sends the request and reports progress until the response arrives, however long that takes.
+async fn send_with_progress(
+    node: &Endpoint,
+    request: impl AsyncFnOnce(&AdminClient, &Endpoint) -> Result<String, AdminError>,
+) -> Result<String, String> {
+    let client = AdminClient::new();
+    // This request has a time limit, so it distinguishes a dead node from a slow reshard.
+    let status = client.status(node).await.map_err(with_hint)?;
+    if let Some(shard) = shard_with_all_owners_down(&status) {
         return Err(format!(
-            "no replica of {shard} is up, so its keys cannot be copied; start one, or go on without its keys by causet forget for each"
+            "no replica of {shard} is up, so its keys cannot be copied; start one, or run causet \
+             forget for each of them to continue without those keys"
         ));
     }
-    let to = node.to_string();
-    let asked = probe::ask(&to, ("PUT", &what.path), &what.body);
-    let answer = tokio::select! {
+    let result = tokio::select! {
         biased;
-        answer = asked => answer,
-        never = tell_progress(node) => match never {},
+        result = request(&client, node) => result,
+        never = report_progress(&client, node) => match never {},
     };
-    let lost = |error| {
-        format!("{node} has broken off: {error}; it may go on, as causet shards shows, or {ADVICE}")
-    };
-    let answer = answer.map_err(lost)?;
-    if answer.status == 200 {
-        return Ok(answer.body);
-    }
-    let reason = shown(&answer);
-    Err(match next(&reason) {
-        Some(next) => format!("{reason}; {next}"),
-        None => reason,
+    result.map_err(|error| match error {
+        AdminError::NoResponse { cause, .. } => format!(
+            "lost the connection to {node}: {cause}; the change may still complete, so check \
+             causet shards; {NODE_HINT}"
+        ),
+        AdminError::Unexpected { response, .. } => with_advice(response.summary()),
     })
 }
 
-/// What to do about a refusal.
-fn next(reason: &str) -> Option<&'static str> {
-    const NEXT: [(&str, &str); 5] = [
-        (
-            "Not enough nodes",
-            "each shard needs two in the view, which causet view shows",
-        ),
-        (
-            "View has no such replica",
-            "causet view shows who is there, causet view add ADDRESS adds one",
-        ),
-        (
-            "No such shard",
-            "causet shards shows which there are, causet reshard changes that",
-        ),
-        (
-            "Node is in another shard",
-            "causet reshard with the present number of shards shares the replicas out evenly",
-        ),
-        (
-            "Another reshard",
-            "causet shards shows how many there are now",
-        ),
-    ];
-    let found = NEXT.iter().find(|(part, _)| reason.contains(part));
-    found.map(|(_, next)| *next)
+fn shard_with_all_owners_down(status: &ClusterStatus) -> Option<&str> {
+    let shards_with_owner = |up| {
+        let members = status.members.iter().filter(move |member| member.up == up);
+        members.filter_map(|member| member.shard_id.as_deref())
+    };
+    shards_with_owner(false).find(|shard| shards_with_owner(true).all(|served| served != *shard))
 }
 
-/// Says on standard error who is not ready yet, whenever that changes.
-async fn tell_progress(node: &Node) -> std::convert::Infallible {
-    let mut told = String::new();
+fn with_advice(reason: String) -> String {
+    match ADVICE.iter().find(|(part, _)| reason.contains(part)) {
+        Some((_, advice)) => format!("{reason}; {advice}"),
+        None => reason,
+    }
+}
+
+/// Prints a line to standard error whenever the set of replicas that are copying keys changes.
+async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
+    let mut last_line = String::new();
     loop {
-        sleep(LOOKED_EVERY).await;
-        let answer = ask(node, ("GET", "/shard/status"), "", ANSWER_WITHIN).await;
-        let Some(standing) = answer.ok().and_then(|it| parsed::<Standing>(&it)) else {
+        sleep(PROGRESS_POLL_INTERVAL).await;
+        let Ok(status) = client.status(node).await else {
             continue;
         };
-        let text = standing.progress();
-        if text != told {
-            let _ = writeln!(io::stderr(), "{text}");
-            told = text;
+        let line = copy_progress(&status);
+        if line != last_line {
+            eprint_line(&line);
+            last_line = line;
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Flags of all settings, made from the one table that lists them.
+//! Generates the flags of `causet replica` from the table of settings.
 //!
-//! Clap collects texts only, as the operating system hands them over: what they mean, and what to say
-//! where they mean nothing, is decided in `config`, where it is tested without a process.
+//! Clap only collects the raw strings. The `config` module parses and validates them, so that this
+//! can be tested without starting a process.
 
 use std::ffi::OsStr;
 
@@ -11,11 +11,11 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use super::variables::Variables;
 use crate::config::{RawSetting, SETTINGS, Setting, SettingKind, SettingSource};
 
-/// Takes any text for the flag of this name.
+/// A clap value parser that accepts any string, and labels it with the name of its flag.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Text(pub(crate) &'static str);
+pub(crate) struct RawParser(pub(crate) &'static str);
 
-impl TypedValueParser for Text {
+impl TypedValueParser for RawParser {
     type Value = RawSetting;
 
     fn parse_ref(
@@ -24,22 +24,22 @@ impl TypedValueParser for Text {
         _: Option<&Arg>,
         text: &OsStr,
     ) -> Result<RawSetting, clap::Error> {
-        let from = SettingSource::Flag(self.0);
-        Ok(RawSetting::new(self.0, from, &text.to_string_lossy()))
+        let source = SettingSource::Flag(self.0);
+        Ok(RawSetting::new(self.0, source, &text.to_string_lossy()))
     }
 }
 
-/// The flags that were given for the settings of a replica.
+/// The replica settings that were given as flags.
 #[derive(Debug)]
 pub(crate) struct SettingsArgs(Vec<RawSetting>);
 
 impl SettingsArgs {
-    /// These flags, and the variables of those that were not given.
-    pub(crate) fn or(&self, variables: &Variables) -> Vec<RawSetting> {
-        let is_new = |text: &RawSetting| self.0.iter().all(|flag| flag.flag != text.flag);
-        let mut given = self.0.clone();
-        given.extend(variables.settings().filter(is_new));
-        given
+    /// Returns these flags, followed by the variables of all settings that have no flag.
+    pub(crate) fn with_variables(&self, variables: &Variables) -> Vec<RawSetting> {
+        let is_not_a_flag = |text: &RawSetting| self.0.iter().all(|flag| flag.flag != text.flag);
+        let mut raw = self.0.clone();
+        raw.extend(variables.settings().filter(is_not_a_flag));
+        raw
     }
 }
 
@@ -55,10 +55,10 @@ impl Args for SettingsArgs {
 
 impl FromArgMatches for SettingsArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = SETTINGS
+        let raw = SETTINGS
             .iter()
             .filter_map(|setting| matches.get_one(setting.flag));
-        Ok(Self(given.cloned().collect()))
+        Ok(Self(raw.cloned().collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -71,9 +71,9 @@ fn argument(setting: &'static Setting) -> Arg {
     Arg::new(setting.flag)
         .long(setting.flag)
         .value_name(value_name(&setting.kind))
-        // A value may begin with a dash: `-5` is then refused by name and not taken for a flag.
+        // This makes `-5` an invalid value of this setting, instead of an unknown flag.
         .allow_hyphen_values(true)
-        .value_parser(Text(setting.flag))
+        .value_parser(RawParser(setting.flag))
         .help(help(setting))
 }
 
@@ -86,8 +86,8 @@ fn help(setting: &Setting) -> String {
         .share_of_memory()
         .map(|share| format!("\n[default {share}]"));
     let share = share.unwrap_or_default();
-    let (about, variable, default) = (setting.help, setting.variable, setting.default_text());
-    format!("{about}\n[env: {variable}] [default: {default}{unit}]{share}")
+    let (help, variable, default) = (setting.help, setting.variable, setting.default_text());
+    format!("{help}\n[env: {variable}] [default: {default}{unit}]{share}")
 }
 
 fn value_name(kind: &SettingKind) -> &'static str {

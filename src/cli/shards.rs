@@ -1,91 +1,68 @@
-//! `causet shards`: which there are, who keeps them, and how many keys they have.
+//! `causet shards`: lists the shards, with their replicas and key counts.
 
 use std::process::ExitCode;
 
-use serde::Deserialize;
 use serde_json::json;
 
-use super::ask::{ANSWER_WITHIN, ask, parsed, read};
-use super::node::NodeArgs;
+use super::node_args::{NodeArgs, with_hint};
 use super::output::{Colours, Table, Tone, print};
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::{AdminClient, AdminError, Endpoint};
 use crate::core::id::Address;
-use crate::verify::Node;
 
-/// Print the shards, who keeps each, and how many keys it has
+/// Print the shards, with their replicas and key counts
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER)]
+#[command(after_long_help = AFTER_HELP)]
 pub(super) struct ShardsArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Print it as JSON
+    /// Print JSON instead of a table
     #[arg(long)]
     json: bool,
 }
 
-const AFTER: &str = "\
-Only members that are up are shown. A cluster without shards has one, s0, which everybody keeps.
+const AFTER_HELP: &str = "\
+Only replicas that are up are listed. An unsharded cluster has one shard, s0, on all replicas.
 
-Exit codes: 0 it is printed, 1 nobody answers, or the keys of some shard are not known, 2 bad arguments.";
+Exit codes: 0 success, 1 no node responds or a key count is unknown, 2 bad arguments.";
 
-/// One shard; `keys` is not known if no member answers.
+/// One row of the output.
 struct Shard {
     id: String,
+    /// The number of keys, or `None` if no replica of the shard responded.
     keys: Option<u64>,
     members: Vec<Address>,
 }
 
-/// 0 once all is printed.
 pub(super) fn run(args: &ShardsArgs, variables: &Variables) -> ExitCode {
-    let node = match wait_for(args.node.chosen(variables)) {
+    let node = match block_on(args.node.choose(variables)) {
         Ok(node) => node,
-        Err(reason) => return fail(MISUSED, &reason),
+        Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    let shards = match wait_for(read_all(&node)) {
+    let shards = match block_on(read_all(&node)) {
         Ok(shards) => shards,
-        Err(reason) => return fail(FAILED, &reason),
+        Err(error) => return fail(FAILED, &with_hint(error)),
     };
     print(&if args.json {
         as_json(&shards)
     } else {
-        as_table(&shards).text(Colours::of_stdout(variables))
+        as_table(&shards).text(Colours::for_stdout(variables))
     });
-    let silent = shards.iter().find(|shard| shard.keys.is_none());
-    silent.map_or(ExitCode::SUCCESS, |Shard { id, .. }| {
-        let reason = format!("no member of {id} answers; see causet status");
+    let uncounted = shards.iter().find(|shard| shard.keys.is_none());
+    uncounted.map_or(ExitCode::SUCCESS, |Shard { id, .. }| {
+        let reason = format!("no replica of {id} responds; see causet status");
         fail(FAILED, &reason)
     })
 }
 
-async fn read_all(node: &Node) -> Result<Vec<Shard>, String> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    struct Ids {
-        shard_ids: Vec<String>,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    struct Members {
-        shard_members: Vec<Address>,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "kebab-case")]
-    struct Count {
-        shard_key_count: u64,
-    }
-    let Ids { shard_ids } = read(node, "/shard/ids").await?;
+async fn read_all(node: &Endpoint) -> Result<Vec<Shard>, AdminError> {
+    let client = AdminClient::new();
     let mut shards = Vec::new();
-    for id in shard_ids {
-        let Members { shard_members } = read(node, &format!("/shard/members/{id}")).await?;
-        let path = format!("/shard/key-count/{id}");
-        let counted = ask(node, ("GET", &path), "", ANSWER_WITHIN).await;
-        let counted = counted.ok().and_then(|answer| parsed(&answer));
-        shards.push(Shard {
-            id,
-            keys: counted.map(|Count { shard_key_count }| shard_key_count),
-            members: shard_members,
-        });
+    for id in client.shard_ids(node).await? {
+        let members = client.shard_members(node, &id).await?;
+        let keys = client.key_count(node, &id).await.ok();
+        shards.push(Shard { id, keys, members });
     }
     Ok(shards)
 }
@@ -105,7 +82,7 @@ fn as_table(shards: &[Shard]) -> Table {
         let members: Vec<_> = members.iter().map(ToString::to_string).collect();
         let (keys, tone) = match keys {
             Some(keys) => (keys.to_string(), Tone::Plain),
-            None => ("not known".to_owned(), Tone::Bad),
+            None => ("unknown".to_owned(), Tone::Bad),
         };
         table.row(vec![
             (id.clone(), Tone::Plain),

@@ -1,19 +1,19 @@
-//! Being asked to stop: SIGINT and SIGTERM.
+//! Handles the stop signals, SIGINT and SIGTERM.
 //!
-//! The process may be number 1 of a container, for which the kernel has no default handlers.
+//! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
 
 use std::io;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Both ways to end a command from outside, other than by force.
+/// Receives SIGINT and SIGTERM.
 pub(super) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    /// From here on the signals do not end the process by themselves.
+    /// Installs the handlers. From then on, these signals no longer terminate the process.
     pub(super) fn listen() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -21,7 +21,7 @@ impl Signals {
         })
     }
 
-    /// The name of the next one.
+    /// Waits for the next signal and returns its name.
     pub(super) async fn next(&mut self) -> &'static str {
         tokio::select! {
             biased;

@@ -1,15 +1,19 @@
-//! `causet status`: one screen about a whole cluster, and by the exit code whether it is well.
+//! `causet status`: a one-screen summary of a cluster. The exit code tells whether it is well.
 //!
-//! One replica says who belongs to the cluster. Each of them is then asked itself, at the address by which its peers reach it. Where that is of no
-//! use here, as with containers behind published ports, the first one's word has to do.
+//! The selected node lists the members. The command then queries each member directly, at the
+//! address that its peers use. If those addresses are not reachable from this machine, as with
+//! containers behind published ports, it relies on the selected node's report.
+//!
+//! [`poll`] collects the responses, [`snapshot`] combines them, [`diagnosis`] finds the problems,
+//! and [`render`] formats the result.
 
-mod found;
-mod look;
-mod metrics;
-mod reach;
+mod diagnosis;
+mod poll;
 mod refusals;
-mod show;
-mod verdict;
+mod render;
+mod snapshot;
+#[cfg(test)]
+mod tests;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -17,62 +21,76 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use self::look::look;
-use super::node::NodeArgs;
+use self::diagnosis::Diagnosis;
+use self::snapshot::ClusterSnapshot;
+use super::node_args::{NodeArgs, with_hint};
 use super::output::{Colours, print, try_print};
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
 
-/// Between two looks.
-const WATCHED_EVERY: Duration = Duration::from_secs(2);
-/// Cursor home, and all below it cleared.
-const ANEW: &str = "\x1b[H\x1b[J";
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// The ANSI sequence that moves the cursor to the top left and clears the screen.
+const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 
-/// Say how a cluster is: who is up, who lags behind, who is waited for
+/// Show the health of a cluster: which replicas are up, down or behind
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER)]
+#[command(after_long_help = AFTER_HELP)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Look again every 2 s, until Ctrl-C
+    /// Refresh every 2 s, until Ctrl-C
     #[arg(long)]
     watch: bool,
-    /// Print it as JSON, in one line
+    /// Print JSON, on one line
     #[arg(long)]
     json: bool,
 }
 
-const AFTER: &str = "\
-The first line says whether all is well, and if not, what to do next. A line that starts with \"warning:\" does not change that. DELETES are those that are kept for replicas that may lack them; STORE is what keys and values take, MEMORY all that the process does.
+const AFTER_HELP: &str = "\
+The first line says whether the cluster is well, and if not, what to do next. A line that starts \
+with \"warning:\" does not change that result. DELETES counts the tombstones that are kept for \
+replicas that may have missed a delete. STORE is the size of the keys and values, and MEMORY is \
+the resident memory of the process.
 
-Exit codes: 0 all is well, 1 it is not, or nobody answers, 2 bad arguments.";
+Exit codes: 0 well, 1 not well or no node responds, 2 bad arguments.";
 
-/// 0 if all is well.
 pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
-    let colours = Colours::of_stdout(variables);
-    wait_for(async {
+    let colours = Colours::for_stdout(variables);
+    block_on(async {
         loop {
-            let node = match args.node.chosen(variables).await {
+            let node = match args.node.choose(variables).await {
                 Ok(node) => node,
-                Err(reason) => return fail(MISUSED, &reason),
+                Err(reason) => return fail(USAGE_ERROR, &reason),
             };
-            let found = look(&node).await;
-            let text = match &found {
-                Ok(found) if args.json => format!("{}\n", show::as_json(found)),
-                Ok(found) => show::as_text(found, colours),
-                Err(reason) if args.watch => format!("not well: {reason}\n"),
-                Err(reason) => return fail(FAILED, reason),
+            let (text, is_well) = match poll::poll(&node).await {
+                Ok(responses) => report(&responses.into(), args.json, colours),
+                Err(error) if args.watch => (format!("not well: {}\n", with_hint(error)), false),
+                Err(error) => return fail(FAILED, &with_hint(error)),
             };
             if !args.watch {
                 print(&text);
-                let well = found.is_ok_and(|found| found.problems.is_empty());
-                return ExitCode::from(if well { 0 } else { FAILED });
+                return ExitCode::from(if is_well { 0 } else { FAILED });
             }
-            let begin = if io::stdout().is_terminal() { ANEW } else { "" };
-            if try_print(&format!("{begin}{text}")).is_err() {
+            let clear = if io::stdout().is_terminal() {
+                CLEAR_SCREEN
+            } else {
+                ""
+            };
+            if try_print(&format!("{clear}{text}")).is_err() {
                 return ExitCode::from(FAILED);
             }
-            sleep(WATCHED_EVERY).await;
+            sleep(WATCH_INTERVAL).await;
         }
     })
+}
+
+/// Returns the text to print, and whether the cluster is well.
+fn report(cluster: &ClusterSnapshot, json: bool, colours: Colours) -> (String, bool) {
+    let diagnosis = Diagnosis::of(cluster);
+    let text = if json {
+        format!("{}\n", render::as_json(cluster, &diagnosis))
+    } else {
+        render::as_text(cluster, &diagnosis, colours)
+    };
+    (text, diagnosis.is_well())
 }

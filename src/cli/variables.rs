@@ -1,16 +1,17 @@
-//! Environment variables, of this process or of another one. No other place reads them.
+//! Environment variables, of this process or of another one. No other module reads the environment.
 
 use std::collections::HashMap;
 
 use crate::config::{RawSetting, SETTINGS, SettingSource, trim_value};
 
-/// By name.
+/// A copy of a process's environment variables.
 #[derive(Debug)]
 pub(super) struct Variables(HashMap<String, String>);
 
 impl Variables {
-    /// Those of this process. Bytes that are no UTF-8 become U+FFFD, which no setting takes, so they are refused by name too.
-    pub(super) fn own() -> Self {
+    /// Reads this process's environment. Invalid UTF-8 becomes U+FFFD, so that a setting with such
+    /// a value is rejected with the usual message that names it.
+    pub(super) fn from_process() -> Self {
         let text = |bytes: std::ffi::OsString| bytes.to_string_lossy().into_owned();
         let variables = std::env::vars_os();
         Self(
@@ -20,7 +21,7 @@ impl Variables {
         )
     }
 
-    /// From `NAME=value` texts, each ended by a zero byte: so the kernel keeps those of a process.
+    /// Parses NUL-terminated `NAME=value` entries, the format of `/proc/PID/environ`.
     pub(super) fn from_block(block: &[u8]) -> Self {
         let block = String::from_utf8_lossy(block);
         let pairs = block.split('\0').filter_map(|text| text.split_once('='));
@@ -31,32 +32,33 @@ impl Variables {
         )
     }
 
-    /// What `name` says. An empty variable counts as not set: Compose passes those so that are not.
+    /// Returns the value of `name`, without surrounding blanks and quotes. An empty value counts as
+    /// unset, because Docker Compose passes unset variables as empty ones.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         let text = trim_value(self.0.get(name)?);
         (!text.is_empty()).then_some(text)
     }
 
-    /// What `name` says for the flag that means the same.
-    fn given(&self, flag: &'static str, name: &'static str) -> Option<RawSetting> {
+    /// Returns the value of the variable `name` as a value of the setting `flag`.
+    fn setting_from(&self, flag: &'static str, name: &'static str) -> Option<RawSetting> {
         let text = self.text(name)?;
         Some(RawSetting::new(flag, SettingSource::Variable(name), text))
     }
 
-    /// What a flag gave, else what `name` says for it.
+    /// Returns the value from the command line if there is one, else that of the variable `name`.
     pub(super) fn flag_or(
         &self,
-        given: Option<&RawSetting>,
+        from_flag: Option<&RawSetting>,
         flag: &'static str,
         name: &'static str,
     ) -> Option<RawSetting> {
-        given.cloned().or_else(|| self.given(flag, name))
+        from_flag.cloned().or_else(|| self.setting_from(flag, name))
     }
 
-    /// All that they say of a replica's settings.
+    /// Returns all replica settings that these variables set.
     pub(super) fn settings(&self) -> impl Iterator<Item = RawSetting> {
         let settings = SETTINGS.iter();
-        settings.filter_map(|setting| self.given(setting.flag, setting.variable))
+        settings.filter_map(|setting| self.setting_from(setting.flag, setting.variable))
     }
 }
 
@@ -65,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_variable_that_is_empty_but_for_blanks_and_quotes_is_not_set() {
+    fn a_variable_with_only_blanks_and_quotes_counts_as_unset() {
         let variables = Variables::from_block(b"VIEW=\0A=\"\"\0B= \r\0C='x=y'\0");
         for name in ["VIEW", "A", "B", "D"] {
             assert_eq!(variables.text(name), None, "{name}");

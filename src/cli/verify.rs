@@ -1,81 +1,86 @@
-//! `causet verify`: drives a running cluster, and says by the exit code whether it is causally consistent.
+//! `causet verify`: tests a running cluster for causal consistency, and prints the report.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
+use super::node_args::{NODE_VARIABLE, parse_node_variable};
+use super::output::{eprint_line, print};
 use super::signals::Signals;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, node, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::Endpoint;
 use crate::checker::{History, text};
-use crate::verify::{NobodyAnswers, Node, OPERATIONS_MAX, Plan, Verdict, verify};
+use crate::verify::{NoNodeResponds, OPERATIONS_MAX, Verdict, VerifyPlan, verify};
 
-/// Put a running cluster to the test: is it causally consistent?
+/// Test a running cluster for causal consistency.
 ///
-/// Clients read, write and delete at random nodes, hand their causal-metadata to one another, merge two, forget it,
-/// repeat an old one. What they see is written down and checked: causal convergence with the four session
-/// guarantees, that nothing comes back or out of thin air, and at the end that all nodes hold the same and that no
-/// write is lost. Break the cluster meanwhile (kill, pause, cut): a refusal (503) is never a violation, a wrong answer is.
+/// Clients read, write and delete at random nodes. They pass their causal-metadata to each other,
+/// merge it, drop it and replay old copies. Their history is recorded and checked for causal
+/// convergence, the four session guarantees, resurrected values and thin-air reads. At the end, all
+/// nodes must hold the same values and no write may be lost. You can kill, pause or partition
+/// replicas during the run: a refusal (503) is never a violation, but a wrong response is.
 ///
-/// A write without an answer may have happened or not. A replica that is killed takes along what it had acknowledged and not
-/// yet handed on; that is reported as lost writes, apart from all else, and fails unless --allow-lost.
+/// A write that gets no response may or may not have taken effect. A killed replica can lose writes
+/// that it acknowledged but had not replicated yet. These are reported separately as lost writes,
+/// and fail the run unless --allow-lost is given.
 ///
-/// Ctrl-C (or SIGTERM) ends the clients' work early; what they have seen until then is judged all the same.
+/// Ctrl-C (or SIGTERM) stops the clients early. The history up to that point is still checked.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER)]
+#[command(after_long_help = AFTER_HELP)]
 pub(super) struct VerifyArgs {
     #[arg(
         long,
         value_name = "http://HOST:PORT,…",
         value_delimiter = ',',
-        help = "Where the replicas take requests [env: CAUSET_NODE]"
+        help = "The replicas to send requests to [env: CAUSET_NODE]"
     )]
-    nodes: Vec<Node>,
-    /// How long the clients work; reading the final states and checking come on top
+    nodes: Vec<Endpoint>,
+    /// How long the clients run, not counting the final reads and the check
     #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// Clients, each with one request at a time
+    /// Number of clients; each sends one request at a time
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     clients: u16,
-    /// Requests a second at most, of all clients; times the seconds at most 500000
+    /// Maximum requests per second, over all clients; rate times seconds must not exceed 500000
     #[arg(long, default_value_t = 1_000, value_name = "REQUESTS", value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: u64,
-    /// Keys of each history, the first of which takes a quarter of the requests
+    /// Number of keys in each history; the first key gets a quarter of the requests
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     keys: u16,
-    /// Decides what the clients choose to do [default: by chance]
+    /// Seed for the clients' random choices [default: random]
     #[arg(long)]
     seed: Option<u64>,
-    /// How long to wait at the end until all nodes answer and agree
+    /// How long to wait at the end for all nodes to respond and agree
     #[arg(long, default_value_t = 15, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(0..=3_600))]
     settle: u64,
-    /// Do not fail where acknowledged writes are gone at the end
+    /// Do not fail if acknowledged writes are missing at the end
     #[arg(long)]
     allow_lost: bool,
-    /// Write what was seen to this file, for other checkers (Plume, AWDIT); a second history to FILE.2, and so on
+    /// Write the history to this file for other checkers (Plume, AWDIT); further histories go to
+    /// FILE.2 and so on
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 }
 
-const AFTER: &str = "\
-Example, with a cluster on this machine in another terminal (causet cluster --base-port 8082):
+const AFTER_HELP: &str = "\
+Example, with `causet cluster --base-port 8082` running in another terminal:
 
   causet verify --nodes http://127.0.0.1:8082,http://127.0.0.1:8083,http://127.0.0.1:8084 --seconds 10
 
-The keys begin with a name of the run's own (verify-…) and are deleted at the end, so a cluster in use can be tested.
-A run of more than 20,000 requests is cut into several histories with keys and lineages of their own, which go on
-side by side for the whole time; each is checked by itself.
+All keys start with a prefix that is unique to the run (verify-…) and are deleted at the end, so \
+you can test a cluster that is in use. A run of more than 20,000 requests is split into several \
+concurrent histories with separate keys and sessions. Each history is checked on its own.
 
-Exit codes: 0 all held, 1 something did not, or nothing could be shown, 2 bad arguments.";
+Exit codes: 0 all checks passed, 1 a check failed or the run was inconclusive, 2 bad arguments.";
 
 impl VerifyArgs {
-    fn plan(&self, variables: &Variables) -> Result<Plan, String> {
-        let plan = Plan {
+    fn plan(&self, variables: &Variables) -> Result<VerifyPlan, String> {
+        let plan = VerifyPlan {
             nodes: self.nodes(variables)?,
-            span: Duration::from_secs(self.seconds),
+            duration: Duration::from_secs(self.seconds),
             clients: self.clients.into(),
             keys: self.keys.into(),
             rate: self.rate,
@@ -91,11 +96,11 @@ impl VerifyArgs {
         Ok(plan)
     }
 
-    fn nodes(&self, variables: &Variables) -> Result<Vec<Node>, String> {
+    fn nodes(&self, variables: &Variables) -> Result<Vec<Endpoint>, String> {
         if !self.nodes.is_empty() {
             return Ok(self.nodes.clone());
         }
-        let named = variables.text(node::VARIABLE).map(node::parse_all);
+        let named = variables.text(NODE_VARIABLE).map(parse_node_variable);
         named.unwrap_or_else(|| {
             let problem = "the following required arguments were not provided: --nodes <http://HOST:PORT,…> (or set CAUSET_NODE)";
             Err(problem.to_owned())
@@ -103,22 +108,21 @@ impl VerifyArgs {
     }
 }
 
-/// 0 when all held, 1 when not or when nothing could be shown, 2 for bad arguments.
 pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
     let plan = match args.plan(variables) {
         Ok(plan) => plan,
-        Err(reason) => return fail(MISUSED, &reason),
+        Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    // Better known now than after the run.
+    // An unwritable file is reported now, so that the run is not wasted.
     if let Some(file) = &args.history
         && let Err(error) = std::fs::write(file, "")
     {
         return fail(
-            MISUSED,
+            USAGE_ERROR,
             &format_args!("--history: cannot write {}: {error}", file.display()),
         );
     }
-    let verdict = match wait_for(verify_until_stopped(&plan)) {
+    let verdict = match block_on(verify_until_stopped(&plan)) {
         Ok(verdict) => verdict,
         Err(error) => return fail(FAILED, &error),
     };
@@ -130,46 +134,46 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
     }
     if verdict.holds(args.allow_lost) {
         ExitCode::SUCCESS
-    } else if verdict.says_something() {
-        fail(FAILED, &"not all held")
+    } else if verdict.is_conclusive() {
+        fail(FAILED, &"verification failed")
     } else {
         fail(
             FAILED,
-            &"nothing is shown: no write was acknowledged and then read",
+            &"inconclusive: no write was acknowledged and then read",
         )
     }
 }
 
-/// Why there is no verdict.
+/// The reason why a run ended without a verdict.
 #[derive(Debug, thiserror::Error)]
-enum NoVerdict {
+enum VerifyError {
     #[error(transparent)]
-    NobodyAnswers(#[from] NobodyAnswers),
+    NoNodeResponds(#[from] NoNodeResponds),
     #[error("cannot handle signals: {0}")]
     Signals(std::io::Error),
-    #[error("stopped at once by a second signal")]
+    #[error("aborted by a second signal")]
     StoppedTwice,
 }
 
-/// The first signal ends the clients' work, the second everything.
-async fn verify_until_stopped(plan: &Plan) -> Result<Verdict, NoVerdict> {
-    let mut signals = Signals::listen().map_err(NoVerdict::Signals)?;
+/// Runs the plan. The first signal stops the clients, and the second aborts the run.
+async fn verify_until_stopped(plan: &VerifyPlan) -> Result<Verdict, VerifyError> {
+    let mut signals = Signals::listen().map_err(VerifyError::Signals)?;
     let (stop, stopped) = oneshot::channel::<()>();
     let stopped = async {
-        // The sender lives until it is used: only its message ends the wait.
+        // The sender outlives this future, so only its message ends the wait.
         let _ = stopped.await;
     };
-    let mut verdict = std::pin::pin!(verify(plan, stopped, &say));
+    let mut verdict = std::pin::pin!(verify(plan, stopped, &eprint_line));
     tokio::select! {
         biased;
         verdict = &mut verdict => return Ok(verdict?),
-        _ = signals.next() => say("stopping the clients"),
+        _ = signals.next() => eprint_line("stopping the clients"),
     }
     let _ = stop.send(());
     tokio::select! {
         biased;
         verdict = &mut verdict => Ok(verdict?),
-        _ = signals.next() => Err(NoVerdict::StoppedTwice),
+        _ = signals.next() => Err(VerifyError::StoppedTwice),
     }
 }
 
@@ -186,15 +190,4 @@ fn write_histories(file: &Path, histories: &[History]) -> Result<(), String> {
         std::fs::write(&name, text).map_err(|error| failed(&error))?;
     }
     Ok(())
-}
-
-/// Progress, which is no part of the result.
-fn say(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{line}");
-}
-
-/// A reader that went away learns the result from the exit code.
-fn print(text: &str) {
-    let mut out = std::io::stdout().lock();
-    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

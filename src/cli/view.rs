@@ -1,114 +1,110 @@
-//! `causet view`: who is in the view, and how to change that.
+//! `causet view`: prints the view, or adds or removes a replica.
 
 use std::process::ExitCode;
 
-use serde::Deserialize;
-
-use super::ask::{self, ask_or_advise, shown};
-use super::node::NodeArgs;
+use super::node_args::{NodeArgs, with_hint};
 use super::output::print;
 use super::variables::Variables;
-use super::{FAILED, MISUSED, fail, wait_for};
+use super::{FAILED, USAGE_ERROR, block_on, fail};
+use crate::admin_client::{AdminClient, AdminError, Endpoint, ViewOutcome};
 use crate::core::id::Address;
-use crate::verify::Node;
 
-/// Print the replicas that are believed up, or add or remove one
+/// Print the replicas that are considered up, or add or remove one
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = AFTER)]
+#[command(after_long_help = AFTER_HELP)]
 pub(super) struct ViewArgs {
     #[command(subcommand)]
     change: Option<Change>,
     #[command(flatten)]
     node: NodeArgs,
-    /// Print what the replica answers
+    /// Print the replica's JSON response
     #[arg(long, global = true)]
     json: bool,
 }
 
-#[derive(Debug, clap::Subcommand)]
+#[derive(Debug, Clone, Copy, clap::Subcommand)]
 enum Change {
-    /// Take a replica into all views
+    /// Add a replica to all views
     Add {
-        /// By which the others reach it
+        /// The address at which the other replicas reach it
         #[arg(value_name = "HOST:PORT")]
         address: Address,
     },
-    /// Take a replica out of all views, though it runs; the others go on waiting for it (see causet forget)
+    /// Remove a replica from all views, even if it is running; the others still wait for it (see
+    /// causet forget)
     Remove {
-        /// As the view names it
+        /// The replica's address, as causet view prints it
         #[arg(value_name = "HOST:PORT")]
         address: Address,
     },
 }
 
-const AFTER: &str = "\
+const AFTER_HELP: &str = "\
 Examples:
 
   causet view
   causet view add 10.10.0.5:8090 --node http://127.0.0.1:8082
 
-A replica that starts is in all views by itself, and one that is down leaves them: add one only to take it back after a removal, or where it was told of no other.
+Replicas enter all views when they start and leave them when they go down. Add a replica only to \
+undo a removal, or if it was started without the address of any other replica.
 
-Exit codes: 0 done, 1 not, 2 bad arguments.";
+Exit codes: 0 success, 1 failure, 2 bad arguments.";
 
-/// 0 once it is printed or done.
 pub(super) fn run(args: &ViewArgs, variables: &Variables) -> ExitCode {
-    let node = match wait_for(args.node.chosen(variables)) {
+    let node = match block_on(args.node.choose(variables)) {
         Ok(node) => node,
-        Err(reason) => return fail(MISUSED, &reason),
+        Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    let asked = async {
-        match args.change {
-            None => read(&node, args.json).await,
-            Some(Change::Add { address }) => change(&node, "PUT", address, args.json).await,
-            Some(Change::Remove { address }) => change(&node, "DELETE", address, args.json).await,
-        }
+    let output = match args.change {
+        None => block_on(read(&node, args.json)),
+        Some(change) => block_on(apply(&node, change, args.json)),
     };
-    match wait_for(asked) {
+    match output {
         Ok(text) => {
-            print(&text);
+            print(&format!("{text}\n"));
             ExitCode::SUCCESS
         }
         Err(reason) => fail(FAILED, &reason),
     }
 }
 
-async fn read(node: &Node, json: bool) -> Result<String, String> {
-    #[derive(Deserialize)]
-    struct View {
-        view: Vec<Address>,
-    }
-    let View { view } = ask::read(node, "/view").await?;
+/// Returns the view as the text to print.
+async fn read(node: &Endpoint, json: bool) -> Result<String, String> {
+    let view = AdminClient::new().view(node).await.map_err(with_hint)?;
     let view: Vec<_> = view.iter().map(ToString::to_string).collect();
     if json {
-        return Ok(format!("{}\n", serde_json::json!({"view": view})));
+        return Ok(serde_json::json!({"view": view}).to_string());
     }
-    Ok(format!("{}\n", view.join("\n")))
+    Ok(view.join("\n"))
 }
 
-async fn change(node: &Node, method: &str, address: Address, json: bool) -> Result<String, String> {
-    #[derive(Deserialize)]
-    struct Done {
-        result: String,
-    }
-    let body = format!(r#"{{"socket-address":"{address}"}}"#);
-    let answer = ask_or_advise(node, (method, "/view"), &body).await?;
-    let done = serde_json::from_str::<Done>(&answer.body);
-    let said = match (done, answer.status) {
-        (Ok(_), 200 | 201) if json => return Ok(format!("{}\n", answer.body)),
-        (Ok(Done { result }), 201) if result == "added" => {
-            "is added; if nobody answers there, it leaves the view again after 10 s"
+/// Changes the view, and returns the text to print.
+async fn apply(node: &Endpoint, change: Change, json: bool) -> Result<String, String> {
+    let client = AdminClient::new();
+    let (address, result) = match change {
+        Change::Add { address } => (address, client.add_to_view(node, address).await),
+        Change::Remove { address } => (address, client.remove_from_view(node, address).await),
+    };
+    let applied = result.map_err(|error| match error {
+        AdminError::Unexpected { response, .. } => {
+            format!("nothing was changed: {}", response.summary())
         }
-        (Ok(Done { result }), 200) if result == "already present" => "was in the view already",
-        (Ok(Done { result }), 200) if result == "deleted" => {
-            "is removed, and still waited for; if it is gone for good, say causet forget"
-        }
-        (_, 404) => {
+        AdminError::NoResponse { .. } => with_hint(error),
+    })?;
+    let effect = match applied.outcome {
+        ViewOutcome::NotInView => {
             return Err(format!(
-                "{address} is not in the view of {node}: causet view shows who is, and causet forget ends the wait for one that is down"
+                "{address} is not in the view of {node}; causet view prints the view, and causet \
+                 forget stops the cluster from waiting for a replica that is down"
             ));
         }
-        _ => return Err(format!("nothing was changed: {}", shown(&answer))),
+        _ if json => return Ok(applied.body),
+        ViewOutcome::Added => "is added; if it does not respond, it leaves the view after 10 s",
+        ViewOutcome::AlreadyPresent => "was already in the view",
+        ViewOutcome::Removed => {
+            "is removed, but the cluster still waits for it; if it is gone for good, run causet \
+             forget"
+        }
     };
-    Ok(format!("{address} {said}\n"))
+    Ok(format!("{address} {effect}"))
 }

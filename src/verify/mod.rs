@@ -1,71 +1,74 @@
-//! Drives a running cluster over HTTP with clients that roam, writes down what they see, and lets
-//! [`checker`] judge it.
+//! Tests a running cluster for causal consistency. Clients send random requests to random nodes,
+//! and [`checker`] then checks the recorded history.
 //!
-//! All that is relied on is the public contract (§2): nothing here knows what is in metadata, who wrote what
-//! was deleted, or how replicas work. So it judges any store that speaks this interface. The order of
-//! events is that of the metadata; clocks are only printed.
+//! This module relies only on the public API (contract §2). It treats metadata as opaque and knows
+//! nothing about how replicas work, so it can test any store with the same API. The causal order
+//! comes from the metadata that requests pass on. Wall-clock times appear only in the report.
 //!
-//! A long run is cut into several histories that go on side by side for all of its time, each with its own keys
-//! and lineages, since checking takes memory and time by the square of a history's length. Keys carry the
-//! name of the run; so each history is complete for its keys, also on a cluster that others use, and a second
-//! run does not meet the first one's values.
+//! Checking takes time and memory quadratic in the length of a history. A long run is therefore
+//! split into several histories, which are recorded concurrently and have separate keys and
+//! sessions. Every key starts with the name of the run, so a history holds all operations on its
+//! keys, even on a cluster that has other users or was verified before.
 //!
-//! Absent on purpose: faults. Kill, pause and cut what you like while it runs; what is refused meanwhile is no
-//! violation.
+//! This module injects no faults. The operator may kill, pause or partition replicas during a run;
+//! a refused request is never a violation.
 
+mod final_checks;
 mod load;
-mod quiet;
-mod record;
+mod recorder;
 mod refusals;
-mod talk;
 mod verdict;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
-pub use load::Tally;
-pub use quiet::Parting;
-pub use talk::{Node, NotANode};
-pub use verdict::Verdict;
+use awc::http::Method;
+use futures::future::join_all;
 
+pub use self::final_checks::FinalReads;
+pub use self::load::RequestCounts;
+use self::recorder::{PlannedRequest, Recorder, RequestResult};
+pub use self::verdict::Verdict;
+use crate::admin_client::{AdminClient, Endpoint, KeyRequest};
 use crate::checker;
 use crate::time::{SystemClock, Uptime, WallClock};
-use record::Record;
-use talk::{Ask, Reply, Talk};
 
-/// Operations of one history: checking as many takes about 150 MB and, in a release build, less than a second.
+/// The maximum number of operations in one history. Checking that many takes about 150 MB and, in a
+/// release build, less than a second.
 pub const HISTORY_OPERATIONS: u64 = 20_000;
 
-/// Operations of a run, as its rate and length bound them. As many take about half a gigabyte.
+/// The maximum product of a run's rate and duration. That many operations take about 500 MB.
 pub const OPERATIONS_MAX: u64 = 500_000;
 
-/// For the first answer of any node at all.
-const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(5);
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+/// A node that does not accept a connection within this time is treated as down.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The run is abandoned if no node has responded within this time.
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const FIRST_RESPONSE_RETRY: Duration = Duration::from_millis(100);
 
-/// What is to be done.
+/// The parameters of a run.
 #[derive(Debug, Clone)]
-pub struct Plan {
-    /// Whom to ask; not empty.
-    pub nodes: Vec<Node>,
-    /// How long clients work.
-    pub span: Duration,
-    /// Clients in each history, at least 1; as many requests are under way at once.
+pub struct VerifyPlan {
+    /// The nodes that receive requests. Must not be empty.
+    pub nodes: Vec<Endpoint>,
+    /// How long the clients send requests.
+    pub duration: Duration,
+    /// The number of clients, at least 1. Each has at most one request in flight.
     pub clients: usize,
-    /// Keys of each history, at least 1; the first one is hot.
+    /// The number of keys in each history, at least 1. The first key gets extra traffic.
     pub keys: usize,
-    /// Requests a second at most, by all clients together; at least 1.
+    /// The maximum number of requests per second, over all clients. At least 1.
     pub rate: u64,
-    /// Decides what clients choose to do, though not what comes of it.
+    /// Seeds the clients' random choices. Runs with the same seed still differ in their timing.
     pub seed: u64,
-    /// How long to wait, once the clients are done, until all nodes answer and agree.
+    /// How long to wait, after the clients have finished, for all nodes to respond and agree.
     pub settle: Duration,
 }
 
-impl Plan {
-    /// Requests of the run at most.
+impl VerifyPlan {
+    /// Returns an upper bound on the number of requests that the clients send.
     pub fn operations_max(&self) -> u64 {
-        self.rate.saturating_mul(self.span.as_secs().max(1)) + self.clients as u64
+        self.rate.saturating_mul(self.duration.as_secs().max(1)) + self.clients as u64
     }
 
     fn histories(&self) -> u64 {
@@ -73,56 +76,58 @@ impl Plan {
     }
 }
 
-/// Not one node gave an answer that a replica gives: nothing was written.
+/// No node responded like a replica, so the run did not start. Nothing was written.
 #[derive(Debug, thiserror::Error)]
-#[error("no node answers: {0}")]
-pub struct NobodyAnswers(String);
+#[error("no node responds: {0}")]
+pub struct NoNodeResponds(String);
 
-/// What all parts of a run share.
+/// The state that all phases of a run share.
 struct Run<'a> {
-    plan: &'a Plan,
-    talk: Talk,
+    plan: &'a VerifyPlan,
+    client: AdminClient,
     uptime: Uptime,
-    records: Vec<RefCell<Record>>,
+    /// One recorder for each history.
+    recorders: Vec<RefCell<Recorder>>,
 }
 
-/// Runs the plan and judges what was seen; `say` is given a line about the progress every few seconds. The clients
-/// work until the plan's span is over or `stop` is, whichever comes first.
+/// Runs the plan and checks the recorded histories. The clients stop after the plan's duration or
+/// when `stop` completes, whichever comes first. `progress` receives a status line every few
+/// seconds.
 ///
-/// Needs a running `actix_rt::System`. Ends after the plan's span and settling time, at most two minutes and ten seconds for
-/// each node beyond, and the time that checking takes.
+/// Needs a running `actix_rt::System`. Beyond the plan's duration and settling time, it takes at
+/// most two minutes, plus ten seconds for each node, plus the time to check the histories.
 ///
 /// # Errors
-/// [`NobodyAnswers`] says what came of asking each.
+/// [`NoNodeResponds`], with the reason for each node.
 pub async fn verify(
-    plan: &Plan,
+    plan: &VerifyPlan,
     stop: impl Future<Output = ()>,
-    say: &dyn Fn(&str),
-) -> Result<Verdict, NobodyAnswers> {
+    progress: &dyn Fn(&str),
+) -> Result<Verdict, NoNodeResponds> {
     let name = format!("verify-{:x}-{:x}", SystemClock.now_ms(), std::process::id());
-    let records = (0..plan.histories())
-        .map(|number| Record::new(&format!("{name}-{number}"), plan.clients, plan.keys));
+    let recorders = (0..plan.histories())
+        .map(|number| Recorder::new(&format!("{name}-{number}"), plan.clients, plan.keys));
     let run = Run {
         plan,
-        talk: Talk::new(),
+        client: AdminClient::pooled(CONNECT_TIMEOUT),
         uptime: Uptime::starting(),
-        records: records.map(RefCell::new).collect(),
+        recorders: recorders.map(RefCell::new).collect(),
     };
-    for silent in find_anybody(&run).await? {
-        say(&format!("going on without {silent}"));
+    for unresponsive in run.wait_for_any_node().await? {
+        progress(&format!("continuing without {unresponsive}"));
     }
-    say(&format!("the clients are at work; keys {name}-…"));
-    let tally = load::run(&run, stop, say).await;
-    say("the clients are done; waiting until all nodes agree");
-    let unread = quiet::read_states(&run).await;
-    let parting = quiet::parting_reads(&run, &unread).await;
-    quiet::remove_keys(&run, &unread).await;
+    progress(&format!("the clients are at work; keys {name}-…"));
+    let requests = load::run(&run, stop, progress).await;
+    progress("the clients have finished; waiting for all nodes to agree");
+    let unread = final_checks::read_states(&run).await;
+    let final_reads = final_checks::read_with_each_session(&run, &unread).await;
+    final_checks::delete_keys(&run, &unread).await;
     let histories: Vec<_> = run
-        .records
+        .recorders
         .into_iter()
-        .map(|r| r.into_inner().history)
+        .map(|recorder| recorder.into_inner().history)
         .collect();
-    say("checking");
+    progress("checking");
     let reports = histories.iter().map(checker::check).collect();
     Ok(Verdict {
         name,
@@ -130,8 +135,8 @@ pub async fn verify(
         nodes: plan.nodes.len(),
         histories,
         reports,
-        tally,
-        parting,
+        requests,
+        final_reads,
         unread: unread
             .iter()
             .map(|node| plan.nodes[*node].clone())
@@ -139,35 +144,52 @@ pub async fn verify(
     })
 }
 
-/// Who does not answer, with reasons, if somebody does.
-async fn find_anybody(run: &Run<'_>) -> Result<Vec<String>, NobodyAnswers> {
-    let key = run.records[0].borrow().key(0);
-    loop {
-        let asked = run
-            .plan
-            .nodes
-            .iter()
-            .map(|node| run.talk.ask(node, Ask::read(&key)));
-        let replies = futures::future::join_all(asked).await;
-        let problems = run.plan.nodes.iter().zip(&replies);
-        let silent: Vec<String> = problems
-            .filter_map(|(node, reply)| Some(format!("{node} ({})", problem(reply)?)))
-            .collect();
-        if silent.len() < run.plan.nodes.len() {
-            return Ok(silent);
+impl Run<'_> {
+    /// Waits until at least one node responds. Returns the other nodes, each with its error.
+    async fn wait_for_any_node(&self) -> Result<Vec<String>, NoNodeResponds> {
+        loop {
+            let probes = self.plan.nodes.iter().map(async |node| {
+                let reason = self.probe(node).await.err()?;
+                Some(format!("{node} ({reason})"))
+            });
+            let failures: Vec<String> = join_all(probes).await.into_iter().flatten().collect();
+            if failures.len() < self.plan.nodes.len() {
+                return Ok(failures);
+            }
+            if u128::from(self.uptime.now()) >= FIRST_RESPONSE_TIMEOUT.as_millis() {
+                return Err(NoNodeResponds(failures.join("; ")));
+            }
+            tokio::time::sleep(FIRST_RESPONSE_RETRY).await;
         }
-        if u128::from(run.uptime.now()) >= FIRST_ANSWER_WITHIN.as_millis() {
-            return Err(NobodyAnswers(silent.join("; ")));
-        }
-        tokio::time::sleep(ASK_AGAIN).await;
     }
-}
 
-/// What is wrong with the answer to a GET; a refusal is what a replica that starts answers.
-fn problem(reply: &Reply) -> Option<String> {
-    match reply {
-        Reply::Answered(answer) if matches!(answer.status, 200 | 404 | 503) => None,
-        Reply::Answered(answer) => Some(format!("GET answered {}", answer.status)),
-        Reply::Unsent(reason) | Reply::Unanswered(reason) => Some(reason.clone()),
+    /// Checks that a node responds to a GET like a replica. A replica that is starting returns 503.
+    async fn probe(&self, node: &Endpoint) -> Result<(), String> {
+        let key = self.recorders[0].borrow().key(0);
+        let request = KeyRequest::new(Method::GET, &key);
+        let response = self.client.send_key_request(node, &request).await;
+        match response.map_err(|error| error.to_string())?.http.status {
+            200 | 404 | 503 => Ok(()),
+            status => Err(format!("GET returned {status}")),
+        }
+    }
+
+    /// Sends a request and records it in a history. `history` and `node` are indexes, and `random`
+    /// is passed on to [`Recorder::finish`].
+    async fn send_and_record(
+        &self,
+        history: usize,
+        planned: PlannedRequest,
+        node: usize,
+        random: usize,
+    ) -> RequestResult {
+        let (recorder, node) = (&self.recorders[history], &self.plan.nodes[node]);
+        let pending = recorder
+            .borrow_mut()
+            .start(planned, &node.to_string(), self.uptime.now());
+        let response = self.client.send_key_request(node, &pending.request()).await;
+        recorder
+            .borrow_mut()
+            .finish(&pending, response, self.uptime.now(), random)
     }
 }

@@ -1,29 +1,31 @@
-//! For how long clients were refused.
+//! Measures the longest period during which a client's requests were refused.
 
 use std::collections::BTreeMap;
 
 use crate::checker::{History, Outcome};
 
-/// The longest time, in milliseconds, that one client saw nothing but refusals of one key: from when it sent the first until it had the
-/// last, with no other answer between.
+/// Returns the longest period, in milliseconds, in which all responses to one client for one key
+/// were refusals. A period lasts from the first refused request to the last refusal.
 pub(super) fn longest_ms(histories: &[History]) -> u64 {
-    histories.iter().map(longest_of).max().unwrap_or(0)
+    histories.iter().map(longest_in).max().unwrap_or(0)
 }
 
-fn longest_of(history: &History) -> u64 {
+fn longest_in(history: &History) -> u64 {
     let mut refused_since: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     let mut longest = 0;
     for operation in &history.operations {
-        let of = (operation.client.as_str(), operation.key.as_str());
-        // A request that was never sent has no end.
+        let client_and_key = (operation.client.as_str(), operation.key.as_str());
+        // A request without a response has no end time.
         let Some(end_ms) = operation.end_ms else {
             continue;
         };
         if operation.outcome == Outcome::Refused {
-            let since = refused_since.entry(of).or_insert(operation.start_ms);
+            let since = refused_since
+                .entry(client_and_key)
+                .or_insert(operation.start_ms);
             longest = longest.max(end_ms.saturating_sub(*since));
         } else {
-            refused_since.remove(&of);
+            refused_since.remove(&client_and_key);
         }
     }
     longest
@@ -35,7 +37,7 @@ mod tests {
     use crate::checker::{Action, Operation};
 
     #[test]
-    fn refusals_of_one_key_in_a_row_count_from_the_first_to_the_last() {
+    fn consecutive_refusals_of_one_key_are_measured_from_the_first_to_the_last() {
         let operation = |client: &str, key: &str, (start_ms, end_ms), outcome: &Outcome| {
             let mut operation = Operation::new(start_ms, key, Action::Get, outcome.clone());
             operation.client = client.to_owned();

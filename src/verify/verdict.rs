@@ -1,39 +1,38 @@
-//! What held and what did not, in words and with counts.
+//! The result of a run, and the report that `causet verify` prints.
 
 use std::fmt;
 
+use super::final_checks::FinalReads;
+use super::load::RequestCounts;
+use super::refusals;
+use crate::admin_client::Endpoint;
 use crate::checker::{Guarantee, History, Kind, Report, Violation};
 
-use super::load::Tally;
-use super::quiet::Parting;
-use super::refusals;
-use super::talk::Node;
-
-/// What a run has shown.
+/// The result of a run. It displays as the full report.
 #[derive(Debug)]
 pub struct Verdict {
-    /// What the run's keys begin with.
+    /// The name of the run, which is the prefix of all its keys.
     pub name: String,
     /// The plan's seed.
     pub seed: u64,
-    /// How many nodes there were to ask.
+    /// The number of nodes in the plan.
     pub nodes: usize,
-    /// Those whose final state could not be read.
-    pub unread: Vec<Node>,
-    /// What was seen; each complete for its keys.
+    /// The nodes whose final state could not be read.
+    pub unread: Vec<Endpoint>,
+    /// The recorded histories. Each holds all operations on its keys.
     pub histories: Vec<History>,
-    /// What the checkers say of each.
+    /// The checker's report for each history, in the same order.
     pub reports: Vec<Report>,
-    /// What came of the clients' requests.
-    pub tally: Tally,
-    /// Whether in the end each client was served everywhere.
-    pub parting: Parting,
+    /// The results of the clients' requests.
+    pub requests: RequestCounts,
+    /// The results of the final reads, which test that every node serves every client.
+    pub final_reads: FinalReads,
 }
 
-/// A line of the verdict: its name, and the violations that belong to it.
+/// One line of the report: the name of a property, and a test for the violations that break it.
 type Claim = (&'static str, fn(&Violation) -> bool);
 
-const AGREEMENT: &str = "replicas agree at quiet";
+const AGREEMENT: &str = "replicas converged";
 
 const CLAIMS: &[Claim] = &[
     ("causal convergence", is_causal),
@@ -50,7 +49,7 @@ const CLAIMS: &[Claim] = &[
         v.guarantee == Some(Guarantee::WritesFollowReads)
     }),
     ("  no resurrection", |v| v.kind == Kind::Resurrection),
-    ("  nothing from thin air", |v| {
+    ("  no thin-air reads", |v| {
         matches!(v.kind, Kind::ThinAirRead | Kind::ForeignRead)
     }),
     (AGREEMENT, |v| {
@@ -75,20 +74,21 @@ fn is_causal(violation: &Violation) -> bool {
 }
 
 impl Verdict {
-    /// Whether there is nothing to hold against the cluster. With `allow_lost`, acknowledged writes that are
-    /// gone, and clients whom no node serves any more, are not held against it.
+    /// True if the run was conclusive and found no fault. With `allow_lost`, lost writes are not
+    /// faults, and neither are clients that no node serves because of them.
     pub fn holds(&self, allow_lost: bool) -> bool {
-        let lost = self.lost() > 0 || self.parting.stranded > 0;
-        self.tally.unexpected.is_empty()
-            && self.parting.unexpected == 0
-            && self.parting.behind == 0
+        let lost = self.lost() > 0 || self.final_reads.stranded > 0;
+        self.requests.unexpected.is_empty()
+            && self.final_reads.unexpected == 0
+            && self.final_reads.behind == 0
             && self.broken() == 0
             && (allow_lost || !lost)
-            && self.says_something()
+            && self.is_conclusive()
     }
 
-    /// Whether anything was written and read, without which nothing is shown.
-    pub fn says_something(&self) -> bool {
+    /// True if at least one write was acknowledged and one value was read. Otherwise the run proves
+    /// nothing.
+    pub fn is_conclusive(&self) -> bool {
         let any = |count: fn(&Report) -> u64| self.reports.iter().any(|report| count(report) > 0);
         any(|r| r.counts.puts) && any(|r| r.counts.reads_from)
     }
@@ -97,21 +97,22 @@ impl Verdict {
         self.reports.iter().flat_map(|report| &report.violations)
     }
 
-    /// Violations other than lost writes.
+    /// Returns the number of violations other than lost writes.
     fn broken(&self) -> usize {
         self.violations()
             .filter(|v| v.kind != Kind::LostWrite)
             .count()
     }
 
-    /// Keys, at a replica, that lack a write which was acknowledged or read.
+    /// Returns the number of final values, over all replicas, that are missing a write that was
+    /// acknowledged or read.
     fn lost(&self) -> usize {
         self.violations()
             .filter(|v| v.kind == Kind::LostWrite)
             .count()
     }
 
-    /// Final values that were compared.
+    /// Returns the number of final values that were compared.
     fn final_states(&self) -> u64 {
         self.reports
             .iter()
@@ -119,43 +120,44 @@ impl Verdict {
             .sum()
     }
 
-    fn claims(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, concerns) in CLAIMS {
-            let broken = self.violations().filter(|v| concerns(v)).count();
-            let shown = self.says_something() && (*name != AGREEMENT || self.final_states() > 0);
+    fn write_claims(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, is_violated_by) in CLAIMS {
+            let broken = self.violations().filter(|v| is_violated_by(v)).count();
+            let is_tested = self.is_conclusive() && (*name != AGREEMENT || self.final_states() > 0);
             match broken {
-                0 if shown => writeln!(f, "{name:24} held")?,
-                0 => writeln!(f, "{name:24} not shown")?,
+                0 if is_tested => writeln!(f, "{name:24} held")?,
+                0 => writeln!(f, "{name:24} not tested")?,
                 broken => writeln!(f, "{name:24} BROKEN, {broken} times")?,
             }
         }
-        self.catching_up(f)?;
-        self.losses(f)
+        self.write_catch_up_claim(f)?;
+        self.write_loss_claim(f)
     }
 
-    fn catching_up(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_catch_up_claim(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = "every node caught up";
-        match self.parting.behind {
-            0 if self.parting.served == 0 => writeln!(f, "{name:24} not shown"),
+        match self.final_reads.behind {
+            0 if self.final_reads.served == 0 => writeln!(f, "{name:24} not tested"),
             0 => writeln!(f, "{name:24} held"),
             behind => writeln!(
                 f,
-                "{name:24} BROKEN: {behind} reads at the end were refused, though another node served the same client: \
-                 what it had seen is not lost, and did not get there"
+                "{name:24} BROKEN: {behind} final reads were refused, though another node served \
+                 the same client: the writes exist, but did not reach every node"
             ),
         }
     }
 
-    fn losses(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn write_loss_claim(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = "no write lost";
-        match (self.lost(), self.parting.stranded) {
-            (0, 0) if self.final_states() == 0 => writeln!(f, "{name:24} not shown"),
+        match (self.lost(), self.final_reads.stranded) {
+            (0, 0) if self.final_states() == 0 => writeln!(f, "{name:24} not tested"),
             (0, 0) => writeln!(f, "{name:24} held"),
             (lost, stranded) => writeln!(
                 f,
-                "{name:24} BROKEN: {lost} final values lack a write that was acknowledged or read; {stranded} clients are \
-                 refused by every node, as what they had seen is nowhere any more. A replica that dies takes along what it had \
-                 not yet handed on; if one did, --allow-lost says that this is fine."
+                "{name:24} BROKEN: {lost} final values lack a write that was acknowledged or read; \
+                 {stranded} clients are refused by every node, because writes that they saw no \
+                 longer exist. A killed replica can lose writes that it has not replicated yet; if \
+                 you killed one, pass --allow-lost."
             ),
         }
     }
@@ -163,7 +165,7 @@ impl Verdict {
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unread: Vec<String> = self.unread.iter().map(Node::to_string).collect();
+        let unread: Vec<String> = self.unread.iter().map(Endpoint::to_string).collect();
         let unread = match unread.len() {
             0 => String::new(),
             _ => format!(" (without a final state: {})", unread.join(", ")),
@@ -173,7 +175,7 @@ impl fmt::Display for Verdict {
             "{} nodes{unread}; keys {}-…; seed {}",
             self.nodes, self.name, self.seed
         )?;
-        writeln!(f, "clients: {}", self.tally)?;
+        writeln!(f, "clients: {}", self.requests)?;
         let refused_ms = refusals::longest_ms(&self.histories);
         writeln!(
             f,
@@ -186,27 +188,29 @@ impl fmt::Display for Verdict {
             }
             writeln!(f, "history {number} of {of}: {report}")?;
         }
-        let end = &self.parting;
-        let refused = end.reads - end.served - end.unanswered - end.unexpected;
+        let end = &self.final_reads;
+        let refused = end.reads - end.served - end.no_response - end.unexpected;
         write!(
             f,
-            "at the end: {} reads with the clients' newest metadata: {} served, {refused} refused, {} without an answer",
-            end.reads, end.served, end.unanswered
+            "final reads: {} with the clients' newest metadata: {} served, {refused} refused, \
+             {} without an answer",
+            end.reads, end.served, end.no_response
         )?;
         match end.unexpected {
             0 => writeln!(f)?,
             times => writeln!(f, ", {times} answered with an unexpected status")?,
         }
-        self.claims(f)
+        self.write_claims(f)
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for RequestCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} requests: {} answered ({} after waiting), {} refused, {} not sent for want of a connection, {} without an answer",
-            self.requests, self.answered, self.waited, self.refused, self.unsent, self.unanswered
+            "{} requests: {} answered ({} after waiting), {} refused, {} not sent for want of a \
+             connection, {} without an answer",
+            self.total, self.succeeded, self.waited, self.refused, self.not_sent, self.no_response
         )?;
         for (status, times) in &self.unexpected {
             write!(f, ", {times} answered with an unexpected {status}")?;

@@ -1,64 +1,66 @@
-//! `causet demo`: shows with three real replicas what causal consistency is for, and says what it does.
+//! `causet demo`: a narrated demonstration of causal consistency with three real replicas.
 
-mod client;
 mod story;
+mod transcript;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use super::logs::Logs;
-use super::member::Member;
-use super::plan::Plan;
-use super::{ClusterError, become_ready};
+use super::logs::LogMerger;
+use super::plan::ClusterPlan;
+use super::process::ReplicaProcess;
+use super::{ClusterError, wait_until_ready};
 use crate::cli::signals::Signals;
-use crate::cli::{FAILED, fail, wait_for};
+use crate::cli::{FAILED, block_on, fail};
 
-/// Show in a minute, with three real replicas, what causal consistency is for
+/// Demonstrate causal consistency in a minute, with three real replicas
 ///
-/// Somebody asks a question at one replica, and gets a reply at another. A third one was frozen meanwhile. Asked for the question by somebody who has
-/// read the reply, it does not say that there is none. All requests are real, and so are the answers. Nothing is left behind.
+/// A question is written at one replica and a reply at another, while a third replica is paused. A
+/// client that has read the reply then asks the third replica for the question, and is not told
+/// that it does not exist. All requests and responses are real. The demo leaves no processes or
+/// files behind.
 #[derive(Debug, clap::Args)]
-#[command(after_long_help = "Exit codes: 0 it was shown, or Ctrl-C has ended it, 1 it was not.")]
+#[command(after_long_help = "Exit codes: 0 the demo finished or was ended by Ctrl-C, 1 it failed.")]
 pub(in crate::cli) struct DemoArgs {
-    /// Leave no time to read
+    /// Do not pause between steps
     #[arg(long)]
     fast: bool,
-    /// Port of the first replica; the others have the two after it [default: free ones]
+    /// Port of the first replica; the others use the next two [default: any free ports]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_533))]
     base_port: Option<u16>,
 }
 
-/// 0 when all was shown, or somebody has ended it.
+/// Runs the demo. It pauses between steps only if standard output is a terminal.
 pub(in crate::cli) fn run(args: &DemoArgs) -> ExitCode {
-    let is_read = !args.fast && std::io::stdout().is_terminal();
-    match wait_for(show(args.base_port, is_read)) {
+    let is_paced = !args.fast && std::io::stdout().is_terminal();
+    match block_on(run_demo(args.base_port, is_paced)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => fail(FAILED, &reason),
     }
 }
 
-async fn show(base_port: Option<u16>, is_read: bool) -> Result<(), String> {
+async fn run_demo(base_port: Option<u16>, is_paced: bool) -> Result<(), String> {
     let text = |error: ClusterError| error.to_string();
-    let plan = Plan::of_demo(base_port).map_err(|error| error.to_string())?;
+    let plan = ClusterPlan::for_demo(base_port).map_err(|error| error.to_string())?;
     let mut signals = Signals::listen().map_err(|error| text(ClusterError::Signals(error)))?;
-    let logs = Logs::start().map_err(|error| text(ClusterError::Start(error)))?;
-    let mut members = Vec::new();
-    let shown = async {
+    let logs = LogMerger::start().map_err(|error| text(ClusterError::Start(error)))?;
+    let mut replicas = Vec::new();
+    let demo = async {
         for &address in &plan.addresses {
-            let member = Member::start(&plan, address, &logs);
-            members.push(member.map_err(|error| text(ClusterError::Start(error)))?);
+            let replica = ReplicaProcess::start(&plan, address, &logs);
+            replicas.push(replica.map_err(|error| text(ClusterError::Start(error)))?);
         }
-        become_ready(&plan, &mut members).await.map_err(text)?;
-        story::tell(&members, is_read).await
+        wait_until_ready(&plan, &mut replicas).await.map_err(text)?;
+        story::run(&replicas, is_paced).await
     };
     let result = tokio::select! {
         biased;
         _ = signals.next() => Ok(()),
-        result = shown => result,
+        result = demo => result,
     };
-    // They have nothing that is worth a graceful stop.
-    for member in &mut members {
-        member.end_at_once().await;
+    // The replicas hold no data that would justify a graceful stop.
+    for replica in &mut replicas {
+        replica.kill().await;
     }
     logs.finish().await;
     result

@@ -1,7 +1,7 @@
-//! What the replicas log, each line behind the address of who wrote it.
+//! Merges the replicas' logs, and prefixes each line with the address of its replica.
 //!
-//! A terminal that stands still must not hold up a replica: their pipes are always read, and lines that
-//! the terminal does not take in time are counted instead of kept.
+//! A blocked terminal must not block a replica. The replicas' pipes are therefore always read, and
+//! lines that cannot be printed in time are dropped and counted.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -16,29 +16,29 @@ use tokio::time::timeout;
 
 use crate::core::id::Address;
 
-/// Lines that wait for the terminal; beyond, they are dropped and counted.
+/// The number of lines that may wait to be printed. Further lines are dropped and counted.
 const LINES_MAX: usize = 1_000;
-/// A longer line is shown as several.
+/// A longer line is split into several.
 const LINE_MAX_BYTES: u64 = 8 << 10;
-/// How long the end of the cluster waits for the terminal to take what is left.
-const FINISH_WITHIN: Duration = Duration::from_secs(1);
+/// How long the shutdown waits for the remaining lines to be printed.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Merges the logs of all replicas into this process's standard error.
 #[derive(Debug)]
-pub(super) struct Logs {
-    queue: Queue,
+pub(super) struct LogMerger {
+    queue: LineQueue,
     printed: oneshot::Receiver<()>,
 }
 
-/// Lines on their way to the thread that prints them.
+/// The sending side of the queue to the printing thread.
 #[derive(Debug, Clone)]
-struct Queue {
+struct LineQueue {
     lines: SyncSender<String>,
     dropped: Arc<AtomicU64>,
 }
 
-impl Queue {
-    /// Never blocks.
+impl LineQueue {
+    /// Queues a line, or counts it as dropped if the queue is full. Never blocks.
     fn push(&self, line: String) {
         if let Err(TrySendError::Full(_)) = self.lines.try_send(line) {
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -46,12 +46,12 @@ impl Queue {
     }
 }
 
-impl Logs {
-    /// Starts the thread that prints; a thread, since a terminal may block it.
+impl LogMerger {
+    /// Starts the printing thread. It is a separate thread because writing to a terminal may block.
     pub(super) fn start() -> std::io::Result<Self> {
         let (lines, to_print) = sync_channel(LINES_MAX);
         let (finished, printed) = oneshot::channel();
-        let queue = Queue {
+        let queue = LineQueue {
             lines,
             dropped: Arc::default(),
         };
@@ -64,12 +64,12 @@ impl Logs {
         Ok(Self { queue, printed })
     }
 
-    /// Prints a line of the cluster's own.
-    pub(super) fn say(&self, line: &str) {
+    /// Prints a message from `causet cluster` itself.
+    pub(super) fn note(&self, line: &str) {
         self.queue.push(format!("causet: {line}\n"));
     }
 
-    /// Prints what the replica at `address` writes to `stderr`, until that ends.
+    /// Forwards the standard error of the replica at `address`, until it is closed.
     pub(super) fn follow(&self, address: Address, stderr: ChildStderr) {
         let queue = self.queue.clone();
         actix_rt::spawn(async move {
@@ -80,10 +80,11 @@ impl Logs {
         });
     }
 
-    /// Returns when all that was logged is printed; call it when the replicas have ended.
+    /// Waits a limited time for all queued lines to be printed. Call it after the replicas have
+    /// exited.
     pub(super) async fn finish(self) {
         drop(self.queue);
-        let _ = timeout(FINISH_WITHIN, self.printed).await;
+        let _ = timeout(FLUSH_TIMEOUT, self.printed).await;
     }
 }
 
@@ -102,9 +103,9 @@ fn print_all(lines: &Receiver<String>, dropped: &AtomicU64) {
         let mut stderr = std::io::stderr().lock();
         let lost = dropped.swap(0, Ordering::Relaxed);
         if lost > 0 {
-            let _ = writeln!(stderr, "causet: {lost} lines of log were not shown");
+            let _ = writeln!(stderr, "causet: {lost} log lines were dropped");
         }
-        // A terminal that is gone is no reason to end the cluster.
+        // The cluster keeps running even if the terminal is gone.
         let _ = stderr.write_all(line.as_bytes());
     }
 }

@@ -1,18 +1,19 @@
-//! What to start: the addresses, and whether their ports are free.
+//! Turns the arguments of `causet cluster` into a validated plan, and checks that its ports are
+//! free.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use crate::cli::settings::Text;
+use crate::cli::settings::RawParser;
 use crate::cli::variables::Variables;
 use crate::config::{RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
-/// Settings of replicas that this command has its own options for, or chooses itself.
-const GIVEN: [&str; 6] = [
+/// The replica settings that this command sets itself. Their variables are not passed on as is.
+const OVERRIDDEN_SETTINGS: [&str; 6] = [
     "socket-address",
     "view",
     "listen",
@@ -21,33 +22,33 @@ const GIVEN: [&str; 6] = [
     "data-dir",
 ];
 
-/// Larger clusters than this are beyond the times that the contract states.
+/// The largest cluster for which the contract states its time bounds.
 const NODES_MAX: u64 = 12;
 
 const DEMO_REPLICAS: u16 = 3;
-/// How many ports the demo looks at, at most.
+/// The maximum number of ports that the demo searches for free ones.
 const PORTS_TRIED: u16 = 300;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All variables of `causet replica` but SOCKET_ADDRESS, VIEW and CAUSET_LISTEN apply to every replica."
+    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN."
 )]
 pub(crate) struct ClusterArgs {
-    #[arg(long, value_name = "NUMBER", value_parser = Text("nodes"), help = "How many replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
+    #[arg(long, value_name = "NUMBER", value_parser = RawParser("nodes"), help = "Number of replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
     nodes: Option<RawSetting>,
-    #[arg(long, value_name = "NUMBER", value_parser = Text("shards"), help = "Into how many shards the keys are divided, each kept by at least two replicas [env: SHARD_COUNT] [default: not sharded]")]
+    #[arg(long, value_name = "NUMBER", value_parser = RawParser("shards"), help = "Number of shards; each needs at least two replicas [env: SHARD_COUNT] [default: not sharded]")]
     shards: Option<RawSetting>,
-    #[arg(long, value_name = "PORT", value_parser = Text("base-port"), help = "Port of the first replica, TCP and UDP; the others have the ports after it [env: CAUSET_BASE_PORT] [default: 8090]")]
+    #[arg(long, value_name = "PORT", value_parser = RawParser("base-port"), help = "TCP and UDP port of the first replica; the others use the following ports [env: CAUSET_BASE_PORT] [default: 8090]")]
     base_port: Option<RawSetting>,
-    #[arg(long, value_name = "DIR", value_parser = Text("data-dir"), help = "Directory in which the replicas keep what they have, until this command runs again [env: CAUSET_DATA_DIR] [default: none, all is in memory]")]
+    #[arg(long, value_name = "DIR", value_parser = RawParser("data-dir"), help = "Directory in which the replicas keep their data between runs [env: CAUSET_DATA_DIR] [default: none, data is kept in memory]")]
     data_dir: Option<RawSetting>,
-    #[arg(long, value_name = "FILTER", value_parser = Text("log"), help = "What the replicas log; see `causet replica --help` [env: CAUSET_LOG]")]
+    #[arg(long, value_name = "FILTER", value_parser = RawParser("log"), help = "Log filter of the replicas; see `causet replica --help` [env: CAUSET_LOG]")]
     log: Option<RawSetting>,
 }
 
 impl ClusterArgs {
-    /// These flags, and the variables of those that were not given.
-    fn or(&self, variables: &Variables) -> Self {
+    /// Returns these arguments, with each missing flag taken from its environment variable.
+    fn with_variables(&self, variables: &Variables) -> Self {
         Self {
             nodes: variables.flag_or(self.nodes.as_ref(), "nodes", "CAUSET_NODES"),
             shards: variables.flag_or(self.shards.as_ref(), "shards", "SHARD_COUNT"),
@@ -57,100 +58,102 @@ impl ClusterArgs {
         }
     }
 
-    /// How many replicas have used the data directory, by the last one's.
-    fn nodes_before(&self) -> Option<u64> {
-        let all = Path::new(&self.data_dir.as_ref()?.text);
-        (1..=NODES_MAX).rfind(|number| all.join(format!("{REPLICA}{number}")).exists())
+    /// Returns the number of replicas of an earlier run: the highest number among the
+    /// subdirectories of the data directory.
+    fn previous_node_count(&self) -> Option<u64> {
+        let parent = Path::new(&self.data_dir.as_ref()?.text);
+        (1..=NODES_MAX).rfind(|number| parent.join(format!("{DIRECTORY_PREFIX}{number}")).exists())
     }
 
-    /// The ports of all replicas.
+    /// Returns the ports of all replicas.
     fn ports(&self) -> Result<Range<u16>, SettingsError> {
         let nodes = self
             .nodes
             .as_ref()
-            .map(|given| given.number(Unit::Count("replicas"), &(1..=NODES_MAX)));
+            .map(|raw| raw.number(Unit::Count("replicas"), &(1..=NODES_MAX)));
         let nodes = nodes
             .transpose()?
-            .or_else(|| self.nodes_before())
+            .or_else(|| self.previous_node_count())
             .unwrap_or(3);
         let bases = 1..=u64::from(u16::MAX) - NODES_MAX;
         let base = self
             .base_port
             .as_ref()
-            .map(|given| given.number(Unit::Count("a port"), &bases));
+            .map(|raw| raw.number(Unit::Count("a port"), &bases));
         let base = base.transpose()?.unwrap_or(8090);
-        // Both fit: their bounds say so.
+        // The bounds above ensure that both ends fit in a `u16`.
         let port = |port| u16::try_from(port).unwrap_or(u16::MAX);
         Ok(port(base)..port(base + nodes))
     }
 
-    /// What the replicas are told of shards, if they can keep so many.
+    /// Returns the replicas' `shard-count` setting. Fails if `nodes` replicas are too few for it.
     fn shard_count(&self, nodes: usize) -> Result<Option<RawSetting>, SettingsError> {
-        let Some(given) = &self.shards else {
+        let Some(raw) = &self.shards else {
             return Ok(None);
         };
         let bounds = 1..=NODES_MAX / REPLICAS_MIN as u64;
-        let shards = given.number(Unit::Count("shards"), &bounds)?;
+        let shards = raw.number(Unit::Count("shards"), &bounds)?;
         let needed = shards * REPLICAS_MIN as u64;
         if needed > nodes as u64 {
             let problem = format!("shards need two replicas each, and there are {nodes}");
             let expected = format!("--nodes {needed} or more");
-            return Err(given.invalid(&given.text, problem, expected));
+            return Err(raw.invalid(&raw.text, problem, expected));
         }
         Ok(Some(RawSetting {
             flag: "shard-count",
-            ..given.clone()
+            ..raw.clone()
         }))
     }
 }
 
-/// A cluster to be.
+/// The description of a local cluster to start.
 #[derive(Debug)]
-pub(super) struct Plan {
-    /// One replica at each, all at 127.0.0.1.
+pub(super) struct ClusterPlan {
+    /// The address of each replica, all on 127.0.0.1.
     pub(super) addresses: Vec<Address>,
-    /// Where they keep what they have, each in a directory of its own; in memory alone if not given.
+    /// The parent of the replicas' data directories, or `None` to keep all data in memory.
     pub(super) data_dir: Option<PathBuf>,
-    /// The filter of their logs, where one is given.
+    /// The replicas' log filter, or `None` for the default.
     pub(super) log: Option<String>,
-    /// What the replicas are told of shards.
+    /// The initial shard map.
     pub(super) map: ShardMap,
-    /// Whether no variable of this process is to reach them.
+    /// True for `causet demo`, whose replicas inherit no settings from the environment.
     pub(super) is_demo: bool,
 }
 
-/// Some other program has a port that a replica needs; nothing was started.
+/// A port that a replica needs cannot be bound. Nothing was started.
 #[derive(Debug, thiserror::Error)]
-#[error("{protocol} port {} of {} cannot be used: {error}; stop what uses it or choose others by --base-port", address.port(), address.ip())]
+#[error("{protocol} port {} of {} cannot be used: {error}; stop the program that uses it, or choose other ports with --base-port", address.port(), address.ip())]
 pub(super) struct PortInUse {
     protocol: &'static str,
     address: SocketAddr,
     error: std::io::Error,
 }
 
-/// The name of a replica's directory, by its place.
-pub(super) fn directory_name(place: usize) -> String {
-    format!("{REPLICA}{}", place + 1)
+/// Returns the name of the data directory of the replica with this zero-based index.
+pub(super) fn directory_name(index: usize) -> String {
+    format!("{DIRECTORY_PREFIX}{}", index + 1)
 }
 
-const REPLICA: &str = "replica-";
+const DIRECTORY_PREFIX: &str = "replica-";
 
-/// Another directory that somebody has named by mistake stays as it is.
-fn check_data_dir(given: &RawSetting) -> Result<(), SettingsError> {
-    let entries = fs::read_dir(&given.text).into_iter().flatten().flatten();
+/// Rejects a directory that holds unrelated files, so that a mistyped path is left untouched.
+fn check_data_dir(raw: &RawSetting) -> Result<(), SettingsError> {
+    let entries = fs::read_dir(&raw.text).into_iter().flatten().flatten();
     let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let is_foreign = |name: &String| !name.starts_with(REPLICA) && name != "lost+found";
+    let is_foreign = |name: &String| !name.starts_with(DIRECTORY_PREFIX) && name != "lost+found";
     names.find(is_foreign).map_or(Ok(()), |found| {
-        let problem = format!("has {found:?} in it");
-        let expected = "an empty directory, a new one, or one that this command has made";
-        Err(given.invalid(&given.text, problem, expected))
+        let problem = format!("contains {found:?}");
+        let expected = "an empty directory, a new one, or one that this command created";
+        Err(raw.invalid(&raw.text, problem, expected))
     })
 }
 
-impl Plan {
-    /// Checks the settings that the replicas will find in their environment, once for all of them.
+impl ClusterPlan {
+    /// Builds the plan. The replicas' settings are validated here, so that an error is reported
+    /// once and not by every replica.
     pub(super) fn new(args: &ClusterArgs, variables: &Variables) -> Result<Self, SettingsError> {
-        let args = &args.or(variables);
+        let args = &args.with_variables(variables);
         let sockets = args
             .ports()?
             .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
@@ -159,19 +162,19 @@ impl Plan {
             .collect();
         debug_assert!(
             !addresses.is_empty(),
-            "loopback addresses with ports are addresses"
+            "a loopback socket address is always a valid address"
         );
         let mut plan = Self {
             addresses,
             data_dir: None,
-            log: args.log.as_ref().map(|given| given.text.clone()),
+            log: args.log.as_ref().map(|raw| raw.text.clone()),
             map: ShardMap::unsharded(),
             is_demo: false,
         };
         let shards = args.shard_count(plan.addresses.len())?;
-        let settings = Settings::validated(&plan.given_to_replicas(args, shards, variables))?;
-        if let Some(given) = &args.data_dir {
-            check_data_dir(given)?;
+        let settings = Settings::validated(&plan.replica_settings(args, shards, variables))?;
+        if let Some(raw) = &args.data_dir {
+            check_data_dir(raw)?;
         }
         plan.data_dir.clone_from(&settings.storage.data_dir);
         if let Ok(map) = settings.shard_map() {
@@ -180,9 +183,9 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Three replicas that say nothing unless something is wrong, at these ports or at free ones.
-    pub(super) fn of_demo(base_port: Option<u16>) -> Result<Self, PortInUse> {
-        // Below those that systems hand out by themselves. Who looks at the same time begins elsewhere.
+    /// Plans three replicas that log only errors, starting at `base_port` or else at free ports.
+    pub(super) fn for_demo(base_port: Option<u16>) -> Result<Self, PortInUse> {
+        // The range is below the ephemeral ports. A random start keeps concurrent demos apart.
         let first = rand::random_range(10_000..28_000);
         let tried = base_port.map_or(first..first + PORTS_TRIED, |base| base..base + 1);
         let mut last = None;
@@ -203,51 +206,51 @@ impl Plan {
                 Err(error) => last = Some(error),
             }
         }
-        Err(last.expect("at least one was tried"))
+        Err(last.expect("at least one base port was tried"))
     }
 
-    /// What the first of the replicas will be given, for all of them.
-    fn given_to_replicas(
+    /// Returns the settings of the first replica, which represent all replicas for validation.
+    fn replica_settings(
         &self,
         args: &ClusterArgs,
         shards: Option<RawSetting>,
         variables: &Variables,
     ) -> Vec<RawSetting> {
-        let own = |flag, text: &str| RawSetting::new(flag, SettingSource::Flag(flag), text);
-        let mut given = vec![
-            own("socket-address", &self.addresses[0].to_string()),
-            own("view", &self.view()),
+        let chosen = |flag, text: &str| RawSetting::new(flag, SettingSource::Flag(flag), text);
+        let mut raw = vec![
+            chosen("socket-address", &self.addresses[0].to_string()),
+            chosen("view", &self.view()),
         ];
-        given.extend(args.log.clone());
-        given.extend(args.data_dir.clone());
-        given.extend(shards);
-        given.extend(
+        raw.extend(args.log.clone());
+        raw.extend(args.data_dir.clone());
+        raw.extend(shards);
+        raw.extend(
             variables
                 .settings()
-                .filter(|text| !GIVEN.contains(&text.flag)),
+                .filter(|text| !OVERRIDDEN_SETTINGS.contains(&text.flag)),
         );
-        given
+        raw
     }
 
-    /// All addresses as VIEW has them.
+    /// Returns all addresses in the format of `VIEW`.
     pub(super) fn view(&self) -> String {
         let texts: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
         texts.join(",")
     }
 
-    /// Takes all ports and lets go of them again.
+    /// Checks that all TCP and UDP ports are free, by binding and releasing them.
     pub(super) fn check_ports(&self) -> Result<(), PortInUse> {
         let mut held = Vec::new();
         for address in self.addresses.iter().filter_map(|it| it.socket()) {
-            let refused = |protocol| {
+            let in_use = |protocol| {
                 move |error| PortInUse {
                     protocol,
                     address,
                     error,
                 }
             };
-            let tcp = TcpListener::bind(address).map_err(refused("TCP"))?;
-            held.push((tcp, UdpSocket::bind(address).map_err(refused("UDP"))?));
+            let tcp = TcpListener::bind(address).map_err(in_use("TCP"))?;
+            held.push((tcp, UdpSocket::bind(address).map_err(in_use("UDP"))?));
         }
         Ok(())
     }

@@ -1,107 +1,113 @@
-//! Where the commands keep what was seen, from one call to the next.
+//! The file in which the key commands keep their session between invocations.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use causet_client::Session;
 
 use crate::cli::variables::Variables;
 
+/// A session file that was loaded and can be saved again.
 #[derive(Debug)]
 pub(super) struct SessionFile {
     path: PathBuf,
-    /// Whether the user has said that it is to be there.
-    is_named: bool,
-    /// What it had when the session began.
-    had: String,
+    /// True if the user chose the path. Only then is a failure to save an error.
+    is_explicit: bool,
+    /// The contents of the file when it was loaded.
+    initial: String,
 }
 
 impl SessionFile {
-    /// Has the session go on from its file, unless it is to be `fresh`. `named` is the file that was given, if any. `None` where there is no place
-    /// for one.
-    pub(super) fn begin(
-        named: Option<&Path>,
+    /// Restores `session` from its file, unless `fresh` is set. `explicit` is the path from the
+    /// command line. Returns `None` if no path is given and there is no home directory.
+    pub(super) fn load(
+        explicit: Option<&Path>,
         variables: &Variables,
         session: &Session,
         fresh: bool,
     ) -> Result<Option<Self>, String> {
-        let named = named.or_else(|| variables.text("CAUSET_SESSION").map(Path::new));
-        let Some(path) = named.map(Path::to_owned).or_else(|| usual(variables)) else {
+        let explicit = explicit.or_else(|| variables.text("CAUSET_SESSION").map(Path::new));
+        let Some(path) = explicit
+            .map(Path::to_owned)
+            .or_else(|| default_path(variables))
+        else {
             return Ok(None);
         };
-        let had = match read(&path) {
-            had if fresh => had.unwrap_or_default(),
-            had => had
-                .and_then(|had| restore(session, &had).map(|()| had))
+        let initial = match read(&path) {
+            initial if fresh => initial.unwrap_or_default(),
+            initial => initial
+                .and_then(|initial| restore(session, &initial).map(|()| initial))
                 .map_err(|error| {
                     let path = path.display();
-                    format!("cannot go on from {path}: {error}. With --fresh it is written anew")
+                    format!(
+                        "cannot load the session from {path}: {error}. Use --fresh to replace it"
+                    )
                 })?,
         };
-        let is_named = named.is_some();
+        let is_explicit = explicit.is_some();
         Ok(Some(Self {
             path,
-            is_named,
-            had,
+            is_explicit,
+            initial,
         }))
     }
 
-    /// Writes what the session has seen by now, together with what other calls have written meanwhile.
-    pub(super) fn keep(&self, session: &Session) -> Result<(), String> {
-        let Err(error) = write(&self.path, &self.had, session) else {
+    /// Saves the session, merged with anything that concurrent commands have saved since it was
+    /// loaded.
+    pub(super) fn save(&self, session: &Session) -> Result<(), String> {
+        let Err(error) = write(&self.path, &self.initial, session) else {
             return Ok(());
         };
         let path = self.path.display();
-        let reason =
-            format!("the next call may be shown something older: cannot write {path}: {error}");
-        if self.is_named {
+        let reason = format!("the next command may see older data: cannot write {path}: {error}");
+        if self.is_explicit {
             return Err(reason);
         }
-        // A user without a home, as in a container, can still read and write keys.
+        // A user without a home directory, as in a container, can still read and write keys.
         let _ = writeln!(io::stderr(), "causet: {reason}");
         Ok(())
     }
 }
 
-fn write(path: &Path, had: &str, session: &Session) -> io::Result<()> {
+/// Replaces the file atomically, under a lock on its directory. Only the owner can read the file.
+fn write(path: &Path, initial: &str, session: &Session) -> io::Result<()> {
     // A device, such as /dev/null, must not be replaced by a file.
-    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+    if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return fs::write(path, session.save());
     }
-    let folder = match path.parent() {
-        Some(folder) if folder != Path::new("") => folder,
+    let directory = match path.parent() {
+        Some(directory) if directory != Path::new("") => directory,
         _ => Path::new("."),
     };
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(folder)?;
-    let lock = File::open(folder)?;
+        .create(directory)?;
+    let lock = File::open(directory)?;
     lock.lock()?;
-    if let Ok(now) = read(path)
-        && now != had
+    if let Ok(current) = read(path)
+        && current != initial
     {
-        // What is damaged is written over: this call was not to go on from it.
-        let _ = restore(session, &now);
+        // A damaged file is overwritten, because this command does not depend on its contents.
+        let _ = restore(session, &current);
     }
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    // One that was left by a call that was cut short.
-    let _ = fs::remove_file(&beside);
-    let mut file = File::options();
-    let mut file = file
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&beside)?;
+    // The temporary name is fixed, so that files left by killed commands cannot pile up.
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(".new");
+    let _ = fs::remove_file(directory.join(&name));
+    let mut file = tempfile::Builder::new()
+        .prefix(&name)
+        .rand_bytes(0)
+        .tempfile_in(directory)?;
     file.write_all(session.save().as_bytes())?;
-    fs::rename(beside, path)
+    file.persist(path)?;
+    Ok(())
 }
 
-/// A file that does not exist, or is empty, stands for a session that has seen nothing.
+/// Reads the file. A missing file reads as empty, which stands for a new session.
 fn read(path: &Path) -> io::Result<String> {
     match fs::read_to_string(path) {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(String::new()),
@@ -116,10 +122,10 @@ fn restore(session: &Session, saved: &str) -> io::Result<()> {
     session.restore(saved).map_err(io::Error::other)
 }
 
-/// Where the file is if none is named.
-fn usual(variables: &Variables) -> Option<PathBuf> {
+/// Returns `causet/session.json` in `XDG_STATE_HOME`, or else in `~/.local/state`.
+fn default_path(variables: &Variables) -> Option<PathBuf> {
     let state = variables.text("XDG_STATE_HOME").map(Path::new);
-    // The standard of these folders has relative ones ignored.
+    // The XDG Base Directory Specification says to ignore relative paths.
     let state = state
         .filter(|state| state.is_absolute())
         .map(Path::to_owned);

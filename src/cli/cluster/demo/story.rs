@@ -1,210 +1,245 @@
-//! A question, its reply, and a replica that has missed both.
+//! The script of the demo: a question, its reply, and a replica that has missed both.
 
 use std::time::Duration;
 
-use serde::Deserialize;
+use awc::http::Method;
 use tokio::time::{Instant, sleep};
 
-use super::client::{Ask, Seen, Talk};
-use crate::cli::cluster::member::{self, Member};
-use crate::cli::output::{list, try_print};
-use crate::cli::probe::{self, Answer};
+use super::transcript::{LabelledMetadata, Step, Transcript};
+use crate::admin_client::{AdminClient, KeyRequest, KeyResponse};
+use crate::cli::cluster::process::{self, ReplicaProcess};
+use crate::cli::output::{and_list, try_print};
 use crate::core::id::Address;
 
-/// For whoever reads along.
-const READ_IN: Duration = Duration::from_secs(5);
-/// Whatever is waited for takes a few seconds at most; this is for machines that are busy.
-const PATIENCE: Duration = Duration::from_secs(60);
-const ASK_AGAIN: Duration = Duration::from_millis(50);
-/// Time for requests to reach a frozen replica's door.
-const ON_THE_WAY: Duration = Duration::from_millis(200);
+/// The pause after each paragraph of narration.
+const READING_PAUSE: Duration = Duration::from_secs(5);
+/// The limit for each wait. Waits take a few seconds at most, unless the machine is busy.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The time allowed for requests to reach the socket of a paused replica.
+const DELIVERY_TIME: Duration = Duration::from_millis(200);
 
-const QUESTION: &str = "Where do we eat?";
-const REPLY: &str = "At the harbour!";
+const QUESTION_JSON: &str = r#""Where do we eat?""#;
+const REPLY_JSON: &str = r#""At the harbour!""#;
+const OUTPUT_CLOSED: &str = "standard output was closed";
+
+/// The metadata that a client holds, or `None` if it has seen nothing.
+type Seen = Option<LabelledMetadata>;
 
 struct Story {
-    talk: Talk,
-    is_read: bool,
+    client: AdminClient,
+    transcript: Transcript,
+    /// True if the demo pauses after each paragraph, for a person who reads along.
+    is_paced: bool,
 }
 
-/// Tells it with the first three of these.
-///
-/// # Errors
-/// A line that says what went otherwise than it should.
-pub(super) async fn tell(members: &[Member], is_read: bool) -> Result<(), String> {
-    let [a, b, c] = members else {
+/// Runs the script on three ready replicas. The error describes the step that went wrong.
+pub(super) async fn run(replicas: &[ReplicaProcess], is_paced: bool) -> Result<(), String> {
+    let [a, b, c] = replicas else {
         return Err("the demo needs three replicas".to_owned());
     };
-    let talk = Talk::default();
-    let mut story = Story { talk, is_read };
-    story.say(&format!(
-        "Three replicas of one store, each a process of its own. All take reads and writes:\n\n    A http://{}\n    B http://{}\n    C http://{}",
+    let mut story = Story {
+        client: AdminClient::new().without_timeout(),
+        transcript: Transcript::default(),
+        is_paced,
+    };
+    let introduction = format!(
+        "Three replicas of one store, each in its own process. All accept reads and writes:\n\n    \
+         A http://{}\n    B http://{}\n    C http://{}",
         a.address, b.address, c.address
-    )).await?;
-    let freeze = format!(
-        "C freezes (kill -STOP {}). A and B notice, and go on without it.",
+    );
+    story.narrate(&introduction).await?;
+    let pause = format!(
+        "C is paused (kill -STOP {}). A and B notice, and continue without it.",
         c.pid
     );
-    story.say(&freeze).await?;
-    c.freeze()
-        .map_err(|error| format!("cannot freeze C: {error}"))?;
+    story.narrate(&pause).await?;
+    c.pause()
+        .map_err(|error| format!("cannot pause C: {error}"))?;
     let others = [a.address, b.address];
-    until("A and B miss C", async || {
-        member::see_each_other(&others).await
+    wait_until("A and B consider C down", async || {
+        process::see_only_each_other(&others).await
     })
     .await?;
-    let read = story.question_and_reply(a.address, b.address).await?;
-    story.missed(c, read).await?;
-    story.healed(&[a.address, b.address, c.address], read).await
+    let cleo = story.question_and_reply(a.address, b.address).await?;
+    story.read_at_stale_replica(c, cleo.as_ref()).await?;
+    story
+        .read_after_catching_up(c.address, cleo.as_ref())
+        .await?;
+    story
+        .show_agreement([a.address, b.address, c.address])
+        .await?;
+    print("\nTry it yourself with causet cluster, or test a cluster with causet verify.\n")
 }
 
 impl Story {
-    /// Some words, and the time to read them.
-    async fn say(&self, text: &str) -> Result<(), String> {
+    /// Prints a paragraph, and leaves time to read it.
+    async fn narrate(&self, text: &str) -> Result<(), String> {
         print(&format!("\n{text}\n"))?;
-        if self.is_read {
-            sleep(READ_IN).await;
+        if self.is_paced {
+            sleep(READING_PAUSE).await;
         }
         Ok(())
     }
 
-    /// Asks, shows that, and takes no other answer than this.
-    async fn ask(&mut self, ask: Ask<'_>, expected: u16) -> Result<Option<Seen>, String> {
-        let answer = self.talk.send(ask).await;
-        let answer = answer.map_err(|error| format!("{} does not answer: {error}", ask.to))?;
-        self.show(&ask, &answer, expected)
+    /// Sends a request without printing it.
+    async fn send(&self, step: &Step<'_>) -> Result<KeyResponse, String> {
+        let (node, request) = (step.to.into(), step.full_request());
+        let response = self.client.send_key_request(&node, &request).await;
+        response.map_err(|error| format!("no response from {node}: {error}"))
     }
 
-    fn show(&mut self, ask: &Ask<'_>, answer: &Answer, is: u16) -> Result<Option<Seen>, String> {
-        let seen = self.talk.show(ask, answer).map_err(|_| gone())?;
-        let status = answer.status;
-        let odd =
-            || format!("the last answer should have been {is}, not {status}: please try again");
-        (status == is).then_some(seen).ok_or_else(odd)
+    /// Prints a request and its response, and fails unless the status is `expected`.
+    fn show(
+        &mut self,
+        step: &Step<'_>,
+        response: &KeyResponse,
+        expected: u16,
+    ) -> Result<Seen, String> {
+        let seen = self.transcript.print(step, response);
+        let seen = seen.map_err(|_| OUTPUT_CLOSED)?;
+        match response.http.status {
+            status if status == expected => Ok(seen),
+            status => Err(format!(
+                "expected status {expected}, but got {status}; please try again"
+            )),
+        }
     }
 
-    /// Returns what somebody has seen who has read the reply.
-    async fn question_and_reply(&mut self, a: Address, b: Address) -> Result<Option<Seen>, String> {
-        let put = |to, key, value, seen| Ask {
-            to,
-            method: "PUT",
-            key,
-            value: Some(value),
-            seen,
-            wait: None,
-        };
-        self.say("Ann asks a question, at A. The answer has causal-metadata, V1: what she has seen by now.").await?;
-        self.ask(put(a, "question", QUESTION, None), 201).await?;
-        let read = |key, seen| get(b, key, seen);
-        until("B has the question", async || {
-            let answer = self.talk.send(read("question", None)).await;
-            answer.is_ok_and(|answer| answer.status == 200)
-        })
-        .await?;
-        self.say("Bob reads it at B, and replies there. He hands over what he has seen, V2: so the reply comes after the question.").await?;
-        let seen = self.ask(read("question", None), 200).await?;
-        self.ask(put(b, "reply", REPLY, seen), 201).await?;
-        self.say("Cleo reads the reply, at B.").await?;
-        self.ask(read("reply", None), 200).await
+    async fn send_and_show(&mut self, step: Step<'_>, expected: u16) -> Result<Seen, String> {
+        let response = self.send(&step).await?;
+        self.show(&step, &response, expected)
     }
 
-    /// C knows of nothing, and says so to who has seen something.
-    async fn missed(&mut self, c: &Member, read: Option<Seen>) -> Result<(), String> {
-        self.say("C wakes up (kill -CONT), and has missed all of that. Cleo asks it: what was the question?").await?;
-        let (hers, nobodys) = (
-            get(c.address, "question", read),
-            get(c.address, "question", None),
-        );
-        // Both are there when it wakes: so it cannot have caught up before.
-        let (to_her, to_nobody, woken) =
-            tokio::join!(self.talk.send(hers), self.talk.send(nobodys), async {
-                sleep(ON_THE_WAY).await;
-                c.wake()
-            });
-        woken.map_err(|error| format!("cannot wake C: {error}"))?;
-        let silent = |error| format!("C does not answer: {error}");
-        self.show(&hers, &to_her.map_err(silent)?, 503)?;
-        self.say("C does not have the question. But V4 tells it that it has missed something: so it names the writes that it lacks, and does not say that there is no question.\n\nThat is what it says to somebody who has seen nothing, for whom it is true. Other stores say it to Cleo, too:").await?;
-        self.show(&nobodys, &to_nobody.map_err(silent)?, 404)?;
-        Ok(())
-    }
-
-    /// Everybody has everything in the end.
-    async fn healed(&mut self, all: &[Address], read: Option<Seen>) -> Result<(), String> {
-        let Some(&c) = all.last() else { return Ok(()) };
-        self.say(
-            "Cleo can ask A or B instead, or wait until C has caught up, which takes about three seconds:",
+    /// Writes the question at `a` and the reply at `b`. Returns the metadata of Cleo, who has read
+    /// the reply.
+    async fn question_and_reply(&mut self, a: Address, b: Address) -> Result<Seen, String> {
+        self.narrate(
+            "Ann asks a question at A. The response has causal-metadata, V1, which records what \
+             she has seen.",
         )
         .await?;
-        let patient = Ask {
-            wait: Some(10),
-            ..get(c, "question", read)
-        };
-        let mut answer = None;
-        until("C has caught up", async || {
-            answer = self.talk.send(patient).await.ok();
-            answer.as_ref().is_some_and(|answer| answer.status == 200)
+        self.send_and_show(put(a, "question", QUESTION_JSON, None), 201)
+            .await?;
+        wait_until("B has the question", async || {
+            let response = self.send(&get(b, "question", None)).await;
+            response.is_ok_and(|response| response.http.status == 200)
         })
         .await?;
-        if let Some(answer) = answer {
-            self.show(&patient, &answer, 200)?;
+        self.narrate(
+            "Bob reads the question at B, and replies there. He sends his metadata, V2, so the \
+             reply depends on the question.",
+        )
+        .await?;
+        let bob = self.send_and_show(get(b, "question", None), 200).await?;
+        self.send_and_show(put(b, "reply", REPLY_JSON, bob.as_ref()), 201)
+            .await?;
+        self.narrate("Cleo reads the reply at B.").await?;
+        self.send_and_show(get(b, "reply", None), 200).await
+    }
+
+    /// Resumes `c`, and shows that it refuses Cleo but returns 404 to a client without metadata.
+    async fn read_at_stale_replica(
+        &mut self,
+        c: &ReplicaProcess,
+        cleo: Option<&LabelledMetadata>,
+    ) -> Result<(), String> {
+        self.narrate(
+            "C resumes (kill -CONT). It has missed both writes. Cleo asks it for the question.",
+        )
+        .await?;
+        let by_cleo = get(c.address, "question", cleo);
+        let by_newcomer = get(c.address, "question", None);
+        // Both requests are already waiting when C resumes, so C cannot have caught up yet.
+        let (to_cleo, to_newcomer, resumed) =
+            tokio::join!(self.send(&by_cleo), self.send(&by_newcomer), async {
+                sleep(DELIVERY_TIME).await;
+                c.resume()
+            });
+        resumed.map_err(|error| format!("cannot resume C: {error}"))?;
+        self.show(&by_cleo, &to_cleo?, 503)?;
+        self.narrate(
+            "C does not have the question, but V4 tells it that it has missed something. So it \
+             lists the missing writes, instead of claiming that the question does not exist.\n\n\
+             Only a client that has seen nothing gets a 404, which contradicts nothing that it \
+             knows. An eventually consistent store would give Cleo this response too:",
+        )
+        .await?;
+        self.show(&by_newcomer, &to_newcomer?, 404)?;
+        Ok(())
+    }
+
+    /// Repeats Cleo's read at `c`, and lets it wait until the replica has caught up.
+    async fn read_after_catching_up(
+        &mut self,
+        c: Address,
+        cleo: Option<&LabelledMetadata>,
+    ) -> Result<(), String> {
+        self.narrate("Cleo can ask A or B instead, or wait about three seconds for C to catch up:")
+            .await?;
+        let mut step = get(c, "question", cleo);
+        step.request.wait_s = Some(10);
+        let mut response = None;
+        wait_until("C has caught up", async || {
+            response = self.send(&step).await.ok();
+            response.as_ref().is_some_and(|it| it.http.status == 200)
+        })
+        .await?;
+        if let Some(response) = response {
+            self.show(&step, &response, 200)?;
         }
+        Ok(())
+    }
+
+    /// Waits until all replicas hold the same values, and prints their hashes.
+    async fn show_agreement(&self, replicas: [Address; 3]) -> Result<(), String> {
         let mut hashes = Vec::new();
-        until("all agree", async || {
-            hashes = hashes_of(all).await;
-            hashes.len() == all.len() && hashes.iter().all(|hash| *hash == hashes[0])
+        wait_until("all replicas agree", async || {
+            hashes.clear();
+            for address in replicas {
+                let digest = self.client.digest(&address.into()).await;
+                hashes.extend(digest.map(|digest| digest.hash));
+            }
+            hashes.len() == replicas.len() && hashes.iter().all(|hash| *hash == hashes[0])
         })
         .await?;
-        let hashes = list(hashes);
-        self.say(&format!(
-            "All three agree again. The hashes of what they have: {hashes}."
+        let hashes = and_list(hashes);
+        self.narrate(&format!(
+            "All three agree again. The hashes of their data are {hashes}."
         ))
-        .await?;
-        print("\nTry it yourself: causet cluster. Put a cluster to the test: causet verify.\n")
+        .await
     }
 }
 
-fn get(to: Address, key: &str, seen: Option<Seen>) -> Ask<'_> {
-    Ask {
-        to,
-        method: "GET",
-        key,
-        value: None,
-        seen,
-        wait: None,
-    }
+fn get<'a>(to: Address, key: &'a str, seen: Option<&'a LabelledMetadata>) -> Step<'a> {
+    let request = KeyRequest::new(Method::GET, key);
+    Step { to, request, seen }
 }
 
-/// Of all values, as each replica has them.
-async fn hashes_of(all: &[Address]) -> Vec<String> {
-    #[derive(Deserialize)]
-    struct Digest {
-        hash: String,
-    }
-    let mut hashes = Vec::new();
-    for address in all {
-        let answer = probe::get(address, "/internal/v1/digest").await.ok();
-        let digest = answer.and_then(|answer| serde_json::from_str(&answer.body).ok());
-        hashes.extend(digest.map(|Digest { hash }| hash));
-    }
-    hashes
+fn put<'a>(
+    to: Address,
+    key: &'a str,
+    value_json: &'a str,
+    seen: Option<&'a LabelledMetadata>,
+) -> Step<'a> {
+    let mut request = KeyRequest::new(Method::PUT, key);
+    request.value = Some(value_json);
+    Step { to, request, seen }
 }
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), String> {
-    let began = Instant::now();
+async fn wait_until(description: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), String> {
+    let start = Instant::now();
     while !holds().await {
-        if began.elapsed() > PATIENCE {
-            return Err(format!("not within {PATIENCE:?}: {what}"));
+        if start.elapsed() > WAIT_TIMEOUT {
+            return Err(format!(
+                "timed out after {WAIT_TIMEOUT:?} waiting until {description}"
+            ));
         }
-        sleep(ASK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 fn print(text: &str) -> Result<(), String> {
-    try_print(text).map_err(|_| gone())
-}
-
-fn gone() -> String {
-    "nobody reads this any more".to_owned()
+    try_print(text).map_err(|_| OUTPUT_CLOSED.to_owned())
 }

@@ -1,50 +1,53 @@
-use super::super::metrics::Metrics;
-use super::super::show::{as_json, as_text};
-use super::*;
+//! Tests of the diagnosis and its output, on constructed snapshots.
+
+use super::diagnosis::{Diagnosis, Finding};
+use super::render::{as_json, as_text};
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::admin_client::Metrics;
 use crate::cli::output::Colours;
+use crate::core::id::Address;
 
 fn address(n: usize) -> Address {
     format!("10.0.0.{}:1", n + 1).parse().unwrap()
 }
 
-/// A cluster with one replica of `s0` for each metrics text, all of them up.
-fn cluster(metrics: &[&str]) -> Found {
-    let replica = |(n, text): (usize, &&str)| Replica {
+/// Returns a cluster with one replica of `s0` for each metrics text, all of them up.
+fn cluster(metrics: &[&str]) -> ClusterSnapshot {
+    let replica = |(n, text): (usize, &&str)| ReplicaSnapshot {
         address: address(n),
-        state: State::Up,
+        state: ReplicaState::Up,
         shard: Some("s0".to_owned()),
-        missed_for: None,
+        missing_for_s: None,
         metrics: Metrics::new((*text).to_owned()),
-        lack: None,
-        does_not_see: Vec::new(),
-        contradicts: None,
+        lag: None,
+        unseen_peers: Vec::new(),
+        diverges_from: None,
     };
-    Found {
-        asked: address(0),
+    ClusterSnapshot {
+        selected: address(0),
         replicas: metrics.iter().enumerate().map(replica).collect(),
-        shards: 1,
-        copying: None,
-        from_afar: false,
-        stable_age: Some(1),
-        problems: Vec::new(),
-        warnings: Vec::new(),
+        shard_count: 1,
+        copy_progress: None,
+        only_selected_is_reachable: false,
+        stable_age_s: Some(1),
+        now_ms: 0,
     }
 }
 
 #[track_caller]
-fn only_problem(found: &Found) -> Problem {
-    let problems = problems(found);
+fn only_problem(snapshot: &ClusterSnapshot) -> Finding {
+    let problems = Diagnosis::of(snapshot).problems;
     assert_eq!(problems.len(), 1, "{problems:?}");
     problems[0].clone()
 }
 
 #[test]
-fn gauges_at_rest_are_well() {
+fn gauges_at_their_idle_values_report_no_problem() {
     let text = "causet_replica_differs{peer=\"10.0.0.2:1\"} 0\ncauset_merge_pending 0\n\
                 causet_clock_overruled_seconds 0\ncauset_clock_entries 100000\n\
                 causet_peer_refused{found=\"a\",peer=\"10.0.0.9:1\",reason=\"cluster\"} 0\n";
-    let found = cluster(&[text, ""]);
-    assert_eq!((problems(&found), warnings(&found)), (vec![], vec![]));
+    let Diagnosis { problems, warnings } = Diagnosis::of(&cluster(&[text, ""]));
+    assert_eq!((problems, warnings), (vec![], vec![]));
 }
 
 #[test]
@@ -52,14 +55,14 @@ fn a_differing_pair_is_reported_once_from_all_sources() {
     let first = "causet_replica_differs{peer=\"10.0.0.2:1\"} 1\n";
     let second = "causet_replica_differs{peer=\"10.0.0.1:1\"} 1\n";
     let alone = only_problem(&cluster(&["", second]));
-    let what = "10.0.0.1:1 and 10.0.0.2:1 have the same writes, but other values";
+    let what = "10.0.0.1:1 and 10.0.0.2:1 have the same writes, but different values";
     assert_eq!(alone.what, what);
     assert!(alone.next.contains("full repair"), "{alone:?}");
     for metrics in [[first, second], ["", ""]] {
-        let mut found = cluster(&metrics);
-        found.replicas[0].contradicts = Some(address(1));
-        found.replicas[1].contradicts = Some(address(0));
-        let problem = only_problem(&found);
+        let mut snapshot = cluster(&metrics);
+        snapshot.replicas[0].diverges_from = Some(address(1));
+        snapshot.replicas[1].diverges_from = Some(address(0));
+        let problem = only_problem(&snapshot);
         assert_eq!(problem.what, what);
         assert_eq!(problem == alone, !metrics[0].is_empty());
     }
@@ -75,15 +78,15 @@ fn a_merge_is_one_problem_that_names_its_replicas() {
 
 #[test]
 fn every_shard_without_an_owner_up_is_named_even_if_its_owners_are_forgotten() {
-    let mut found = cluster(&["", ""]);
-    found.shards = 2;
-    let problem = only_problem(&found);
+    let mut snapshot = cluster(&["", ""]);
+    snapshot.shard_count = 2;
+    let problem = only_problem(&snapshot);
     assert_eq!(problem.what, "no replica of s1 is up");
     assert!(problem.next.contains("forgotten"), "{problem:?}");
-    for replica in &mut found.replicas {
-        replica.state = State::Down;
+    for replica in &mut snapshot.replicas {
+        replica.state = ReplicaState::Down;
     }
-    let all = problems(&found);
+    let all = Diagnosis::of(&snapshot).problems;
     assert_eq!(all[0].what, "no replica of s0 is up");
     assert!(all[0].next.starts_with("start them again"), "{all:?}");
     assert_eq!(all[1], problem);
@@ -101,7 +104,7 @@ fn a_foreign_cluster_is_named_once() {
 #[test]
 fn misdirected_messages_are_reported_with_both_addresses() {
     let text = r#"causet_peer_refused{found="b:1",peer="a:1",reason="receiver"} 1"#;
-    let Problem { what, next } = only_problem(&cluster(&[text, text]));
+    let Finding { what, next } = only_problem(&cluster(&[text, text]));
     assert!(what.contains("a:1 are misdirected") && what.ends_with("b:1"));
     assert!(next.contains("DNS"), "{next}");
 }
@@ -118,13 +121,13 @@ fn an_overruled_clock_is_reported_in_either_direction() {
 
 #[test]
 fn a_large_vector_clock_is_a_warning_and_stays_well() {
-    let mut found = cluster(&["causet_clock_entries 100001\n", ""]);
-    (found.problems, found.warnings) = (problems(&found), warnings(&found));
+    let snapshot = cluster(&["causet_clock_entries 100001\n", ""]);
+    let diagnosis = Diagnosis::of(&snapshot);
     let what = "the vector clock of 10.0.0.1:1 has 100001 entries";
-    let json = as_json(&found);
+    let json = as_json(&snapshot, &diagnosis);
     assert_eq!(json["well"], true);
     assert_eq!(json["warnings"][0]["what"], what);
-    let text = as_text(&found, Colours::NONE);
+    let text = as_text(&snapshot, &diagnosis, Colours::NONE);
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("well: "), "{text}");
     assert!(

@@ -1,29 +1,32 @@
-//! What a replica counts, as far as it is shown.
+//! Looks up samples in a replica's Prometheus metrics.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// The answer to `GET /metrics`.
+/// The body of a `GET /metrics` response, in the Prometheus text format.
 #[derive(Debug, Default)]
-pub(super) struct Metrics(String);
+pub(crate) struct Metrics(String);
 
 impl Metrics {
-    pub(super) fn new(text: String) -> Self {
+    pub(crate) fn new(text: String) -> Self {
         Self(text)
     }
 
-    /// A family without labels.
-    pub(super) fn of(&self, family: &str) -> Option<u64> {
+    /// Returns the value of a metric without labels, if it is a non-negative integer.
+    pub(crate) fn value(&self, family: &str) -> Option<u64> {
         self.sample(family)
     }
 
-    /// A family without labels that may be negative.
-    pub(super) fn signed(&self, family: &str) -> Option<i64> {
+    /// Returns the value of a metric without labels, if it is an integer.
+    pub(crate) fn signed_value(&self, family: &str) -> Option<i64> {
         self.sample(family)
     }
 
-    /// The labels of each of a family's series whose value is 1.
-    pub(super) fn raised(&self, family: &str) -> impl Iterator<Item = BTreeMap<&str, String>> {
+    /// Returns the labels of each series of `family` whose value is 1.
+    pub(crate) fn series_equal_to_one(
+        &self,
+        family: &str,
+    ) -> impl Iterator<Item = BTreeMap<&str, String>> {
         self.0.lines().filter_map(move |line| {
             let labels = line.strip_prefix(family)?.strip_prefix('{')?;
             parse_labels(labels.strip_suffix("} 1")?)
@@ -35,9 +38,9 @@ impl Metrics {
         lines.find_map(|line| line.strip_prefix(family)?.strip_prefix(' ')?.parse().ok())
     }
 
-    /// The one of a family's samples that has this label alone.
-    pub(super) fn labelled(&self, family: &str, label: &str, value: &str) -> Option<u64> {
-        self.of(&format!("{family}{{{label}=\"{value}\"}}"))
+    /// Returns the value of the series of `family` whose only label is `label="value"`.
+    pub(crate) fn labelled_value(&self, family: &str, label: &str, value: &str) -> Option<u64> {
+        self.value(&format!("{family}{{{label}=\"{value}\"}}"))
     }
 }
 
@@ -68,9 +71,9 @@ mod tests {
     fn a_sample_is_found_by_its_whole_name() {
         let text = "# TYPE keys gauge\nkeys_left 1\nkeys 2\nlink{peer=\"a:1\"} 3\n";
         let metrics = Metrics::new(text.to_owned());
-        assert_eq!(metrics.of("keys"), Some(2));
-        assert_eq!(metrics.of("key"), None);
-        assert_eq!(metrics.labelled("link", "peer", "a:1"), Some(3));
-        assert_eq!(metrics.labelled("link", "peer", "a"), None);
+        assert_eq!(metrics.value("keys"), Some(2));
+        assert_eq!(metrics.value("key"), None);
+        assert_eq!(metrics.labelled_value("link", "peer", "a:1"), Some(3));
+        assert_eq!(metrics.labelled_value("link", "peer", "a"), None);
     }
 }

@@ -1,0 +1,283 @@
+//! The routes for health, membership and shards, with the types of their responses.
+
+use awc::http::Method;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::AdminClient;
+use super::endpoint::Endpoint;
+use super::error::AdminError;
+use crate::core::id::Address;
+
+/// The response to `GET /shard/status`: the members of the cluster, as one node knows them.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct ClusterStatus {
+    /// True if all members that are up use the newest shard map, so no reshard is in progress.
+    pub(crate) settled: bool,
+    pub(crate) shard_count: u32,
+    /// All members, up or down, sorted by address. Forgotten nodes are not listed.
+    #[serde(rename = "nodes")]
+    pub(crate) members: Vec<MemberStatus>,
+    this_node: RespondingNode,
+}
+
+impl ClusterStatus {
+    /// Returns the address by which its peers know the node that sent this response.
+    pub(crate) fn own_address(&self) -> Address {
+        self.this_node.socket_address
+    }
+
+    /// Returns the entry of the member at `address`.
+    pub(crate) fn member(&self, address: Address) -> Option<&MemberStatus> {
+        self.members.iter().find(|member| member.address == address)
+    }
+}
+
+/// One member, as the responding node knows it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct MemberStatus {
+    #[serde(rename = "socket-address")]
+    pub(crate) address: Address,
+    /// True if the member is in the responding node's view.
+    pub(crate) up: bool,
+    /// The shard that the member owns, or `None` if it owns none.
+    pub(crate) shard_id: Option<String>,
+    /// True once the member has copied all slots that the newest shard map assigns to it.
+    pub(crate) ready: bool,
+}
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct RespondingNode {
+    socket_address: Address,
+}
+
+/// The response to `GET /ready`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Readiness {
+    /// The node serves clients.
+    Ready,
+    /// The node refuses clients. The string holds the HTTP status and the node's reason.
+    NotReady(String),
+}
+
+/// The result of adding a node to the view or removing it.
+#[derive(Debug)]
+pub(crate) struct ViewChange {
+    pub(crate) outcome: ViewOutcome,
+    /// The unparsed response body, which `--json` prints.
+    pub(crate) body: String,
+}
+
+/// The effect of a request to change the view.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ViewOutcome {
+    Added,
+    AlreadyPresent,
+    Removed,
+    /// The node to remove was not in the view. Nothing was changed.
+    NotInView,
+}
+
+/// The effect of a request to forget a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ForgetOutcome {
+    Forgotten,
+    /// The responding node knows no member at that address. Nothing was changed.
+    UnknownMember,
+}
+
+impl AdminClient {
+    /// Succeeds if `GET /health` returns status 200.
+    pub(crate) async fn check_health(&self, node: &Endpoint) -> Result<(), AdminError> {
+        let response = self.get(node, "/health").await?;
+        match response.status {
+            200 => Ok(()),
+            _ => Err(AdminError::unexpected(node, response)),
+        }
+    }
+
+    /// Like [`Self::check_health`], but also requires a JSON body, which rules out most servers
+    /// that are not replicas.
+    pub(crate) async fn check_is_replica(&self, node: &Endpoint) -> Result<(), AdminError> {
+        let IgnoredAny = self.get_json(node, "/health").await?;
+        Ok(())
+    }
+
+    /// Returns whether the node serves clients.
+    pub(crate) async fn readiness(&self, node: &Endpoint) -> Result<Readiness, AdminError> {
+        let response = self.get(node, "/ready").await?;
+        Ok(match response.status {
+            200 => Readiness::Ready,
+            _ => Readiness::NotReady(response.summary()),
+        })
+    }
+
+    /// Returns the node's view: the members that it considers up.
+    pub(crate) async fn view(&self, node: &Endpoint) -> Result<Vec<Address>, AdminError> {
+        #[derive(Deserialize)]
+        struct Body {
+            view: Vec<Address>,
+        }
+        let body: Body = self.get_json(node, "/view").await?;
+        Ok(body.view)
+    }
+
+    /// Asks `node` to add `member` to the views of the cluster.
+    pub(crate) async fn add_to_view(
+        &self,
+        node: &Endpoint,
+        member: Address,
+    ) -> Result<ViewChange, AdminError> {
+        self.change_view(Method::PUT, node, member).await
+    }
+
+    /// Asks `node` to remove `member` from the views of the cluster, which still waits for it.
+    pub(crate) async fn remove_from_view(
+        &self,
+        node: &Endpoint,
+        member: Address,
+    ) -> Result<ViewChange, AdminError> {
+        self.change_view(Method::DELETE, node, member).await
+    }
+
+    async fn change_view(
+        &self,
+        method: Method,
+        node: &Endpoint,
+        member: Address,
+    ) -> Result<ViewChange, AdminError> {
+        #[derive(Deserialize)]
+        struct Body {
+            result: String,
+        }
+        let request = format!(r#"{{"socket-address":"{member}"}}"#);
+        let response = self.call(method, node, "/view", Some(request)).await?;
+        let result = serde_json::from_str(&response.body).map(|Body { result }| result);
+        let outcome = match (response.status, result.as_deref()) {
+            (201, Ok("added")) => ViewOutcome::Added,
+            (200, Ok("already present")) => ViewOutcome::AlreadyPresent,
+            (200, Ok("deleted")) => ViewOutcome::Removed,
+            (404, _) => ViewOutcome::NotInView,
+            _ => return Err(AdminError::unexpected(node, response)),
+        };
+        let body = response.body;
+        Ok(ViewChange { outcome, body })
+    }
+
+    /// Asks `node` to make the cluster stop waiting for `member`.
+    pub(crate) async fn forget(
+        &self,
+        node: &Endpoint,
+        member: Address,
+    ) -> Result<ForgetOutcome, AdminError> {
+        let request = Some(format!(r#"{{"socket-address":"{member}","forget":true}}"#));
+        let response = self.call(Method::DELETE, node, "/view", request).await?;
+        match response.status {
+            200 => Ok(ForgetOutcome::Forgotten),
+            404 => Ok(ForgetOutcome::UnknownMember),
+            _ => Err(AdminError::unexpected(node, response)),
+        }
+    }
+
+    /// Returns the members of the cluster and their shards, as the node knows them.
+    pub(crate) async fn status(&self, node: &Endpoint) -> Result<ClusterStatus, AdminError> {
+        self.get_json(node, "/shard/status").await
+    }
+
+    /// Returns an opaque identifier of the shard map that the node currently uses.
+    pub(crate) async fn active_map(&self, node: &Endpoint) -> Result<String, AdminError> {
+        #[derive(Deserialize)]
+        struct Body {
+            map: String,
+        }
+        let body: Body = self.get_json(node, "/shard/status").await?;
+        Ok(body.map)
+    }
+
+    /// Returns the IDs of all shards, such as `s0`.
+    pub(crate) async fn shard_ids(&self, node: &Endpoint) -> Result<Vec<String>, AdminError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        struct Body {
+            shard_ids: Vec<String>,
+        }
+        let body: Body = self.get_json(node, "/shard/ids").await?;
+        Ok(body.shard_ids)
+    }
+
+    /// Returns the ID of the shard that the node owns, or `None` if it owns none.
+    pub(crate) async fn own_shard(&self, node: &Endpoint) -> Result<Option<String>, AdminError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        struct Body {
+            node_shard_id: Option<String>,
+        }
+        let body: Body = self.get_json(node, "/shard/node-shard-id").await?;
+        Ok(body.node_shard_id)
+    }
+
+    /// Returns the owners of `shard` that are up.
+    pub(crate) async fn shard_members(
+        &self,
+        node: &Endpoint,
+        shard: &str,
+    ) -> Result<Vec<Address>, AdminError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        struct Body {
+            shard_members: Vec<Address>,
+        }
+        let path = format!("/shard/members/{shard}");
+        let body: Body = self.get_json(node, &path).await?;
+        Ok(body.shard_members)
+    }
+
+    /// Returns the number of keys in `shard`. Fails if none of its owners responds to `node`.
+    pub(crate) async fn key_count(&self, node: &Endpoint, shard: &str) -> Result<u64, AdminError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        struct Body {
+            shard_key_count: u64,
+        }
+        let path = format!("/shard/key-count/{shard}");
+        let body: Body = self.get_json(node, &path).await?;
+        Ok(body.shard_key_count)
+    }
+
+    /// Changes the number of shards, and returns the response body once the keys have been copied.
+    /// The client's timeout does not apply.
+    pub(crate) async fn reshard(&self, node: &Endpoint, shards: u32) -> Result<String, AdminError> {
+        let request = format!(r#"{{"shard-count":{shards}}}"#);
+        self.change_shards(node, "/shard/reshard", request).await
+    }
+
+    /// Makes `member` an owner of `shard`, and returns the response body. The client's timeout does
+    /// not apply.
+    pub(crate) async fn add_member(
+        &self,
+        node: &Endpoint,
+        shard: &str,
+        member: Address,
+    ) -> Result<String, AdminError> {
+        let path = format!("/shard/add-member/{shard}");
+        let request = format!(r#"{{"socket-address":"{member}"}}"#);
+        self.change_shards(node, &path, request).await
+    }
+
+    async fn change_shards(
+        &self,
+        node: &Endpoint,
+        path: &str,
+        request: String,
+    ) -> Result<String, AdminError> {
+        let client = self.without_timeout();
+        let response = client.call(Method::PUT, node, path, Some(request)).await?;
+        match response.status {
+            200 => Ok(response.body),
+            _ => Err(AdminError::unexpected(node, response)),
+        }
+    }
+}

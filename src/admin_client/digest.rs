@@ -1,0 +1,125 @@
+//! Compares the digests of replicas, to find replicas that lag or have diverged.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use crate::core::id::Address;
+
+/// The response to `GET /internal/v1/digest`: a summary of the writes and values of one replica.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Digest {
+    /// The shard range that the replica owns. Only digests of the same range are comparable.
+    domain: String,
+    /// The timestamp of the last applied write of each writer. Keys start with `ADDRESS@`.
+    clock: BTreeMap<String, u64>,
+    /// For each node, the timestamp up to which the replica awaits no more writes from that node.
+    #[serde(rename = "floors")]
+    watermarks: BTreeMap<Address, u64>,
+    /// A hash of all the replica's values.
+    pub(crate) hash: String,
+}
+
+/// Returns the wall-clock part of a timestamp, in milliseconds since the Unix epoch.
+fn wall_ms(timestamp: u64) -> u64 {
+    timestamp >> 10
+}
+
+fn address_of(writer: &str) -> &str {
+    writer.split('@').next().unwrap_or_default()
+}
+
+impl Digest {
+    /// Returns the timestamp up to which the replica is missing no write of `writer`.
+    fn caught_up_to(&self, writer: &str) -> u64 {
+        let address = address_of(writer).parse().ok();
+        let watermark = address.and_then(|address| self.watermarks.get(&address));
+        let last = self.clock.get(writer).copied().unwrap_or_default();
+        last.max(watermark.copied().unwrap_or_default())
+    }
+
+    /// True if the two digests describe different values.
+    pub(crate) fn values_differ(&self, other: &Self) -> bool {
+        self.hash != other.hash
+    }
+
+    /// True if both replicas have applied the same writes but hold different values.
+    pub(crate) fn diverges_from(&self, other: &Self) -> bool {
+        self.domain == other.domain
+            && self.values_differ(other)
+            && self.lag_behind(other).is_none()
+            && other.lag_behind(self).is_none()
+    }
+
+    /// Describes the writes that `other` has and this replica is missing. Returns `None` if no
+    /// write is missing, or if the replicas own different shard ranges.
+    pub(crate) fn lag_behind(&self, other: &Self) -> Option<Lag> {
+        if self.domain != other.domain {
+            return None;
+        }
+        let mut lag: Option<Lag> = None;
+        for (writer, timestamp) in &other.clock {
+            let caught_up_to = self.caught_up_to(writer);
+            if *timestamp <= caught_up_to {
+                continue;
+            }
+            let since_ms = wall_ms(caught_up_to);
+            let lag = lag.get_or_insert_with(|| Lag {
+                since_ms,
+                writers: Vec::new(),
+            });
+            lag.since_ms = lag.since_ms.min(since_ms);
+            let address = address_of(writer).to_owned();
+            if !lag.writers.contains(&address) {
+                lag.writers.push(address);
+            }
+        }
+        lag
+    }
+}
+
+/// Describes how far one replica is behind another.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Lag {
+    /// The time up to which the replica has all writes, in milliseconds since the Unix epoch.
+    pub(crate) since_ms: u64,
+    /// The addresses of the nodes whose writes are missing.
+    pub(crate) writers: Vec<String>,
+}
+
+impl Lag {
+    /// Returns the size of the lag in seconds, at the Unix time `now_ms`.
+    pub(crate) fn seconds(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.since_ms) / 1_000
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn digest(clock: &str, watermark: u64, hash: &str) -> Digest {
+        let text = format!(
+            r#"{{"domain":"0/1","clock":{clock},"floors":{{"a:1":{watermark}}},"hash":"{hash}"}}"#
+        );
+        serde_json::from_str(&text).unwrap()
+    }
+
+    #[test]
+    fn a_write_is_missing_if_neither_the_clock_nor_the_watermark_covers_it() {
+        let ahead = digest(r#"{"a:1@x":4096000}"#, 1_024, "1");
+        let behind = digest("{}", 2_048_000, "2");
+        let lag = behind.lag_behind(&ahead).unwrap();
+        assert_eq!((lag.since_ms, lag.writers), (2_000, vec!["a:1".into()]));
+        assert_eq!(ahead.lag_behind(&behind), None);
+        assert_eq!(digest("{}", 4_096_000, "2").lag_behind(&ahead), None);
+    }
+
+    #[test]
+    fn replicas_diverge_only_if_they_have_the_same_writes() {
+        let one = digest(r#"{"a:1@x":4096000}"#, 0, "1");
+        assert!(one.diverges_from(&digest("{}", 4_096_000, "2")));
+        assert!(!one.diverges_from(&digest("{}", 4_096_000, "1")));
+        assert!(!one.diverges_from(&digest("{}", 0, "2")));
+    }
+}

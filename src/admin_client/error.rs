@@ -1,0 +1,87 @@
+//! The errors of the admin client. Each displays as one line.
+
+use std::time::Duration;
+
+use awc::error::{ConnectError, SendRequestError};
+
+use super::endpoint::Endpoint;
+use super::response::Response;
+
+/// The reason why a request got no complete response.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RequestError {
+    /// The connection could not be opened. The request was not sent.
+    #[error("{0}")]
+    ConnectFailed(String),
+    /// The connection was not accepted in time. The request was not sent.
+    #[error("no connection within {0:?}")]
+    ConnectTimedOut(Duration),
+    /// The connection broke, or the response was malformed or too long. The request may have taken
+    /// effect.
+    #[error("{0}")]
+    Interrupted(String),
+    /// The response was not complete in time. The request may have taken effect.
+    #[error("no response within {0:?}")]
+    TimedOut(Duration),
+}
+
+impl RequestError {
+    /// Converts an awc error, separating requests that were never sent from all others.
+    pub(super) fn classify(error: SendRequestError, connect_timeout: Duration) -> Self {
+        match error {
+            // awc reports this as a connect error, although the request has already been sent.
+            SendRequestError::Connect(ConnectError::Disconnected) => {
+                Self::Interrupted("the connection was closed".to_owned())
+            }
+            SendRequestError::Connect(ConnectError::Timeout) => {
+                Self::ConnectTimedOut(connect_timeout)
+            }
+            SendRequestError::Connect(error) => Self::ConnectFailed(error.to_string()),
+            SendRequestError::Url(error) => Self::ConnectFailed(error.to_string()),
+            SendRequestError::Response(error) => {
+                Self::Interrupted(format!("cannot read an HTTP response: {error}"))
+            }
+            error => Self::Interrupted(error.to_string()),
+        }
+    }
+
+    /// True if the replica may have received the request and acted on it.
+    pub(crate) fn may_have_taken_effect(&self) -> bool {
+        matches!(self, Self::Interrupted(_) | Self::TimedOut(_))
+    }
+}
+
+/// The reason why a call to a replica failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdminError {
+    /// No complete response arrived. `cause` tells whether the request may have taken effect.
+    #[error("no response from {node}{}", describe(cause))]
+    NoResponse { node: Endpoint, cause: RequestError },
+    /// The response had an error status, or a body that does not fit the route.
+    #[error("{node} did not respond like a causet replica: {}", response.summary())]
+    Unexpected { node: Endpoint, response: Response },
+}
+
+impl AdminError {
+    pub(super) fn no_response(node: &Endpoint, cause: RequestError) -> Self {
+        let node = node.clone();
+        Self::NoResponse { node, cause }
+    }
+
+    pub(super) fn unexpected(node: &Endpoint, response: Response) -> Self {
+        let node = node.clone();
+        Self::Unexpected { node, response }
+    }
+}
+
+/// Returns the end of a message that starts with "no response from HOST:PORT".
+fn describe(cause: &RequestError) -> String {
+    match cause {
+        RequestError::ConnectTimedOut(limit) | RequestError::TimedOut(limit) => {
+            format!(" within {limit:?}")
+        }
+        RequestError::ConnectFailed(reason) | RequestError::Interrupted(reason) => {
+            format!(": {reason}")
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Single requests to `/kvs/KEY` (contract §2), for `import`, `verify` and `demo`.
+//!
+//! The caller chooses the replica and the metadata, and sees every status. Nothing is retried.
+
+use std::time::Duration;
+
+use awc::http::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::AdminClient;
+use super::endpoint::Endpoint;
+use super::error::RequestError;
+use super::response::Response;
+
+/// The characters of a key that are percent-encoded in a path.
+const ENCODED_IN_KEYS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
+
+/// A GET, PUT or DELETE of one key. Fields that are `None` are left out of the request.
+#[derive(Debug, Clone)]
+pub(crate) struct KeyRequest<'a> {
+    pub(crate) method: Method,
+    pub(crate) key: &'a str,
+    /// The value of a PUT, as JSON text.
+    pub(crate) value: Option<&'a str>,
+    /// The time to live of a PUT, in seconds.
+    pub(crate) ttl_s: Option<f64>,
+    /// The `causal-metadata` member of the body, as JSON text.
+    pub(crate) metadata: Option<&'a str>,
+    /// The `Causal-Metadata` header, as JSON text. The replica merges it with `metadata`.
+    pub(crate) header_metadata: Option<&'a str>,
+    /// The number of seconds for which the replica may wait for the request's dependencies.
+    pub(crate) wait_s: Option<u64>,
+}
+
+impl<'a> KeyRequest<'a> {
+    /// Returns a request without dependencies: its `causal-metadata` is `null`.
+    pub(crate) fn new(method: Method, key: &'a str) -> Self {
+        Self {
+            method,
+            key,
+            value: None,
+            ttl_s: None,
+            metadata: Some("null"),
+            header_metadata: None,
+            wait_s: None,
+        }
+    }
+
+    /// Returns the JSON body of the request.
+    pub(crate) fn body(&self) -> String {
+        let members = [
+            self.value.map(|json| format!(r#""value":{json}"#)),
+            self.ttl_s.map(|seconds| format!(r#""ttl":{seconds}"#)),
+            self.metadata
+                .map(|json| format!(r#""causal-metadata":{json}"#)),
+        ];
+        let members: Vec<String> = members.into_iter().flatten().collect();
+        format!("{{{}}}", members.join(","))
+    }
+}
+
+/// The response to a [`KeyRequest`], of any status.
+#[derive(Debug)]
+pub(crate) struct KeyResponse {
+    pub(crate) http: Response,
+    /// The `causal-metadata` member, as the JSON text that was received. `None` if the body has no
+    /// such member or is not a JSON object.
+    pub(crate) metadata: Option<String>,
+    /// The `value` member: the contents of a JSON string, or the JSON text of any other value.
+    /// `"null"` if the body has no value.
+    pub(crate) value: String,
+    /// True if the node forwarded a write and does not know whether the owner applied it.
+    pub(crate) is_outcome_unknown: bool,
+}
+
+impl From<Response> for KeyResponse {
+    fn from(http: Response) -> Self {
+        #[derive(Deserialize, Default)]
+        struct Body {
+            #[serde(rename = "causal-metadata")]
+            metadata: Option<Box<RawValue>>,
+            value: Option<Box<RawValue>>,
+            detail: Option<Box<RawValue>>,
+        }
+        let body: Body = serde_json::from_str(&http.body).unwrap_or_default();
+        let value = body.value.as_deref().map_or("null", RawValue::get);
+        Self {
+            metadata: body.metadata.map(|metadata| metadata.get().to_owned()),
+            value: serde_json::from_str(value).unwrap_or_else(|_| value.to_owned()),
+            is_outcome_unknown: http.status == 503 && body.detail.is_some(),
+            http,
+        }
+    }
+}
+
+impl AdminClient {
+    /// Sends one key request. The request's `wait_s` is added to the client's timeout.
+    pub(crate) async fn send_key_request(
+        &self,
+        node: &Endpoint,
+        request: &KeyRequest<'_>,
+    ) -> Result<KeyResponse, RequestError> {
+        let path = format!("/kvs/{}", utf8_percent_encode(request.key, ENCODED_IN_KEYS));
+        let mut http = self.request(request.method.clone(), node, &path);
+        if let Some(metadata) = request.header_metadata {
+            http = http.insert_header(("Causal-Metadata", metadata));
+        }
+        let mut client = self.clone();
+        if let Some(seconds) = request.wait_s {
+            http = http.insert_header(("Prefer", format!("wait={seconds}")));
+            let wait = Duration::from_secs(seconds);
+            client.timeout = self.timeout.map(|timeout| timeout + wait);
+        }
+        Ok(client.send(http, Some(request.body())).await?.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(status: u16, body: &str) -> KeyResponse {
+        let body = body.to_owned();
+        Response { status, body }.into()
+    }
+
+    #[test]
+    fn the_value_and_the_metadata_are_parsed_from_a_response() {
+        let body = r#"{"result":"found","value":"a","causal-metadata":{"s": [1]}}"#;
+        let response = parse(200, body);
+        assert_eq!(response.value, "a");
+        assert_eq!(response.metadata.as_deref(), Some(r#"{"s": [1]}"#));
+        assert_eq!(parse(200, r#"{"value":[1, 2]}"#).value, "[1, 2]");
+        assert_eq!(parse(502, "<html>").metadata, None);
+    }
+}

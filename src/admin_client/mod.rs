@@ -1,0 +1,184 @@
+//! The HTTP client behind the operators' commands, such as `status`, `export` and `verify`.
+//!
+//! [`AdminClient`] has one typed method for each route that these commands call. It is built on
+//! awc, so it reads chunked responses and works through a reverse proxy. It never retries and never
+//! follows redirects: each command has its own retry policy. It must be created and used inside a
+//! running `actix_rt::System`.
+//!
+//! The key commands (`get`, `put`, `delete` and `list`) use the `causet-client` library instead,
+//! because they need its sessions and its failover.
+
+mod cluster;
+mod digest;
+mod endpoint;
+mod error;
+mod export;
+mod keys;
+mod metrics;
+mod response;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use awc::http::Method;
+use awc::{ClientRequest, Connector};
+use serde::de::DeserializeOwned;
+
+pub(crate) use self::cluster::{
+    ClusterStatus, ForgetOutcome, MemberStatus, Readiness, ViewOutcome,
+};
+pub(crate) use self::digest::{Digest, Lag};
+pub use self::endpoint::{Endpoint, ParseEndpointError};
+pub(crate) use self::error::{AdminError, RequestError};
+pub(crate) use self::export::ExportStream;
+pub(crate) use self::keys::{KeyRequest, KeyResponse};
+pub(crate) use self::metrics::Metrics;
+pub(crate) use self::response::Response;
+
+/// The default time limit for a request. A healthy replica responds within milliseconds.
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A request fails if its response body is longer than this. Exports are streamed and are exempt.
+const RESPONSE_MAX_BYTES: usize = 4 << 20;
+
+/// Pooled connections are dropped after this much idle time, before a replica would close them.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Sends operators' requests to any replica. Clones share one connection pool.
+#[derive(Clone)]
+pub(crate) struct AdminClient {
+    http: awc::Client,
+    connect_timeout: Duration,
+    /// The time limit for a whole request, from connecting to the end of the response body. `None`
+    /// means no limit.
+    timeout: Option<Duration>,
+    reuses_connections: bool,
+}
+
+impl AdminClient {
+    /// Returns a client that opens a new connection for each request, so that a request never fails
+    /// because of a stale connection.
+    pub(crate) fn new() -> Self {
+        Self {
+            reuses_connections: false,
+            ..Self::pooled(DEFAULT_TIMEOUT)
+        }
+    }
+
+    /// Returns a client that reuses connections, for commands that send many requests. The number
+    /// of connections is not limited.
+    pub(crate) fn pooled(connect_timeout: Duration) -> Self {
+        let connector = Connector::new()
+            .limit(0)
+            .timeout(connect_timeout)
+            .conn_keep_alive(IDLE_TIMEOUT);
+        // awc's own timeout ends at the response head, so `send` applies one that covers the body.
+        let http = awc::Client::builder()
+            .connector(connector)
+            .disable_timeout()
+            .disable_redirects()
+            .no_default_headers()
+            .finish();
+        Self {
+            http,
+            connect_timeout,
+            timeout: Some(DEFAULT_TIMEOUT),
+            reuses_connections: true,
+        }
+    }
+
+    /// Returns a copy of this client that limits each request to `timeout`.
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout: Some(timeout),
+            ..self.clone()
+        }
+    }
+
+    /// Returns a copy of this client that, once connected, waits indefinitely for a response.
+    pub(crate) fn without_timeout(&self) -> Self {
+        Self {
+            timeout: None,
+            ..self.clone()
+        }
+    }
+
+    fn request(&self, method: Method, node: &Endpoint, path: &str) -> ClientRequest {
+        let request = self.http.request(method, format!("http://{node}{path}"));
+        if self.reuses_connections {
+            request
+        } else {
+            request.force_close()
+        }
+    }
+
+    /// Sends a request with an optional JSON body and reads the whole response, of any status.
+    async fn send(
+        &self,
+        request: ClientRequest,
+        body: Option<String>,
+    ) -> Result<Response, RequestError> {
+        // Boxed because awc's futures are large, and every caller's future would contain them.
+        let exchange = Box::pin(async {
+            let sent = match body {
+                Some(body) => request.content_type("application/json").send_body(body),
+                None => request.send(),
+            };
+            let mut response = sent
+                .await
+                .map_err(|error| RequestError::classify(error, self.connect_timeout))?;
+            let body = response.body().limit(RESPONSE_MAX_BYTES).await;
+            let body = body.map_err(|error| RequestError::Interrupted(error.to_string()))?;
+            Ok(Response {
+                status: response.status().as_u16(),
+                body: String::from_utf8_lossy(&body).into_owned(),
+            })
+        });
+        match self.timeout {
+            None => exchange.await,
+            Some(limit) => tokio::time::timeout(limit, exchange)
+                .await
+                .unwrap_or(Err(RequestError::TimedOut(limit))),
+        }
+    }
+
+    /// Calls a route and returns the response, of any status.
+    async fn call(
+        &self,
+        method: Method,
+        node: &Endpoint,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<Response, AdminError> {
+        let response = self.send(self.request(method, node, path), body).await;
+        response.map_err(|cause| AdminError::no_response(node, cause))
+    }
+
+    async fn get(&self, node: &Endpoint, path: &str) -> Result<Response, AdminError> {
+        self.call(Method::GET, node, path, None).await
+    }
+
+    /// Sends a GET and parses the response, which must have status 200.
+    async fn get_json<T: DeserializeOwned>(
+        &self,
+        node: &Endpoint,
+        path: &str,
+    ) -> Result<T, AdminError> {
+        let response = self.get(node, path).await?;
+        match serde_json::from_str(&response.body) {
+            Ok(parsed) if response.status == 200 => Ok(parsed),
+            _ => Err(AdminError::unexpected(node, response)),
+        }
+    }
+
+    /// Returns the node's Prometheus metrics.
+    pub(crate) async fn metrics(&self, node: &Endpoint) -> Result<Metrics, AdminError> {
+        Ok(Metrics::new(self.get(node, "/metrics").await?.body))
+    }
+
+    /// Returns the node's summary of the writes and values that it has.
+    pub(crate) async fn digest(&self, node: &Endpoint) -> Result<Digest, AdminError> {
+        self.get_json(node, "/internal/v1/digest").await
+    }
+}

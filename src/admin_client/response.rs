@@ -1,0 +1,47 @@
+//! An HTTP response that has been read to its end.
+
+use serde::Deserialize;
+
+/// The status and body of a response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    /// The body, with invalid UTF-8 replaced by U+FFFD.
+    pub(crate) body: String,
+}
+
+impl Response {
+    /// Returns the `"error"` member of a JSON body.
+    pub(crate) fn error_text(&self) -> Option<String> {
+        #[derive(Deserialize)]
+        struct Body {
+            error: String,
+        }
+        let body: Body = serde_json::from_str(&self.body).ok()?;
+        Some(body.error)
+    }
+
+    /// Returns one line for an error message: the status, followed by the error text or, if the
+    /// body has none, by the start of the body.
+    pub(crate) fn summary(&self) -> String {
+        let text = self.error_text().unwrap_or_else(|| self.body.clone());
+        let line = text.lines().next().unwrap_or_default();
+        let line: String = line.chars().take(120).collect();
+        format!("{} {line}", self.status)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_response_is_summarized_in_one_line() {
+        let summary = |body: &str| {
+            let body = body.to_owned();
+            Response { status: 503, body }.summary()
+        };
+        assert_eq!(summary(r#"{"error":"Overloaded"}"#), "503 Overloaded");
+        assert_eq!(summary("<html>\n</html>"), "503 <html>");
+    }
+}

@@ -1,0 +1,84 @@
+//! Prints the demo's requests and responses. Each `causal-metadata` value is replaced by a short
+//! label: V1, V2 and so on.
+
+use std::fmt::Write;
+use std::io;
+
+use crate::admin_client::{KeyRequest, KeyResponse};
+use crate::cli::output::try_print;
+use crate::core::id::Address;
+
+/// The `causal-metadata` of one printed response.
+#[derive(Debug, Clone)]
+pub(super) struct LabelledMetadata {
+    label: String,
+    json: String,
+}
+
+/// One request of the demo.
+#[derive(Debug, Clone)]
+pub(super) struct Step<'a> {
+    pub(super) to: Address,
+    /// The request, without its metadata.
+    pub(super) request: KeyRequest<'a>,
+    /// The metadata to send, or `None` for a client that has seen nothing.
+    pub(super) seen: Option<&'a LabelledMetadata>,
+}
+
+impl Step<'_> {
+    /// Returns the request to send, with the real metadata.
+    pub(super) fn full_request(&self) -> KeyRequest<'_> {
+        self.with_metadata(self.seen.map(|seen| &*seen.json))
+    }
+
+    fn with_metadata<'s>(&'s self, text: Option<&'s str>) -> KeyRequest<'s> {
+        KeyRequest {
+            metadata: Some(text.unwrap_or("null")),
+            ..self.request.clone()
+        }
+    }
+}
+
+/// Prints steps, and assigns the labels.
+#[derive(Debug, Default)]
+pub(super) struct Transcript {
+    /// The number of labels assigned so far.
+    labels: usize,
+}
+
+impl Transcript {
+    /// Prints a request and its response. Returns the response's metadata with a new label.
+    pub(super) fn print(
+        &mut self,
+        step: &Step<'_>,
+        response: &KeyResponse,
+    ) -> io::Result<Option<LabelledMetadata>> {
+        let request = step.with_metadata(step.seen.map(|seen| &*seen.label));
+        let prefer = request.wait_s.map(|wait| format!("Prefer: wait={wait}  "));
+        let mut text = format!(
+            "    {} http://{}/kvs/{}  {}{}\n",
+            request.method,
+            step.to,
+            request.key,
+            prefer.unwrap_or_default(),
+            request.body()
+        );
+        let mut body = response.http.body.clone();
+        let seen = response.metadata.clone().map(|json| {
+            self.labels += 1;
+            let label = format!("V{}", self.labels);
+            body = body.replace(&json, &label);
+            LabelledMetadata { label, json }
+        });
+        // Writing to a string cannot fail.
+        let _ = writeln!(text, "    {} {body}", response.http.status);
+        // The first label is spelled out, to show what metadata looks like.
+        if let Some(LabelledMetadata { label, json }) = &seen
+            && self.labels == 1
+        {
+            let _ = writeln!(text, "    ({label} is {json})");
+        }
+        try_print(&text)?;
+        Ok(seen)
+    }
+}

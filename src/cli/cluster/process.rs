@@ -1,0 +1,188 @@
+//! The child process of one replica, and checks that a set of replicas is ready.
+
+use std::process::Stdio;
+use std::task::Poll;
+
+use rustix::process::{Pid, Signal};
+use tokio::process::{Child, ChildStdin, Command};
+
+use super::logs::LogMerger;
+use super::plan::{self, ClusterPlan};
+use crate::admin_client::{AdminClient, Readiness};
+use crate::config::SETTINGS;
+use crate::core::id::Address;
+
+/// A running replica. The process is killed when this value is dropped.
+#[derive(Debug)]
+pub(super) struct ReplicaProcess {
+    pub(super) address: Address,
+    child: Child,
+    /// The replica's standard input. Closing it makes the replica stop gracefully.
+    stdin_pipe: Option<ChildStdin>,
+    pub(super) pid: u32,
+    /// A shell command that starts the same replica again.
+    pub(super) restart_command: String,
+}
+
+impl ReplicaProcess {
+    /// Starts a replica at `address`, using the current executable.
+    pub(super) fn start(
+        plan: &ClusterPlan,
+        address: Address,
+        logs: &LogMerger,
+    ) -> std::io::Result<Self> {
+        let mut command = command(plan, address)?;
+        let restart_command = shell_command(&command);
+        let mut child = command.spawn()?;
+        if let Some(stderr) = child.stderr.take() {
+            logs.follow(address, stderr);
+        }
+        let stdin_pipe = child.stdin.take();
+        let pid = child.id().unwrap_or_default();
+        Ok(Self {
+            address,
+            child,
+            stdin_pipe,
+            pid,
+            restart_command,
+        })
+    }
+
+    /// Requests a graceful stop, without waiting for it.
+    pub(super) fn request_stop(&mut self) {
+        self.stdin_pipe = None;
+    }
+
+    /// Waits for the process to exit, and returns a message that describes the exit as unexpected.
+    pub(super) async fn wait(&mut self) -> String {
+        let address = self.address;
+        match self.child.wait().await {
+            Ok(status) => format!("replica {address} ended unexpectedly ({status})"),
+            Err(error) => format!("cannot wait for replica {address}: {error}"),
+        }
+    }
+
+    /// Suspends the process with SIGSTOP.
+    pub(super) fn pause(&self) -> std::io::Result<()> {
+        self.send(Signal::STOP)
+    }
+
+    /// Resumes the process with SIGCONT.
+    pub(super) fn resume(&self) -> std::io::Result<()> {
+        self.send(Signal::CONT)
+    }
+
+    fn send(&self, signal: Signal) -> std::io::Result<()> {
+        // The PID cannot have been reused, because the child has not been reaped yet.
+        let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
+        let pid = pid.ok_or(std::io::ErrorKind::NotFound)?;
+        Ok(rustix::process::kill_process(pid, signal)?)
+    }
+
+    /// Kills the process, even if it is suspended.
+    pub(super) async fn kill(&mut self) {
+        let _ = self.child.kill().await;
+    }
+
+    /// Kills the process if it is still running, and logs that.
+    pub(super) async fn kill_if_running(&mut self, logs: &LogMerger) {
+        if matches!(self.child.try_wait(), Ok(None)) {
+            logs.note(&format!(
+                "replica {} did not stop and was killed",
+                self.address
+            ));
+            let _ = self.child.kill().await;
+        }
+    }
+}
+
+/// Formats `command` for a shell, without the flag that ties the replica to its standard input.
+fn shell_command(command: &Command) -> String {
+    let arguments = command.as_std().get_args();
+    let arguments = arguments.map(|argument| argument.to_string_lossy());
+    let arguments = arguments.filter(|argument| argument != "--stop-on-stdin-eof");
+    let plain = |c: char| c.is_alphanumeric() || "-_./:,=".contains(c);
+    let quoted = arguments.map(|argument| {
+        if argument.chars().all(plain) {
+            argument.into_owned()
+        } else {
+            format!("'{}'", argument.replace('\'', r"'\''"))
+        }
+    });
+    format!("causet {}", quoted.collect::<Vec<_>>().join(" "))
+}
+
+fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command
+        .arg("replica")
+        .args(["--socket-address", &address.to_string()])
+        .args(["--view", &plan.view()])
+        .args(["--listen", "127.0.0.1"])
+        .arg("--stop-on-stdin-eof")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .process_group(0)
+        .kill_on_drop(true);
+    if plan.is_demo {
+        let variables = SETTINGS.iter().map(|setting| setting.variable);
+        for variable in variables.chain(["RUST_LOG"]) {
+            command.env_remove(variable);
+        }
+    }
+    if plan.map.is_sharded() {
+        command.args(["--shard-count", &plan.map.shard_count().to_string()]);
+    }
+    if let Some(parent) = &plan.data_dir {
+        let index = plan.addresses.iter().position(|it| *it == address);
+        let name = plan::directory_name(index.unwrap_or_default());
+        command.arg("--data-dir").arg(parent.join(name));
+    }
+    if let Some(filter) = &plan.log {
+        command.args(["--log", filter]);
+    }
+    Ok(command)
+}
+
+/// Waits until one of `replicas` exits. Returns its index and a description of the exit.
+pub(super) async fn next_exit(replicas: &mut [ReplicaProcess]) -> (usize, String) {
+    let mut exits: Vec<_> = replicas
+        .iter_mut()
+        .map(|replica| Box::pin(replica.wait()))
+        .collect();
+    std::future::poll_fn(|context| {
+        let ended = exits.iter_mut().enumerate().find_map(|(index, wait)| {
+            match wait.as_mut().poll(context) {
+                Poll::Ready(exit) => Some((index, exit)),
+                Poll::Pending => None,
+            }
+        });
+        ended.map_or(Poll::Pending, Poll::Ready)
+    })
+    .await
+}
+
+/// True if all these replicas serve clients and have each other in their views.
+pub(super) async fn all_ready(addresses: &[Address]) -> bool {
+    let client = AdminClient::new().without_timeout();
+    for &address in addresses {
+        let readiness = client.readiness(&address.into()).await;
+        if !matches!(readiness, Ok(Readiness::Ready)) {
+            return false;
+        }
+    }
+    see_only_each_other(addresses).await
+}
+
+/// True if the view of each of these replicas is exactly `addresses`.
+pub(super) async fn see_only_each_other(addresses: &[Address]) -> bool {
+    let client = AdminClient::new().without_timeout();
+    for &address in addresses {
+        let view = client.view(&address.into()).await;
+        if !view.is_ok_and(|view| view == addresses) {
+            return false;
+        }
+    }
+    true
+}

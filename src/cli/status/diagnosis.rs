@@ -1,0 +1,313 @@
+//! Finds the problems of a cluster in a snapshot, each with advice for the operator.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::refusals::refusals;
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::cli::output::{and_list, format_duration};
+use crate::core::id::Address;
+use crate::core::sharding::map::REPLICAS_MIN;
+use crate::core::wire::envelope::RejectionReason;
+
+/// A replica with less free disk space than this refuses PUTs.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+/// A stable watermark older than this many seconds means that some replica is behind.
+const STABLE_AGE_MAX_S: u64 = 10;
+/// A vector clock with more entries than this gets a warning.
+const CLOCK_ENTRIES_WARNED: u64 = 100_000;
+
+/// All problems and warnings of a cluster.
+#[derive(Debug)]
+pub(super) struct Diagnosis {
+    /// Conditions that make the cluster not well, the most serious first.
+    pub(super) problems: Vec<Finding>,
+    /// Conditions that deserve attention but leave the cluster well.
+    pub(super) warnings: Vec<Finding>,
+}
+
+/// One problem or warning.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Finding {
+    /// A description of the condition, without a final full stop.
+    pub(super) what: String,
+    /// The operator's next step.
+    pub(super) next: String,
+}
+
+impl Finding {
+    fn new(what: String, next: impl Into<String>) -> Self {
+        let next = next.into();
+        Self { what, next }
+    }
+}
+
+impl Diagnosis {
+    /// Runs all checks on the snapshot.
+    pub(super) fn of(cluster: &ClusterSnapshot) -> Self {
+        let replicas = &cluster.replicas;
+        let mut problems = unserved_shards(cluster);
+        // Refusals come before the members that are down, because they may be the cause.
+        problems.extend(foreign_clusters(replicas));
+        problems.extend(misdirected_messages(replicas));
+        problems.extend(down_replicas(replicas));
+        problems.extend(replicas.iter().filter_map(silent_replica));
+        for replica in replicas {
+            problems.extend(replica_problems(replica, cluster.now_ms));
+        }
+        problems.extend(under_replicated_shards(cluster));
+        problems.extend(diverging_pairs(replicas));
+        problems.extend(pending_merge(replicas));
+        if problems.is_empty() {
+            problems.extend(lag_of_unreachable_replicas(cluster));
+        }
+        let warnings = replicas.iter().filter_map(large_clock).collect();
+        Self { problems, warnings }
+    }
+
+    /// True if no problem was found. Warnings do not count.
+    pub(super) fn is_well(&self) -> bool {
+        self.problems.is_empty()
+    }
+}
+
+/// Returns the ID and the owners of each shard. Forgotten owners are not listed, so the IDs come
+/// from the shard count.
+fn shards(cluster: &ClusterSnapshot) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
+    (0..cluster.shard_count).map(|number| {
+        let shard = format!("s{number}");
+        let owns = |replica: &&ReplicaSnapshot| replica.shard.as_ref() == Some(&shard);
+        let owners = cluster.replicas.iter().filter(owns).collect();
+        (shard, owners)
+    })
+}
+
+/// Reports each shard that has no owner up.
+fn unserved_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let is_up = |owner: &&ReplicaSnapshot| {
+        matches!(
+            owner.state,
+            ReplicaState::Up | ReplicaState::UpButUnreachable
+        )
+    };
+    let unserved = shards(cluster).filter(|(_, owners)| !owners.iter().any(is_up));
+    let findings = unserved.map(|(shard, owners)| {
+        let next = if owners.is_empty() {
+            format!(
+                "its replicas were forgotten: start one with its data to get its keys back, or \
+                 run causet add-member {shard} HOST:PORT to continue without them"
+            )
+        } else {
+            "start them again; until then, its keys cannot be read or written".to_owned()
+        };
+        Finding::new(format!("no replica of {shard} is up"), next)
+    });
+    findings.collect()
+}
+
+/// Reports each shard that has too few owners. An unsharded cluster may have any size, and a shard
+/// with no owner at all is already reported as unserved.
+fn under_replicated_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    if !cluster.is_sharded() {
+        return Vec::new();
+    }
+    let small = shards(cluster).filter(|(_, owners)| (1..REPLICAS_MIN).contains(&owners.len()));
+    let findings = small.map(|(shard, _)| {
+        Finding::new(
+            format!("{shard} has fewer than two replicas"),
+            format!("run causet add-member {shard} HOST:PORT, or causet reshard"),
+        )
+    });
+    findings.collect()
+}
+
+/// Reports each other cluster that has exchanged messages with this one.
+fn foreign_clusters(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
+    let mut clusters: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for replica in replicas {
+        for (peer, cluster) in refusals(&replica.metrics, RejectionReason::Cluster) {
+            clusters.entry(cluster).or_default().insert(peer);
+        }
+    }
+    let findings = clusters.into_iter().map(|(cluster, peers)| {
+        let peers = and_list(peers);
+        Finding::new(
+            format!(
+                "messages to or from {peers} are refused: another cluster, {cluster:?}, is there"
+            ),
+            "if an address was reused, run causet forget for it in the cluster that had it \
+             before; otherwise correct --cluster-name or VIEW",
+        )
+    });
+    findings.collect()
+}
+
+/// Reports each pair of a peer and a wrong address. The gauge does not tell the direction.
+fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
+    let mut pairs: BTreeMap<(String, String), Vec<Address>> = BTreeMap::new();
+    for replica in replicas {
+        for pair in refusals(&replica.metrics, RejectionReason::Receiver) {
+            pairs.entry(pair).or_default().push(replica.address);
+        }
+    }
+    let findings = pairs.into_iter().map(|((peer, found), nodes)| {
+        let (first, nodes) = (nodes[0], and_list(&nodes));
+        Finding::new(
+            format!(
+                "messages of {nodes} to or from {peer} are misdirected: they reach, or are meant \
+                 for, {found}"
+            ),
+            format!(
+                "the log of {first} has the details; check DNS, and that VIEW spells each node as \
+                 its own SOCKET_ADDRESS does"
+            ),
+        )
+    });
+    findings.collect()
+}
+
+/// Reports all members that are down as one problem.
+fn down_replicas(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
+    let down = replicas.iter().filter(|it| it.state == ReplicaState::Down);
+    let down: Vec<_> = down.collect();
+    let first = down.first()?.address;
+    let names = and_list(down.iter().map(|replica| match replica.missing_for_s {
+        Some(seconds) => format!(
+            "{}, missing for {}",
+            replica.address,
+            format_duration(seconds)
+        ),
+        None => replica.address.to_string(),
+    }));
+    let verb = if down.len() == 1 { "is" } else { "are" };
+    Some(Finding::new(
+        format!(
+            "{} of {} replicas {verb} down: {names}",
+            down.len(),
+            replicas.len()
+        ),
+        format!("start it again, or if it is gone for good: causet forget {first}"),
+    ))
+}
+
+fn silent_replica(replica: &ReplicaSnapshot) -> Option<Finding> {
+    (replica.state == ReplicaState::Silent).then(|| {
+        Finding::new(
+            format!("{} does not respond", replica.address),
+            "check whether its process is paused or overloaded, or its machine is unreachable",
+        )
+    })
+}
+
+/// Reports the problems that appear in one replica's own responses.
+fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
+    let (address, metrics) = (replica.address, &replica.metrics);
+    let mut problems = Vec::new();
+    let mut add = |what: String, next: &str| problems.push(Finding::new(what, next));
+    if let ReplicaState::NotReady(reason) = &replica.state {
+        let next = if reason.contains("removed") {
+            &format!(
+                "causet view add {address} takes it back; it keeps its data, which then merges"
+            )
+        } else {
+            "check again in a few seconds; if this persists, read its log"
+        };
+        add(format!("{address} serves no clients ({reason})"), next);
+    }
+    if !replica.unseen_peers.is_empty() {
+        add(
+            format!("{address} does not see {}", and_list(&replica.unseen_peers)),
+            "if this persists, check that TCP and UDP traffic passes between them",
+        );
+    }
+    if let Some(lag) = &replica.lag {
+        let (writers, duration) = (and_list(&lag.writers), format_duration(lag.seconds(now_ms)));
+        add(
+            format!("{address} is {duration} behind {writers}"),
+            "it catches up by itself within seconds after a partition heals: check again",
+        );
+    }
+    let overruled = metrics.signed_value("causet_clock_overruled_seconds");
+    if let Some(seconds) = overruled.filter(|seconds| *seconds != 0) {
+        let side = if seconds > 0 { "ahead of" } else { "behind" };
+        let offset = format_duration(seconds.unsigned_abs());
+        add(
+            format!("the clock of {address} is {offset} {side} the majority, which overrules it"),
+            "set the clock of that machine, and check its NTP service",
+        );
+    }
+    let free = metrics.value("causet_directory_free_bytes");
+    if free.is_some_and(|free| free < FREE_BYTES_MIN) {
+        add(
+            format!("the disk of {address} is full"),
+            "free some space; until then, PUTs get 507",
+        );
+    }
+    problems
+}
+
+/// Reports each pair of replicas whose values differ, whether the replicas found the difference or
+/// this command did.
+fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
+    const REPAIRING: &str =
+        "a full repair starts automatically: check again; if this persists, read their logs";
+    const UNCONFIRMED: &str =
+        "expiring keys can cause this briefly: check again; if this persists, report it as a bug";
+    let mut pairs: BTreeMap<(Address, Address), &str> = BTreeMap::new();
+    for replica in replicas {
+        let pair = |other: Address| (replica.address.min(other), replica.address.max(other));
+        if let Some(other) = replica.diverges_from {
+            pairs.entry(pair(other)).or_insert(UNCONFIRMED);
+        }
+        let series = replica
+            .metrics
+            .series_equal_to_one("causet_replica_differs");
+        let peers = series.filter_map(|labels| labels.get("peer")?.parse().ok());
+        pairs.extend(peers.map(|peer| (pair(peer), REPAIRING)));
+    }
+    let findings = pairs.into_iter().map(|((one, other), next)| {
+        let what = format!("{one} and {other} have the same writes, but different values");
+        Finding::new(what, next)
+    });
+    findings.collect()
+}
+
+fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
+    let is_merging = |it: &&ReplicaSnapshot| it.metrics.value("causet_merge_pending") == Some(1);
+    let merging = replicas.iter().filter(is_merging);
+    let merging: Vec<Address> = merging.map(|replica| replica.address).collect();
+    (!merging.is_empty()).then(|| {
+        Finding::new(
+            format!("returning data is being merged at {}", and_list(&merging)),
+            "this finishes within seconds once all members are up or forgotten",
+        )
+    })
+}
+
+/// Reports an old stable watermark, which is the only sign of lag when the other replicas cannot be
+/// queried directly.
+fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let age = cluster.stable_age_s.filter(|age| *age > STABLE_AGE_MAX_S)?;
+    cluster.only_selected_is_reachable.then(|| {
+        Finding::new(
+            format!(
+                "some replica is missing writes from the last {}",
+                format_duration(age)
+            ),
+            "check each replica with causet status --node …",
+        )
+    })
+}
+
+fn large_clock(replica: &ReplicaSnapshot) -> Option<Finding> {
+    let entries = replica.metrics.value("causet_clock_entries")?;
+    (entries > CLOCK_ENTRIES_WARNED).then(|| {
+        Finding::new(
+            format!(
+                "the vector clock of {} has {entries} entries",
+                replica.address
+            ),
+            "each start of a node that then takes writes adds a permanent entry: look for a node \
+             that restarts in a loop",
+        )
+    })
+}

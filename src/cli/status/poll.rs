@@ -1,0 +1,180 @@
+//! Queries all members of a cluster concurrently, and queries them again while they disagree.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::refusals::foreign_peers;
+use crate::admin_client::{
+    AdminClient, AdminError, ClusterStatus, Digest, Endpoint, Lag, Metrics, Readiness,
+};
+use crate::core::id::Address;
+
+/// A member that takes longer than this to respond is treated as not responding.
+const MEMBER_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The time that peers need to notice a failure. A link breaks after 500 ms without a heartbeat.
+const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
+/// How many times replicas that disagree are queried again, so that writes in flight can arrive.
+const RECHECKS: u32 = 4;
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The responses of all members.
+#[derive(Debug)]
+pub(super) struct ClusterResponses {
+    /// The list of members, according to the selected node.
+    pub(super) status: ClusterStatus,
+    /// One entry for each of `status.members`, in order. `None` if the member did not respond.
+    pub(super) reports: Vec<Option<NodeReport>>,
+}
+
+/// One member's responses about itself.
+#[derive(Debug)]
+pub(super) struct NodeReport {
+    endpoint: Endpoint,
+    pub(super) metrics: Metrics,
+    pub(super) digest: Option<Digest>,
+    pub(super) status: ClusterStatus,
+    pub(super) readiness: Readiness,
+    /// The largest lag behind any other replica, or `None` if this replica is missing no write.
+    pub(super) lag: Option<Lag>,
+    /// True if the replica's values have not changed since the first query. Replicas differ briefly
+    /// when keys expire, so only unchanged replicas are checked for divergence.
+    pub(super) is_unchanged: bool,
+}
+
+/// Queries `node` for the list of members, and then each member. Fails only if `node` itself cannot
+/// be queried.
+pub(super) async fn poll(node: &Endpoint) -> Result<ClusterResponses, AdminError> {
+    let start = Instant::now();
+    let client = AdminClient::new();
+    let member_client = client.with_timeout(MEMBER_TIMEOUT);
+    let status = client.status(node).await?;
+    let queries = status.members.iter().map(|member| {
+        let is_selected = member.address == status.own_address();
+        let endpoint = if is_selected {
+            node.clone()
+        } else {
+            member.address.into()
+        };
+        NodeReport::query(&member_client, member.address, endpoint)
+    });
+    let reports = join_all(queries).await;
+    let mut responses = ClusterResponses { status, reports };
+    responses.discard_foreign();
+    if responses.reports.iter().any(Option::is_none) {
+        sleep_until(start + FAILURE_DETECTION_TIME).await;
+        let later = client.status(node).await?;
+        responses.update_liveness(&member_client, &later).await;
+    }
+    responses.measure_lag(&member_client).await;
+    Ok(responses)
+}
+
+impl NodeReport {
+    /// Queries one member. Returns `None` if it does not respond, or if the node at `endpoint` is
+    /// not the member with this `address`.
+    async fn query(client: &AdminClient, address: Address, endpoint: Endpoint) -> Option<Self> {
+        let (status, readiness, digest, metrics) = tokio::join!(
+            client.status(&endpoint),
+            client.readiness(&endpoint),
+            client.digest(&endpoint),
+            client.metrics(&endpoint)
+        );
+        Some(Self {
+            endpoint,
+            metrics: metrics.unwrap_or_default(),
+            digest: digest.ok(),
+            status: status
+                .ok()
+                .filter(|status| status.own_address() == address)?,
+            readiness: readiness.ok()?,
+            lag: None,
+            is_unchanged: true,
+        })
+    }
+
+    /// Fetches the digest and the metrics again. Keeps the old digest if the request fails.
+    async fn refresh(&mut self, client: &AdminClient) {
+        let node = &self.endpoint;
+        let (digest, metrics) = tokio::join!(client.digest(node), client.metrics(node));
+        if let Ok(digest) = digest {
+            let previous = self.digest.as_ref();
+            self.is_unchanged &= previous.is_some_and(|old| !old.values_differ(&digest));
+            self.digest = Some(digest);
+        }
+        self.metrics = metrics.unwrap_or_default();
+    }
+
+    /// True if the member serves clients.
+    pub(super) fn is_serving(&self) -> bool {
+        self.readiness == Readiness::Ready
+    }
+}
+
+impl ClusterResponses {
+    /// Returns the report of the member at `address`, if it responded.
+    pub(super) fn report(&self, address: Address) -> Option<&NodeReport> {
+        let mut all = self.status.members.iter().zip(&self.reports);
+        let (_, report) = all.find(|(member, _)| member.address == address)?;
+        report.as_ref()
+    }
+
+    /// Discards responses from addresses at which the selected node has met another cluster: the
+    /// node that responds there is not the member.
+    fn discard_foreign(&mut self) {
+        let selected = self.status.own_address();
+        let report = self.report(selected);
+        let foreign = report.map_or_else(Vec::new, |report| foreign_peers(&report.metrics));
+        for (member, report) in self.status.members.iter().zip(&mut self.reports) {
+            if member.address != selected && foreign.contains(&member.address) {
+                *report = None;
+            }
+        }
+    }
+
+    /// Updates which members are up from a `later` status of the selected node, and fetches that
+    /// node's metrics again. Members that have joined in the meantime are ignored.
+    async fn update_liveness(&mut self, client: &AdminClient, later: &ClusterStatus) {
+        for (member, report) in self.status.members.iter_mut().zip(&mut self.reports) {
+            member.up = later.member(member.address).is_some_and(|now| now.up);
+            if let Some(report) = report
+                && member.address == later.own_address()
+            {
+                report.metrics = client.metrics(&report.endpoint).await.unwrap_or_default();
+            }
+        }
+    }
+
+    /// Sets each report's lag relative to the writes that any replica had at the first query. While
+    /// a replica lags or diverges, all are queried again, up to [`RECHECKS`] times.
+    async fn measure_lag(&mut self, client: &AdminClient) {
+        let initial: Vec<Digest> = self.digests().cloned().collect();
+        for recheck in 0..=RECHECKS {
+            for report in self.reports.iter_mut().flatten() {
+                let lags = initial
+                    .iter()
+                    .filter_map(|other| report.digest.as_ref()?.lag_behind(other));
+                report.lag = lags.min_by_key(|lag| lag.since_ms);
+            }
+            if recheck == RECHECKS || self.all_agree() {
+                return;
+            }
+            sleep(RECHECK_INTERVAL).await;
+            let reports = self.reports.iter_mut().flatten();
+            join_all(reports.map(|report| report.refresh(client))).await;
+        }
+    }
+
+    /// True if no replica lags and no two replicas diverge.
+    fn all_agree(&self) -> bool {
+        let mut reports = self.reports.iter().flatten();
+        let diverges = |one| self.digests().any(|other| other.diverges_from(one));
+        reports.all(|report| report.lag.is_none()) && !self.digests().any(diverges)
+    }
+
+    fn digests(&self) -> impl Iterator<Item = &Digest> {
+        let reports = self.reports.iter().flatten();
+        reports.filter_map(|report| report.digest.as_ref())
+    }
+}

@@ -1,0 +1,164 @@
+//! Combines the responses of all members into one description of the cluster.
+
+use super::poll::{ClusterResponses, NodeReport};
+use crate::admin_client::{Lag, MemberStatus, Metrics, Readiness};
+use crate::cli::progress::copy_progress;
+use crate::core::id::Address;
+use crate::time::{SystemClock, WallClock};
+
+/// The value of the `causet_link_state` gauge for a steady link.
+const LINK_STEADY: u64 = 2;
+
+/// The state of a cluster at one moment.
+#[derive(Debug)]
+pub(super) struct ClusterSnapshot {
+    /// The node that the command queried for the list of members.
+    pub(super) selected: Address,
+    /// All members, sorted by address.
+    pub(super) replicas: Vec<ReplicaSnapshot>,
+    pub(super) shard_count: u32,
+    /// A description of the progress of a reshard, or `None` if the shard map is settled.
+    pub(super) copy_progress: Option<String>,
+    /// True if other members are up, but only the selected node is reachable from this machine.
+    pub(super) only_selected_is_reachable: bool,
+    /// The age of the selected node's stable watermark, in seconds. All replicas have all writes
+    /// that are older than this.
+    pub(super) stable_age_s: Option<u64>,
+    /// The time of the snapshot by this machine's clock, in milliseconds since the Unix epoch.
+    pub(super) now_ms: u64,
+}
+
+/// The state of one member.
+#[derive(Debug)]
+pub(super) struct ReplicaSnapshot {
+    pub(super) address: Address,
+    pub(super) state: ReplicaState,
+    /// The shard that the member owns, or `None` if it owns none.
+    pub(super) shard: Option<String>,
+    /// The seconds since the first peer lost contact with the member, or `None` if no peer has.
+    pub(super) missing_for_s: Option<u64>,
+    /// The member's own metrics. Empty if it did not respond.
+    pub(super) metrics: Metrics,
+    /// How far the member is behind the other replicas, or `None` if it is missing no write.
+    pub(super) lag: Option<Lag>,
+    /// The members that serve clients but are missing from this member's view.
+    pub(super) unseen_peers: Vec<Address>,
+    /// A replica that has applied the same writes but holds different values, if there is one.
+    pub(super) diverges_from: Option<Address>,
+}
+
+/// Whether a member is reachable and serves clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum ReplicaState {
+    /// The member serves clients.
+    Up,
+    /// The member responds but refuses clients, for the given reason.
+    NotReady(String),
+    /// The member is not reachable from this machine, but the selected node has a steady link to
+    /// it.
+    UpButUnreachable,
+    /// The member is in the selected node's view, but does not respond and has no steady link.
+    Silent,
+    /// The member does not respond and is not in the selected node's view.
+    Down,
+}
+
+impl ClusterSnapshot {
+    /// True if at least one member does not own all keys.
+    pub(super) fn is_sharded(&self) -> bool {
+        self.shard_count > 1 || self.replicas.iter().any(|replica| replica.shard.is_none())
+    }
+}
+
+impl From<ClusterResponses> for ClusterSnapshot {
+    fn from(responses: ClusterResponses) -> Self {
+        let (status, now_ms) = (&responses.status, SystemClock.now_ms());
+        let selected = status.own_address();
+        let members = status.members.iter();
+        let mut replicas: Vec<_> = members
+            .map(|member| describe(&responses, member, now_ms))
+            .collect();
+        let stable_age_s = responses
+            .report(selected)
+            .and_then(|report| report.metrics.value("causet_stable_age_seconds"));
+        for (replica, report) in replicas.iter_mut().zip(responses.reports) {
+            if let Some(report) = report {
+                (replica.metrics, replica.lag) = (report.metrics, report.lag);
+            }
+        }
+        let is_unreachable = |it: &ReplicaSnapshot| it.state == ReplicaState::UpButUnreachable;
+        let responds =
+            |it: &ReplicaSnapshot| matches!(it.state, ReplicaState::Up | ReplicaState::NotReady(_));
+        let mut others = replicas.iter().filter(|it| it.address != selected);
+        Self {
+            selected,
+            shard_count: status.shard_count,
+            copy_progress: (!status.settled).then(|| copy_progress(status)),
+            only_selected_is_reachable: replicas.iter().any(is_unreachable)
+                && !others.any(responds),
+            stable_age_s,
+            now_ms,
+            replicas,
+        }
+    }
+}
+
+/// Returns the snapshot of one member without its metrics and lag, which the caller moves in.
+fn describe(responses: &ClusterResponses, member: &MemberStatus, now_ms: u64) -> ReplicaSnapshot {
+    let address = member.address;
+    let report = responses.report(address);
+    let peers = report.iter().flat_map(|report| &report.status.members);
+    let unseen = peers.filter(|peer| !peer.up).map(|peer| peer.address);
+    let is_serving = |peer| responses.report(peer).is_some_and(NodeReport::is_serving);
+    let missing_since_s = missing_since_s(responses, address);
+    ReplicaSnapshot {
+        address,
+        state: state(responses, member),
+        shard: member.shard_id.clone(),
+        missing_for_s: missing_since_s.map(|since| (now_ms / 1_000).saturating_sub(since)),
+        metrics: Metrics::default(),
+        lag: None,
+        unseen_peers: unseen
+            .filter(|peer| *peer != address && is_serving(*peer))
+            .collect(),
+        diverges_from: diverging_peer(responses, address),
+    }
+}
+
+fn state(responses: &ClusterResponses, member: &MemberStatus) -> ReplicaState {
+    let selected = responses.report(responses.status.own_address());
+    let peer = member.address.to_string();
+    let link = selected.and_then(|it| {
+        it.metrics
+            .labelled_value("causet_link_state", "peer", &peer)
+    });
+    match responses.report(member.address).map(|it| &it.readiness) {
+        Some(Readiness::Ready) => ReplicaState::Up,
+        Some(Readiness::NotReady(reason)) => ReplicaState::NotReady(reason.clone()),
+        None if member.up && link == Some(LINK_STEADY) => ReplicaState::UpButUnreachable,
+        None if member.up => ReplicaState::Silent,
+        None => ReplicaState::Down,
+    }
+}
+
+/// Returns the earliest Unix time, in seconds, at which a peer lost contact with `address`.
+fn missing_since_s(responses: &ClusterResponses, address: Address) -> Option<u64> {
+    const FAMILY: &str = "causet_member_missed_timestamp_seconds";
+    let (reports, address) = (responses.reports.iter().flatten(), address.to_string());
+    let times = reports.filter_map(|it| it.metrics.labelled_value(FAMILY, "member", &address));
+    times.min()
+}
+
+/// Returns a replica that has the same writes as the one at `address`, but different values.
+fn diverging_peer(responses: &ClusterResponses, address: Address) -> Option<Address> {
+    let comparable_digest = |address| {
+        // A forgotten replica serves no clients and is skipped: it may be missing writes that the
+        // other digests' clocks no longer list, which would look like divergence.
+        let report = responses.report(address);
+        let report = report.filter(|report| report.is_serving() && report.is_unchanged);
+        report?.digest.as_ref()
+    };
+    let digest = comparable_digest(address)?;
+    let mut peers = responses.status.members.iter().map(|it| it.address);
+    peers.find(|peer| comparable_digest(*peer).is_some_and(|other| digest.diverges_from(other)))
+}

@@ -1,0 +1,199 @@
+//! The checks after the load has stopped: reads the final state of every node, tests that every
+//! node serves every session, and deletes the run's keys.
+
+use std::time::Duration;
+
+use awc::http::Method;
+use futures::future::join_all;
+
+use super::Run;
+use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};
+use crate::admin_client::{Endpoint, KeyRequest};
+use crate::checker::{Absence, FinalState, Held};
+
+/// The pause before all keys are read again, while the nodes disagree.
+const REREAD_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The time limit for reading or deleting all keys at one node. Both normally take far less.
+const PASS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The number of seconds for which a final read may wait for its dependencies.
+const FINAL_READ_WAIT_S: u64 = 5;
+
+/// Counts the final reads: one read at every node with the newest metadata of every client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct FinalReads {
+    /// The number of reads of any result.
+    pub reads: u64,
+    /// Reads that were served.
+    pub served: u64,
+    /// Reads that were refused although another node served the same client. The refusing node is
+    /// missing writes that still exist.
+    pub behind: u64,
+    /// Clients that every responding node refused, because writes that they have seen no longer
+    /// exist at any node.
+    pub stranded: u64,
+    /// Reads that got no response, and therefore prove nothing.
+    pub no_response: u64,
+    /// Reads that got a status that the contract does not allow.
+    pub unexpected: u64,
+}
+
+impl FinalReads {
+    /// Counts the results of one client's reads, one at each node.
+    fn add(&mut self, results: &[RequestResult]) {
+        let count = |wanted: fn(&RequestResult) -> bool| {
+            let found = results.iter().filter(|result| wanted(result));
+            found.count() as u64
+        };
+        let served = count(|m| *m == RequestResult::Succeeded);
+        let refused = count(|m| *m == RequestResult::Refused);
+        self.reads += results.len() as u64;
+        self.served += served;
+        self.behind += if served > 0 { refused } else { 0 };
+        self.stranded += u64::from(served == 0 && refused > 0);
+        self.no_response +=
+            count(|m| matches!(m, RequestResult::NotSent | RequestResult::NoResponse));
+        self.unexpected += count(|m| matches!(m, RequestResult::Unexpected(_)));
+    }
+}
+
+/// Reads all keys at all nodes, repeatedly, until all nodes respond and agree or the settling time
+/// is over. Records the last states read, and returns the indexes of the nodes that could not be
+/// read.
+pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
+    let start = run.uptime.now();
+    loop {
+        let read = join_all(run.plan.nodes.iter().map(async |node| {
+            let read = tokio::time::timeout(PASS_TIMEOUT, read_node(run, node)).await;
+            read.ok().flatten()
+        }))
+        .await;
+        let agree = read
+            .iter()
+            .all(|states| states.is_some() && same_values(states.as_ref(), read[0].as_ref()));
+        if agree || u128::from(run.uptime.now() - start) >= run.plan.settle.as_millis() {
+            return record_states(run, read);
+        }
+        tokio::time::sleep(REREAD_INTERVAL).await;
+    }
+}
+
+fn same_values(one: Option<&Vec<FinalState>>, other: Option<&Vec<FinalState>>) -> bool {
+    let held = |states: Option<&Vec<FinalState>>| -> Option<Vec<_>> {
+        Some(states?.iter().map(|state| state.held.clone()).collect())
+    };
+    held(one) == held(other)
+}
+
+fn record_states(run: &Run<'_>, read: Vec<Option<Vec<FinalState>>>) -> Vec<usize> {
+    let mut unread = Vec::new();
+    for (node, states) in read.into_iter().enumerate() {
+        let Some(states) = states else {
+            unread.push(node);
+            continue;
+        };
+        for (recorder, state) in run.recorders.iter().zip(states) {
+            recorder.borrow_mut().history.final_states.push(state);
+        }
+    }
+    unread
+}
+
+/// Returns the node's final state for each history, or `None` if any key cannot be read.
+async fn read_node(run: &Run<'_>, node: &Endpoint) -> Option<Vec<FinalState>> {
+    let mut states = Vec::new();
+    for recorder in &run.recorders {
+        let keys = recorder.borrow().key_names();
+        let mut state = FinalState {
+            replica: node.to_string(),
+            ..FinalState::default()
+        };
+        for key in keys {
+            let request = KeyRequest::new(Method::GET, &key);
+            let response = run.client.send_key_request(node, &request).await.ok()?;
+            let held = match response.http.status {
+                200 => Held::Value(response.value),
+                404 => Held::Absent(Absence::Unnamed),
+                _ => return None,
+            };
+            state.held.insert(key, held);
+        }
+        states.push(state);
+    }
+    Some(states)
+}
+
+/// Reads the first key with every client's newest metadata, at every node that is not in `unread`.
+/// These reads become part of the history.
+pub(super) async fn read_with_each_session(run: &Run<'_>, unread: &[usize]) -> FinalReads {
+    let sessions: Vec<(usize, usize)> = (0..run.recorders.len())
+        .flat_map(|history| (0..run.plan.clients).map(move |client| (history, client)))
+        .collect();
+    let mut by_session = vec![Vec::new(); sessions.len()];
+    for node in (0..run.plan.nodes.len()).filter(|node| !unread.contains(node)) {
+        let reads = sessions.iter().map(|&(history, client)| {
+            let planned = PlannedRequest {
+                client,
+                key: 0,
+                verb: Verb::Get,
+                source: MetadataSource::Own,
+                wait_s: Some(FINAL_READ_WAIT_S),
+            };
+            run.send_and_record(history, planned, node, 0)
+        });
+        for (results, result) in by_session.iter_mut().zip(join_all(reads).await) {
+            results.push(result);
+        }
+    }
+    let mut final_reads = FinalReads::default();
+    for results in &by_session {
+        final_reads.add(results);
+    }
+    final_reads
+}
+
+/// Deletes the run's keys at the first node that is not in `unread`. Failures are ignored.
+pub(super) async fn delete_keys(run: &Run<'_>, unread: &[usize]) {
+    let mut nodes = run.plan.nodes.iter().enumerate();
+    let Some((_, node)) = nodes.find(|(number, _)| !unread.contains(number)) else {
+        return;
+    };
+    let _ = tokio::time::timeout(PASS_TIMEOUT, delete_keys_at(run, node)).await;
+}
+
+async fn delete_keys_at(run: &Run<'_>, node: &Endpoint) {
+    for key in run
+        .recorders
+        .iter()
+        .flat_map(|recorder| recorder.borrow().key_names())
+    {
+        let request = KeyRequest::new(Method::DELETE, &key);
+        if run.client.send_key_request(node, &request).await.is_err() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_refused_by_all_nodes_is_counted_apart_from_one_refused_by_some() {
+        use RequestResult::{NoResponse, NotSent, Refused, Succeeded, Unexpected};
+        let mut final_reads = FinalReads::default();
+        final_reads.add(&[Succeeded, Refused, Refused]);
+        final_reads.add(&[Refused, NotSent, Refused]);
+        final_reads.add(&[NoResponse, NotSent, Unexpected(500)]);
+        let expected = FinalReads {
+            reads: 9,
+            served: 1,
+            behind: 2,
+            stranded: 1,
+            no_response: 3,
+            unexpected: 1,
+        };
+        assert_eq!(final_reads, expected);
+    }
+}
