@@ -1,4 +1,17 @@
-//! Causality.
+//! The data types that track which writes a client has seen and a replica has applied.
+//!
+//! A client carries [`metadata`] that names the writes it has observed, and each
+//! [`write`](mod@write) stores that metadata as its dependencies. A replica tracks the writes it
+//! has applied in a [`vector_clock`], one for each [`range_state`]. Both build on the timestamp
+//! maps in [`clock`].
+//!
+//! A request that depends on a missing write waits in the [`parking`] lot, and a pushed write that
+//! arrives before its causes waits in the causal [`buffer`]. A write that the replica has stopped
+//! waiting for is reported to the client ([`losses`]). [`wall_time`] guards timestamps and expiry
+//! against wrong clocks.
+//!
+//! The rules that combine these types are in [`replication`](super::replication); see protocol §2,
+//! §3 and §7.
 
 pub mod buffer;
 pub mod clock;

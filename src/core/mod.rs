@@ -1,9 +1,19 @@
-//! The protocol, pure: no actors, no runtime, no I/O, no clock, no randomness of its own.
+//! The protocol as pure state machines: no actors, runtime, I/O, system clock or random source.
 //!
-//! Everything here is a function of its arguments. Time comes in as [`Millis`] (monotonic) or as
-//! wall-clock milliseconds, randomness as a seeded generator, and effects go out as data that the
-//! actors perform. Nothing is decided by the iteration order of a hash map. So one seed replays
-//! one history, and every rule can be tested without a network.
+//! Time is an argument, either monotonic [`Millis`] or wall-clock milliseconds. Randomness comes
+//! from a seeded generator, and effects are returned as data for the actors to perform. No decision
+//! depends on the iteration order of a hash map. One seed therefore replays one history, and every
+//! rule can be tested without a network.
+//!
+//! Each module imports only the modules above it in this list:
+//!
+//! - [`id`]: addresses, keys, timestamps, writers and write IDs.
+//! - [`sharding`]: the mapping from keys to slots, shards and nodes.
+//! - [`causality`]: vector clocks, writes and client metadata.
+//! - [`membership`]: the cluster's members, and which of them are up.
+//! - [`store`]: the current version of each key.
+//! - [`wire`]: the messages between nodes and their encoding.
+//! - [`replication`]: pushes, repairs, watermarks and checkpoints.
 
 pub mod causality;
 pub mod id;
@@ -15,5 +25,5 @@ pub mod store;
 pub(crate) mod testing;
 pub mod wire;
 
-/// Milliseconds on a monotonic clock whose zero is the start of the node.
+/// Milliseconds on a monotonic clock that starts at zero when the node starts.
 pub type Millis = u64;

@@ -1,4 +1,4 @@
-//! Names for the unit tests of the core.
+//! Fixtures for the unit tests of the core.
 
 use std::sync::Arc;
 
@@ -11,8 +11,9 @@ use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::replication::replica::{Replica, ReplicaConfig};
 use crate::core::sharding::map::ShardMap;
+use crate::core::wire::{Heartbeat, ServingStatus, WriteBatch};
 
-/// Those of a replica that waits for next to nothing.
+/// A replica configuration with minimal timeouts and a causal buffer for four writes.
 pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 0,
     bootstrap_ms: 10,
@@ -21,12 +22,12 @@ pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
     max_drift_ms: 60_000,
     clock_page_entries: 2,
     buffer: BufferLimits {
-        writes: 1,
-        bytes: 1,
+        writes: 4,
+        bytes: 1 << 20,
     },
 };
 
-/// A wall time that a majority confirms.
+/// Returns a wall time that a majority confirms.
 pub(crate) fn wall(ms: u64) -> WallTime {
     WallTime {
         ms,
@@ -35,12 +36,12 @@ pub(crate) fn wall(ms: u64) -> WallTime {
     }
 }
 
-/// The `n`-th test member.
+/// Returns test member `n`, at `10.0.0.n:8090`.
 pub(crate) fn member(n: u16) -> Member {
     Member::new(format!("10.0.0.{n}:8090").parse().unwrap())
 }
 
-/// The stream of the `n`-th test member, which keeps all keys.
+/// Returns the writer of test member `n` in an unsharded cluster.
 pub(crate) fn writer(n: u16) -> Writer {
     Writer {
         range: ShardRange::ALL,
@@ -49,7 +50,7 @@ pub(crate) fn writer(n: u16) -> Writer {
     }
 }
 
-/// The write of the `n`-th test member in that millisecond.
+/// Returns the ID of a write that test member `n` made at millisecond `ms`.
 pub(crate) fn write_id(n: u16, ms: u64) -> WriteId {
     WriteId {
         timestamp: Timestamp::from_ms(ms),
@@ -57,13 +58,10 @@ pub(crate) fn write_id(n: u16, ms: u64) -> WriteId {
     }
 }
 
-/// A write of key `k{ms}` that depends on others.
-pub(crate) fn write_after(n: u16, ms: u64, past: &[WriteId]) -> Write {
-    let clock = past
-        .iter()
-        .map(|name| (name.writer, name.timestamp))
-        .collect();
-    let past = Dependencies {
+/// Returns a write of key `k{ms}` by test member `n` at millisecond `ms`, with these dependencies.
+pub(crate) fn write_after(n: u16, ms: u64, deps: &[WriteId]) -> Write {
+    let clock = deps.iter().map(|id| (id.writer, id.timestamp)).collect();
+    let deps = Dependencies {
         base: Timestamp::ZERO,
         clock,
     };
@@ -71,13 +69,13 @@ pub(crate) fn write_after(n: u16, ms: u64, past: &[WriteId]) -> Write {
         key: Key::new(&format!("k{ms}")).unwrap(),
         version: Arc::new(Version {
             id: write_id(n, ms),
-            deps: Arc::new(past),
+            deps: Arc::new(deps),
             content: Content::Value(Value::new(&format!("\"{n}:{ms}\"")).unwrap()),
         }),
     }
 }
 
-/// The `n`-th test member at its start, which has met these others.
+/// Returns the newly started replica of test member `n`, which knows the generations of `others`.
 pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
     let members: Vec<Member> = others.iter().copied().map(member).collect();
     let mut cluster = ClusterState::new(
@@ -96,4 +94,25 @@ pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
         CONFIG,
         0,
     )
+}
+
+/// Returns a [`replica`] that has found no peer to bootstrap from by 10 ms, and so serves empty.
+pub(crate) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
+    let mut replica = replica(n, others);
+    assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
+    replica
+}
+
+/// Returns the heartbeat of a serving replica whose wall clock shows `wall_ms`.
+pub(crate) fn heartbeat(replica: &Replica, wall_ms: u64) -> Arc<Heartbeat> {
+    Arc::new(replica.heartbeat(ServingStatus::Serving, wall(wall_ms)))
+}
+
+/// Returns a batch of one writer's writes that follows its write at `after_ms` (0 for none).
+pub(crate) fn batch(after_ms: u64, writes: Vec<Write>) -> WriteBatch {
+    WriteBatch {
+        writer: writes[0].id().writer,
+        after: Timestamp::from_ms(after_ms),
+        writes,
+    }
 }

@@ -1,7 +1,9 @@
-//! The causal buffer: pushed writes that wait for what comes before them.
+//! The causal buffer: holds pushed writes until the writes that precede them have been applied.
 //!
-//! A write waits for the one before it in its stream, without which the clock may not rise, and for what it depends on among the keys of its
-//! own group. That is not needed for safety, since every reader is checked; it spares readers a 503 where an effect is here and its cause is not.
+//! A write waits for its writer's previous write, because the vector clock must not skip over a
+//! gap. It also waits for its dependencies in its own shard range. Safety does not require this
+//! second wait, since every request's metadata is checked. It avoids a 503 for a client that reads
+//! an effect before the replica has its cause.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,103 +11,105 @@ use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
 
-/// How much may wait.
+/// The capacity of a [`CausalBuffer`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BufferLimits {
-    /// Writes.
+    /// The maximum number of buffered writes.
     pub writes: usize,
-    /// Their bytes, by [`Write::weight`].
+    /// The maximum total [`Write::weight`] of the buffered writes, in bytes.
     pub bytes: usize,
 }
 
-/// A write that has come by a push.
+/// A pushed write, with a link to its writer's previous write so that gaps can be detected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushedWrite {
-    /// It.
+    /// The write to apply.
     pub write: Write,
-    /// The stamp of the one before it in its stream; zero if there is none.
+    /// The timestamp of the writer's previous write, or zero if this is its first.
     pub previous_timestamp: Timestamp,
 }
 
 impl PushedWrite {
-    /// The write before it.
+    /// Returns the ID of the writer's previous write, if there is one.
     pub fn previous(&self) -> Option<WriteId> {
-        let stream = self.write.id().writer;
+        let writer = self.write.id().writer;
         (self.previous_timestamp > Timestamp::ZERO).then_some(WriteId {
             timestamp: self.previous_timestamp,
-            writer: stream,
+            writer,
         })
     }
 }
 
-/// Writes that wait, by stream.
+/// Pushed writes that cannot be applied yet, in one FIFO queue per writer.
 #[derive(Debug)]
 pub struct CausalBuffer {
-    waiting: BTreeMap<Writer, VecDeque<PushedWrite>>,
+    queues: BTreeMap<Writer, VecDeque<PushedWrite>>,
     writes: usize,
     bytes: usize,
     limits: BufferLimits,
 }
 
 impl CausalBuffer {
-    /// An empty one.
+    /// Creates an empty buffer.
     pub fn new(limits: BufferLimits) -> Self {
         Self {
-            waiting: BTreeMap::new(),
+            queues: BTreeMap::new(),
             writes: 0,
             bytes: 0,
             limits,
         }
     }
 
-    /// Has a write wait. False if there is no room: it is dropped, and a join will bring it.
+    /// Queues a write. Returns false and drops it if the buffer is full; a repair fetches it later.
     pub fn add(&mut self, pushed: PushedWrite) -> bool {
         let weight = pushed.write.weight();
         let fits = self.writes < self.limits.writes && self.bytes + weight <= self.limits.bytes;
         if fits {
             self.writes += 1;
             self.bytes += weight;
-            let stream = pushed.write.id().writer;
-            self.waiting.entry(stream).or_default().push_back(pushed);
+            let writer = pushed.write.id().writer;
+            self.queues.entry(writer).or_default().push_back(pushed);
         }
         fits
     }
 
-    /// Takes out, of each stream, one write after the other for as long as `is_taken`, and begins anew while any was.
-    pub fn release(&mut self, mut is_taken: impl FnMut(&PushedWrite) -> bool) {
+    /// Offers the first write of each queue to `try_apply` and removes it if that returns true.
+    /// Repeats until no write is accepted, since one write may unblock another writer's queue.
+    pub fn release(&mut self, mut try_apply: impl FnMut(&PushedWrite) -> bool) {
         let mut before = usize::MAX;
         while self.writes < before && self.writes > 0 {
             before = self.writes;
-            for waiting in self.waiting.values_mut() {
-                while waiting.front().is_some_and(&mut is_taken) {
+            for queue in self.queues.values_mut() {
+                while queue.front().is_some_and(&mut try_apply) {
                     self.writes -= 1;
-                    self.bytes -= weight_of(waiting.pop_front());
+                    self.bytes -= weight_of(queue.pop_front());
                 }
             }
         }
-        self.waiting.retain(|_, waiting| !waiting.is_empty());
+        self.queues.retain(|_, queue| !queue.is_empty());
     }
 
-    /// Drops those stamped up to there: they are not taken any more. Returns how many those were.
-    pub fn discard_upto(&mut self, promise: Timestamp) -> usize {
+    /// Drops the writes at the front of each queue that are at or below the closed timestamp, since
+    /// they may no longer be applied. Returns the number of dropped writes.
+    pub fn discard_upto(&mut self, closed_timestamp: Timestamp) -> usize {
         let before = self.writes;
-        for waiting in self.waiting.values_mut() {
-            let is_late = |pushed: &PushedWrite| pushed.write.id().timestamp <= promise;
-            while waiting.front().is_some_and(is_late) {
+        for queue in self.queues.values_mut() {
+            let is_late = |pushed: &PushedWrite| pushed.write.id().timestamp <= closed_timestamp;
+            while queue.front().is_some_and(is_late) {
                 self.writes -= 1;
-                self.bytes -= weight_of(waiting.pop_front());
+                self.bytes -= weight_of(queue.pop_front());
             }
         }
-        self.waiting.retain(|_, waiting| !waiting.is_empty());
+        self.queues.retain(|_, queue| !queue.is_empty());
         before - self.writes
     }
 
-    /// Writes that wait.
+    /// Returns the number of buffered writes.
     pub fn writes(&self) -> usize {
         self.writes
     }
 
-    /// Their bytes.
+    /// Returns the total [`Write::weight`] of the buffered writes, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -135,25 +139,25 @@ mod tests {
     }
 
     #[test]
-    fn a_write_goes_once_those_before_it_have_gone_and_what_it_waits_for_has_come() {
+    fn writes_are_released_in_writer_order_once_their_dependencies_are_applied() {
         let mut buffer = buffer(9);
         for write in [pushed(1, 2, 1), pushed(1, 3, 2), pushed(2, 4, 0)] {
             assert!(buffer.add(write));
         }
-        let mut taken = Vec::new();
+        let mut applied = Vec::new();
         buffer.release(|pushed| {
-            // The first stream waits for the second one.
+            // The first writer's writes depend on the second writer's.
             let timestamp = pushed.write.id().timestamp.ms();
-            let is_due = timestamp == 4 || taken.contains(&4);
-            taken.extend(is_due.then_some(timestamp));
-            is_due
+            let is_ready = timestamp == 4 || applied.contains(&4);
+            applied.extend(is_ready.then_some(timestamp));
+            is_ready
         });
-        assert_eq!(taken, [4, 2, 3]);
+        assert_eq!(applied, [4, 2, 3]);
         assert_eq!((buffer.writes(), buffer.bytes()), (0, 0));
     }
 
     #[test]
-    fn what_finds_no_room_and_what_is_late_is_dropped() {
+    fn a_write_is_dropped_if_the_buffer_is_full_or_its_timestamp_is_closed() {
         let mut buffer = buffer(2);
         assert!(buffer.add(pushed(1, 2, 1)) && buffer.add(pushed(1, 5, 2)));
         assert!(!buffer.add(pushed(1, 6, 5)));

@@ -1,28 +1,30 @@
-//! Clocks and floors: up to where the writes of each stream, and of each member, are covered.
+//! Maps from writers or members to timestamps: the representation of clocks and watermarks.
 //!
-//! Both are sorted vectors, a handful of entries, and form a join semilattice under `merge`: commutative, associative, idempotent, never
-//! going back. Schwarz & Mattern, "Detecting causal relationships in distributed computations" (1994).
+//! A map is a sorted vector, since most have only a few entries. Maps form a join semilattice:
+//! [`merge`](TimestampMap::merge) is commutative, associative and idempotent, and never lowers an
+//! entry. See Schwarz and Mattern, "Detecting causal relationships in distributed computations"
+//! (1994).
 
 use serde::{Deserialize, Serialize};
 
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, Writer};
 
-/// Of each stream the stamp up to which all of it is covered.
+/// A clock: for each writer, the timestamp up to which all of its writes are covered.
 pub type Clock = TimestampMap<Writer>;
 
 /// A watermark: for each member, the timestamp up to which none of its writes is awaited.
 pub type Watermark = TimestampMap<Member>;
 
-/// A stamp for each of some. None is zero; who is not named is at zero.
+/// A map from keys to timestamps. A missing key reads as zero, and zero entries are never stored.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<(K, Timestamp)>")]
 #[serde(bound(deserialize = "K: Ord + Deserialize<'de>"))]
 pub struct TimestampMap<K>(Vec<(K, Timestamp)>);
 
-/// Entries on the wire that are not sorted, or are zero.
+/// The decoded entries of a clock are unsorted, repeat a key or have a zero timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a clock is not sorted, or has an entry at zero")]
+#[error("a clock has unsorted, repeated or zero entries")]
 pub struct NonCanonicalClock;
 
 impl<K: Ord> TryFrom<Vec<(K, Timestamp)>> for TimestampMap<K> {
@@ -30,10 +32,10 @@ impl<K: Ord> TryFrom<Vec<(K, Timestamp)>> for TimestampMap<K> {
 
     fn try_from(entries: Vec<(K, Timestamp)>) -> Result<Self, NonCanonicalClock> {
         let sorted = entries.is_sorted_by(|a, b| a.0 < b.0);
-        let counted = entries
+        let non_zero = entries
             .iter()
             .all(|(_, timestamp)| *timestamp > Timestamp::ZERO);
-        (sorted && counted)
+        (sorted && non_zero)
             .then_some(Self(entries))
             .ok_or(NonCanonicalClock)
     }
@@ -46,13 +48,13 @@ impl<K> Default for TimestampMap<K> {
 }
 
 impl<K: Copy + Ord> TimestampMap<K> {
-    /// The stamp of this one.
+    /// Returns the key's timestamp, or zero if it has no entry.
     pub fn get(&self, key: &K) -> Timestamp {
         self.position(key)
             .map_or(Timestamp::ZERO, |at| self.0[at].1)
     }
 
-    /// Raises the stamp of this one, unless it is higher already.
+    /// Raises the key's timestamp to `to`, unless it is higher already.
     pub fn raise(&mut self, key: K, to: Timestamp) {
         if to == Timestamp::ZERO {
             return;
@@ -63,14 +65,14 @@ impl<K: Copy + Ord> TimestampMap<K> {
         }
     }
 
-    /// The higher stamp of each.
+    /// Raises each entry to the corresponding entry of `other` (the pointwise maximum).
     pub fn merge(&mut self, other: &Self) {
         if !self.dominates(other) {
             *self = self.combine(other, Timestamp::max);
         }
     }
 
-    /// The lower stamp of each.
+    /// Returns the pointwise minimum of the two maps. It has only the keys that both have.
     #[must_use]
     pub fn meet(&self, other: &Self) -> Self {
         if self == other {
@@ -79,14 +81,14 @@ impl<K: Copy + Ord> TimestampMap<K> {
         self.combine(other, Timestamp::min)
     }
 
-    /// In one pass over both.
+    /// Applies `choose` to the two timestamps of each key, in one pass over both maps.
     fn combine(&self, other: &Self, choose: fn(Timestamp, Timestamp) -> Timestamp) -> Self {
-        let mut zipped = Vec::with_capacity(self.0.len().max(other.0.len()));
+        let mut combined = Vec::with_capacity(self.0.len().max(other.0.len()));
         let (mut ours, mut theirs) = (self.0.iter().peekable(), other.0.iter().peekable());
         loop {
             let (our, their) = (ours.peek().map(|e| e.0), theirs.peek().map(|e| e.0));
             let Some(key) = our.into_iter().chain(their).min() else {
-                return Self(zipped);
+                return Self(combined);
             };
             let next = |entries: &mut std::iter::Peekable<std::slice::Iter<'_, (K, Timestamp)>>| {
                 let entry = entries.next_if(|entry| entry.0 == key);
@@ -94,12 +96,12 @@ impl<K: Copy + Ord> TimestampMap<K> {
             };
             let timestamp = choose(next(&mut ours), next(&mut theirs));
             if timestamp > Timestamp::ZERO {
-                zipped.push((key, timestamp));
+                combined.push((key, timestamp));
             }
         }
     }
 
-    /// Whether each is as high here as there.
+    /// True if every entry of `other` is at or below the corresponding entry of this map.
     pub fn dominates(&self, other: &Self) -> bool {
         self.0 == other.0
             || other
@@ -108,34 +110,34 @@ impl<K: Copy + Ord> TimestampMap<K> {
                 .all(|(key, timestamp)| self.get(key) >= *timestamp)
     }
 
-    /// The lowest of them.
+    /// Returns the smallest timestamp of any entry, or zero if the map is empty.
     pub fn lowest(&self) -> Timestamp {
         let timestamps = self.0.iter().map(|(_, timestamp)| *timestamp);
         timestamps.min().unwrap_or_default()
     }
 
-    /// The highest of them.
+    /// Returns the largest timestamp of any entry, or zero if the map is empty.
     pub fn highest(&self) -> Timestamp {
         let timestamps = self.0.iter().map(|(_, timestamp)| *timestamp);
         timestamps.max().unwrap_or_default()
     }
 
-    /// Keeps these entries alone.
+    /// Removes the entries for which `keep` returns false.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, Timestamp) -> bool) {
         self.0.retain(|(key, timestamp)| keep(key, *timestamp));
     }
 
-    /// The entries, sorted.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (K, Timestamp)> + '_ {
         self.0.iter().copied()
     }
 
-    /// Number of entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is no entry.
+    /// True if the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -147,10 +149,89 @@ impl<K: Copy + Ord> TimestampMap<K> {
 
 impl<K: Copy + Ord> FromIterator<(K, Timestamp)> for TimestampMap<K> {
     fn from_iter<I: IntoIterator<Item = (K, Timestamp)>>(entries: I) -> Self {
-        let mut up_to = Self::default();
+        let mut map = Self::default();
         for (key, timestamp) in entries {
-            up_to.raise(key, timestamp);
+            map.raise(key, timestamp);
         }
-        up_to
+        map
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::writer;
+
+    fn entries(entries: &[(u16, u64)]) -> Vec<(Writer, Timestamp)> {
+        let entry = |&(n, ms)| (writer(n), Timestamp::from_ms(ms));
+        entries.iter().map(entry).collect()
+    }
+
+    fn clock(sorted: &[(u16, u64)]) -> Clock {
+        Clock::try_from(entries(sorted)).unwrap()
+    }
+
+    #[test]
+    fn comparing_two_clocks_has_four_outcomes() {
+        let base = clock(&[(1, 3), (2, 1)]);
+        let compare = |other: Clock| (base.dominates(&other), other.dominates(&base));
+        assert_eq!(compare(base.clone()), (true, true), "equal");
+        assert_eq!(compare(clock(&[(1, 3)])), (true, false), "earlier");
+        assert_eq!(compare(clock(&[(1, 3), (2, 2)])), (false, true), "later");
+        assert_eq!(compare(clock(&[(3, 1)])), (false, false), "concurrent");
+    }
+
+    #[test]
+    fn merging_takes_the_larger_timestamp_of_each_entry_and_keeps_the_order() {
+        let a = clock(&[(1, 3), (4, 1), (6, 2)]);
+        let b = clock(&[(2, 5), (4, 7), (6, 1), (9, 1)]);
+        let both = clock(&[(1, 3), (2, 5), (4, 7), (6, 2), (9, 1)]);
+        let empty = Clock::default();
+        for (one, other) in [
+            (&a, &b),
+            (&b, &a),
+            (&both, &a),
+            (&empty, &both),
+            (&both, &empty),
+        ] {
+            let mut merged = one.clone();
+            merged.merge(other);
+            assert_eq!(merged, both, "{one:?} and {other:?}");
+        }
+    }
+
+    #[test]
+    fn the_meet_has_the_smaller_timestamp_of_each_common_key() {
+        let a = clock(&[(1, 3), (4, 1), (6, 2)]);
+        let b = clock(&[(2, 5), (4, 7), (6, 1)]);
+        assert_eq!(a.meet(&b), clock(&[(4, 1), (6, 1)]));
+        assert_eq!(a.meet(&a), a);
+        assert!(a.meet(&Clock::default()).is_empty());
+    }
+
+    #[test]
+    fn raising_sorts_the_entries_never_lowers_one_and_stores_no_zero() {
+        let raised = Clock::from_iter(entries(&[(3, 4), (1, 5), (1, 2), (2, 0), (3, 6)]));
+        assert_eq!(raised, clock(&[(1, 5), (3, 6)]));
+        assert_eq!(raised.get(&writer(2)), Timestamp::ZERO);
+    }
+
+    #[test]
+    fn the_lowest_and_highest_timestamps_of_an_empty_clock_are_zero() {
+        let bounds = |clock: &Clock| (clock.lowest().ms(), clock.highest().ms());
+        let mut clock = clock(&[(1, 5), (2, 9), (3, 2)]);
+        assert_eq!(bounds(&clock), (2, 9));
+        clock.retain(|_, timestamp| timestamp.ms() == 5);
+        assert_eq!(bounds(&clock), (5, 5));
+        assert_eq!(bounds(&Clock::default()), (0, 0));
+    }
+
+    #[test]
+    fn unsorted_repeated_and_zero_entries_are_not_decoded() {
+        for invalid in [&[(2, 1), (1, 1)][..], &[(1, 1), (1, 2)], &[(1, 0)]] {
+            assert_eq!(Clock::try_from(entries(invalid)), Err(NonCanonicalClock));
+            let bytes = postcard::to_stdvec(&entries(invalid)).unwrap();
+            assert!(postcard::from_bytes::<Clock>(&bytes).is_err());
+        }
     }
 }

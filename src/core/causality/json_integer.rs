@@ -1,15 +1,15 @@
-//! Whole numbers in JSON, however a client's library writes them.
+//! Parses non-negative JSON integers in any notation that a client's JSON library may produce.
 //!
-//! Some libraries keep every number as a double, and write 7 back as `7.0`, and 1797000000000 as `1.797E12`.
-//! Others write long numbers as texts, for the sake of browsers. What a double can hold is read exactly, by `serde_json`'s feature
-//! `float_roundtrip`.
+//! Some libraries store every number as a double and print 7 as `7.0`, or 1797000000000 as
+//! `1.797E12`. Others print large numbers as strings for the sake of browsers. Every integer that
+//! fits a double is parsed exactly, which relies on `serde_json`'s `float_roundtrip` feature.
 
 use std::fmt;
 
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 
-/// A number from 0 on; one beyond the largest `u64` counts as that.
+/// A non-negative integer parsed from a JSON number or string. Numbers saturate at `u64::MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JsonInteger(pub u64);
 
@@ -25,7 +25,7 @@ impl Visitor<'_> for IntegerVisitor {
     type Value = JsonInteger;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a whole number from 0 on")
+        f.write_str("a non-negative integer")
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<JsonInteger, E> {
@@ -39,7 +39,7 @@ impl Visitor<'_> for IntegerVisitor {
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
-            reason = "it is whole and not negative; what is too large becomes the largest"
+            reason = "the number is a non-negative integer, and the cast saturates"
         )]
         Ok(JsonInteger(number as u64))
     }
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_number_is_the_same_however_it_is_written() {
+    fn an_integer_parses_the_same_in_every_notation() {
         for json in ["7", "7.0", "7e0", "70E-1", "0.7e+1", "7.000000", "\"7\""] {
             assert_eq!(read(json), Some(7), "{json}");
         }
@@ -76,20 +76,20 @@ mod tests {
     }
 
     #[test]
-    fn doubles_are_exact_as_far_as_they_can_count() {
+    fn integers_that_fit_a_double_are_parsed_exactly() {
         for number in [(1_u64 << 53) - 1, 1 << 53, 1 << 60] {
             assert_eq!(read(&format!("{number}.0")), Some(number));
         }
     }
 
     #[test]
-    fn what_is_too_large_to_count_with_is_the_largest() {
+    fn a_number_that_is_too_large_saturates() {
         assert_eq!(read("18446744073709551616"), Some(u64::MAX));
         assert_eq!(read("1e300"), Some(u64::MAX));
     }
 
     #[test]
-    fn what_is_no_whole_number_is_refused() {
+    fn negative_fractional_and_non_numeric_values_are_rejected() {
         for json in [
             "-1", "-1.0", "1.5", "1e-1", "1e400", "null", "true", "[1]", "\"\"", "\"1.5\"",
             "\"-1\"", "\"x\"",

@@ -11,16 +11,16 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 
-/// Writes that are lost, by writer: after which timestamp, up to which.
+/// For each writer, the interval `(after, upto]` of timestamps in which its writes are lost.
 pub type LostWrites = BTreeMap<Writer, (Timestamp, Timestamp)>;
 
-/// The JSON form, as in `"lost"`: by writer the first and the last timestamp that is lost. `*`
-/// stands for all writers up to `base`.
+/// Formats the `"lost"` member of a response: the first and last lost timestamp of each writer. If
+/// `base` is given, the key `*` reports all writes up to it as lost.
 pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
     let base = base.map(|base| format!(r#""*":[0,{base}]"#));
-    let lost = lost.iter().map(|(stream, (after, upto))| {
+    let lost = lost.iter().map(|(writer, (after, upto))| {
         let first = after.next();
-        format!(r#""{}":[{first},{upto}]"#, stream.label())
+        format!(r#""{}":[{first},{upto}]"#, writer.label())
     });
     format!(
         "{{{}}}",
@@ -86,5 +86,15 @@ mod tests {
         let mut history = since(100);
         history.unite(since(900));
         assert!(history.is_base_lost(Timestamp::from_ms(500)));
+    }
+
+    #[test]
+    fn lost_writes_are_reported_as_inclusive_intervals() {
+        let interval = (Timestamp::from_ms(1), Timestamp::from_ms(2));
+        let lost = LostWrites::from([(crate::core::testing::writer(1), interval)]);
+        assert_eq!(
+            lost_to_json(&lost, Some(Timestamp::from_ms(3))),
+            r#"{"*":[0,3072],"10.0.0.1:8090@3e9000":[1025,2048]}"#
+        );
     }
 }

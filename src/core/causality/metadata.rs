@@ -1,19 +1,23 @@
-//! Client metadata: what a client has observed, as it carries it from replica to replica.
+//! Client metadata: the writes that a client has observed, which it sends with each request.
 //!
-//! Its JSON form (clients treat it as opaque; contract §2):
+//! Clients treat the JSON form as opaque (contract §2):
 //!
 //! ```json
-//! {"stamp":1832960000000002,"base":1832957000000000,"clocks":{"0/1":{"10.10.0.2:8090@1a2b3c":1832960000000002}}}
+//! {"stamp":1832960000000002,"base":1832957000000000,
+//!  "clocks":{"0/1":{"10.10.0.2:8090@1a2b3c":1832960000000002}}}
 //! ```
 //!
-//! `stamp` is the largest stamp observed, `base` the one up to which everything was at every node, and `clocks` has by shard and replica the
-//! last write observed since. `read` tells what was read or made of a key, for `if-unchanged`. `null`, `"null"`, `{}` and `""` mean that nothing was observed. What is not of this form is refused
-//! whole: to drop an entry would be to drop a dependency.
+//! - `stamp` is the largest timestamp observed.
+//! - `clocks` has the last observed write of each writer, grouped by shard range.
+//! - `base` replaces the entries that were dropped because the stable watermark had passed them.
+//! - `read` identifies the key and version last read or written, for `if-unchanged`.
 //!
-//! Replicas of earlier versions gave out `"stamp":[MILLISECONDS,COUNT]`, and clocks of their own: that stamp is taken for `base`.
+//! `null`, `"null"`, `{}` and `""` mean that nothing was observed. Malformed metadata is rejected
+//! as a whole, because skipping an entry would lose a dependency. Earlier versions of causet issued
+//! `"stamp":[MILLISECONDS,COUNT]` with incompatible clocks; that timestamp is used as `base`.
 //!
-//! A client's library may have read it and written it its own way: [`Whole`] numbers as doubles, an
-//! empty object as `[]`, `null` for a part that is empty or not there. That means the same.
+//! A client's JSON library may re-encode the metadata. The parser therefore accepts integers as
+//! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent member.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -29,47 +33,49 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 
-/// What a client has observed.
+/// A client's causal context: the writes that it has observed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Metadata {
-    /// The largest stamp of all that was observed.
+    /// The largest timestamp that the client has observed.
     pub timestamp: Timestamp,
-    /// The writes observed. Shared with the versions written with it.
+    /// The observed writes. The versions that the client writes share this allocation.
     pub deps: Arc<Dependencies>,
-    /// Which write of which key it came with, by [`reading`]; 0 if it was none.
+    /// The [`read_token`] of the key that the client last read or wrote, or 0 if there is none.
     pub read_token: u64,
 }
 
-/// Stands for what a key had: a write that made it, or nothing. Of 53 bits, and not 0.
+/// Returns a hash of a key and its current write ID (`None` if the key is absent), which
+/// `if-unchanged` compares. The hash is never 0 and has 53 bits, so it fits a double.
 pub fn read_token(key: &Key, found: Option<WriteId>) -> u64 {
     (fingerprint(key, found) >> 11).max(1)
 }
 
-/// Metadata that is not of the form above; the request that brought it changed nothing.
+/// A client's metadata could not be parsed, for the given reason. The request was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MalformedMetadata(String);
 
 impl Metadata {
-    /// Entries that metadata may have: far more than there are lives to name, and few enough to be merged at once.
+    /// The maximum number of clock entries. It is far above what real clients accumulate, and
+    /// bounds the time that one merge can take.
     pub const ENTRIES_MAX: usize = 16_384;
 
-    /// Reads the JSON form.
+    /// Parses the JSON form.
     ///
     /// # Errors
-    /// [`Malformed`] says what is wrong with it.
+    /// Returns [`MalformedMetadata`] if the text is invalid or has too many entries.
     pub fn from_json(text: &str) -> Result<Self, MalformedMetadata> {
         match text.trim_matches([' ', '\t', '\n', '\r']) {
             "null" | "\"null\"" | "\"\"" | "" => Ok(Self::default()),
             json => {
-                let form: Form =
+                let raw: RawMetadata =
                     serde_json::from_str(json).map_err(|e| MalformedMetadata(e.to_string()))?;
-                form.check()
+                raw.validate()
             }
         }
     }
 
-    /// The JSON form, on one line.
+    /// Returns the JSON form, on one line.
     pub fn to_json(&self) -> String {
         let (mut json, mut digits) = (String::with_capacity(160), itoa::Buffer::new());
         json.extend([r#"{"stamp":"#, digits.format(self.timestamp.as_u64())]);
@@ -84,87 +90,90 @@ impl Metadata {
         json
     }
 
-    /// Takes over all that `other` has observed.
+    /// Adds everything that `other` has observed. The read token is left unchanged.
     pub fn merge(&mut self, other: &Self) {
         self.timestamp = self.timestamp.max(other.timestamp);
         Arc::make_mut(&mut self.deps).merge(&other.deps);
     }
 
-    /// Takes note that `version` was read or written: of it and of all that it depends on.
+    /// Records that the client has read or written `version`, and so observed its dependencies too.
     pub fn observe(&mut self, version: &Version) {
         self.timestamp = self.timestamp.max(version.id.timestamp);
-        let past = Arc::make_mut(&mut self.deps);
-        past.merge(&version.deps);
-        past.clock.raise(version.id.writer, version.id.timestamp);
+        let deps = Arc::make_mut(&mut self.deps);
+        deps.merge(&version.deps);
+        deps.clock.raise(version.id.writer, version.id.timestamp);
     }
 
-    /// Leaves out what every node has: everything up to `stable`, and what is `lost`.
-    pub fn prune(&mut self, stable: &Watermark, lost: impl Fn(&Writer, Timestamp) -> bool) {
-        let leaves = |stream: &Writer, timestamp| {
-            timestamp <= stable.get(&stream.member) || lost(stream, timestamp)
+    /// Drops the entries that are at or below the `stable` watermark or that `is_lost` selects. If
+    /// any entry is dropped, `base` rises to the watermark in its place.
+    pub fn prune(&mut self, stable: &Watermark, is_lost: impl Fn(&Writer, Timestamp) -> bool) {
+        let is_dropped = |writer: &Writer, timestamp| {
+            timestamp <= stable.get(&writer.member) || is_lost(writer, timestamp)
         };
         if self
             .deps
             .clock
             .iter()
-            .any(|(stream, timestamp)| leaves(&stream, timestamp))
+            .any(|(writer, timestamp)| is_dropped(&writer, timestamp))
         {
-            let past = Arc::make_mut(&mut self.deps);
-            past.clock
-                .retain(|stream, timestamp| !leaves(stream, timestamp));
-            past.base = past.base.max(stable.highest());
+            let deps = Arc::make_mut(&mut self.deps);
+            deps.clock
+                .retain(|writer, timestamp| !is_dropped(writer, timestamp));
+            deps.base = deps.base.max(stable.highest());
         }
     }
 }
 
-/// The JSON form of what is missing: a clock as in metadata, and `*` for all who had written up to the base.
-pub fn deps_to_json(past: &Dependencies) -> String {
-    if past.base > Timestamp::ZERO {
-        return format!(r#"{{"*":{{"*":{}}}}}"#, past.base);
+/// Formats missing dependencies as JSON, in the form of the metadata's `clocks`. If the base is
+/// missing, only the base is reported, under the wildcard range and writer `*`.
+pub fn deps_to_json(deps: &Dependencies) -> String {
+    if deps.base > Timestamp::ZERO {
+        return format!(r#"{{"*":{{"*":{}}}}}"#, deps.base);
     }
     let mut json = String::new();
-    push_clock(&mut json, &past.clock);
+    push_clock(&mut json, &deps.clock);
     json
 }
 
-/// Names consist of digits, letters and `.:/@[]`, none of which JSON escapes.
+/// Appends a clock as a JSON object. Shard ranges and writer labels never need JSON escapes.
 fn push_clock(json: &mut String, clock: &Clock) {
     use fmt::Write as _;
     let infallible = "writing to a string does not fail";
-    let mut group = None;
+    let mut range = None;
     json.push('{');
-    for (stream, timestamp) in clock.iter() {
-        if group == Some(stream.range) {
+    for (writer, timestamp) in clock.iter() {
+        if range == Some(writer.range) {
             json.push(',');
         } else {
-            let end = if group.is_none() { "" } else { "}," };
-            write!(json, r#"{end}"{}":{{"#, stream.range).expect(infallible);
-            group = Some(stream.range);
+            let end = if range.is_none() { "" } else { "}," };
+            write!(json, r#"{end}"{}":{{"#, writer.range).expect(infallible);
+            range = Some(writer.range);
         }
-        write!(json, r#""{}":{timestamp}"#, stream.label()).expect(infallible);
+        write!(json, r#""{}":{timestamp}"#, writer.label()).expect(infallible);
     }
-    json.push_str(if group.is_none() { "}" } else { "}}" });
+    json.push_str(if range.is_none() { "}" } else { "}}" });
 }
 
-/// The members of the JSON form. By hand, since a derived one takes an array by position too.
+/// The members of the JSON form, before validation. `Deserialize` is implemented manually because
+/// the derived implementation would also accept an array of positional fields.
 #[derive(Default)]
-struct Form {
-    timestamp: Option<Observed>,
+struct RawMetadata {
+    timestamp: Option<RawTimestamp>,
     base: Option<JsonInteger>,
     clocks: Option<Pairs<Pairs<JsonInteger>>>,
     read: Option<JsonInteger>,
 }
 
-/// The largest stamp: a number, or milliseconds and a count.
-enum Observed {
+/// The `stamp` member: a timestamp, or the legacy pair of milliseconds and counter.
+enum RawTimestamp {
     Timestamp(JsonInteger),
-    Older(JsonInteger, JsonInteger),
+    Legacy(JsonInteger, JsonInteger),
 }
 
-/// The name of one of the members.
+/// The name of a top-level member of the JSON form.
 #[derive(Deserialize)]
 #[serde(field_identifier, rename_all = "lowercase")]
-enum Part {
+enum Field {
     #[serde(rename = "stamp")]
     Timestamp,
     Base,
@@ -172,7 +181,7 @@ enum Part {
     Read,
 }
 
-/// The members of an object in the order they came in, names that come twice included, so that these can be refused.
+/// The members of a JSON object in input order. Duplicates are kept so that they can be rejected.
 struct Pairs<V>(Vec<(String, V)>);
 
 impl<V> Default for Pairs<V> {
@@ -181,67 +190,70 @@ impl<V> Default for Pairs<V> {
     }
 }
 
-impl Form {
-    fn check(self) -> Result<Metadata, MalformedMetadata> {
-        let mut groups = self.clocks.unwrap_or_default().0;
-        // Of these nothing was observed.
-        groups.retain(|(_, clock)| !clock.0.is_empty());
-        let entries: usize = groups.iter().map(|(_, clock)| clock.0.len()).sum();
+impl RawMetadata {
+    fn validate(self) -> Result<Metadata, MalformedMetadata> {
+        let mut ranges = self.clocks.unwrap_or_default().0;
+        // A shard range without entries adds nothing, so its name is not validated.
+        ranges.retain(|(_, clock)| !clock.0.is_empty());
+        let entries: usize = ranges.iter().map(|(_, clock)| clock.0.len()).sum();
         if entries > Metadata::ENTRIES_MAX {
-            return Err(MalformedMetadata(format!("{entries} entries are too many")));
+            return Err(MalformedMetadata(format!("too many entries ({entries})")));
         }
         let timestamp = match self.timestamp {
             None => Timestamp::ZERO,
-            Some(Observed::Timestamp(JsonInteger(number))) => timestamp_of(number)?,
-            Some(Observed::Older(JsonInteger(ms), JsonInteger(count))) => {
+            Some(RawTimestamp::Timestamp(JsonInteger(number))) => parse_timestamp(number)?,
+            Some(RawTimestamp::Legacy(JsonInteger(ms), JsonInteger(count))) => {
                 let timestamp = Timestamp::from_ms(ms).as_u64() + count.min(1_023);
-                return Ok(from_before(timestamp_of(timestamp)?, groups.is_empty()));
+                return Ok(from_legacy(parse_timestamp(timestamp)?, ranges.is_empty()));
             }
         };
-        if timestamp == Timestamp::ZERO && !groups.is_empty() {
-            return Err(MalformedMetadata("clocks without a stamp".to_owned()));
+        if timestamp == Timestamp::ZERO && !ranges.is_empty() {
+            return Err(MalformedMetadata(
+                "`clocks` is given without `stamp`".to_owned(),
+            ));
         }
         let base = self
             .base
             .map_or(Ok(Timestamp::ZERO), |JsonInteger(number)| {
-                timestamp_of(number)
+                parse_timestamp(number)
             })?;
-        // Not collected, which would leave room for more: a version that is written with it keeps it for as long as it lasts.
+        // Allocate the exact size: a version written with this metadata keeps the vector alive.
         let mut clock = Vec::with_capacity(entries);
-        for (group, streams) in groups {
-            let group: ShardRange = group.parse().map_err(malformed)?;
-            for (writer, JsonInteger(number)) in streams.0 {
-                let stream = Writer::parse(group, &writer).map_err(malformed)?;
-                clock.push((stream, timestamp_of(number)?));
+        for (range, writers) in ranges {
+            let range: ShardRange = range.parse().map_err(malformed)?;
+            for (label, JsonInteger(number)) in writers.0 {
+                let writer = Writer::parse(range, &label).map_err(malformed)?;
+                clock.push((writer, parse_timestamp(number)?));
             }
         }
-        clock.sort_unstable_by_key(|(stream, _)| *stream);
+        clock.sort_unstable_by_key(|(writer, _)| *writer);
         let clock = Clock::try_from(clock).map_err(malformed)?;
-        // A write is checked for skew by this stamp, which so stands for the entries of other shards too.
+        // The skew check of a write reads only this timestamp, so it must bound the entries of all
+        // shard ranges.
         let timestamp = timestamp.max(clock.highest());
-        let past = Arc::new(Dependencies { base, clock });
-        let read = self.read.map_or(0, |JsonInteger(number)| number);
+        let deps = Arc::new(Dependencies { base, clock });
+        let read_token = self.read.map_or(0, |JsonInteger(number)| number);
         Ok(Metadata {
             timestamp,
-            deps: past,
-            read_token: read,
+            deps,
+            read_token,
         })
     }
 }
 
-/// Metadata of a replica of an earlier version, which had observed writes or not.
-fn from_before(timestamp: Timestamp, nothing: bool) -> Metadata {
-    let base = if nothing { Timestamp::ZERO } else { timestamp };
+/// Converts legacy metadata. If it named any writes, its timestamp becomes the base.
+fn from_legacy(timestamp: Timestamp, is_empty: bool) -> Metadata {
+    let base = if is_empty { Timestamp::ZERO } else { timestamp };
     let clock = Clock::default();
-    let past = Arc::new(Dependencies { base, clock });
+    let deps = Arc::new(Dependencies { base, clock });
     Metadata {
         timestamp,
-        deps: past,
+        deps,
         read_token: 0,
     }
 }
 
-fn timestamp_of(number: u64) -> Result<Timestamp, MalformedMetadata> {
+fn parse_timestamp(number: u64) -> Result<Timestamp, MalformedMetadata> {
     Timestamp::try_from(number).map_err(malformed)
 }
 
@@ -249,48 +261,48 @@ fn malformed(error: impl fmt::Display) -> MalformedMetadata {
     MalformedMetadata(error.to_string())
 }
 
-impl<'de> Deserialize<'de> for Form {
+impl<'de> Deserialize<'de> for RawMetadata {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(FormVisitor)
+        deserializer.deserialize_any(RawMetadataVisitor)
     }
 }
 
-struct FormVisitor;
+struct RawMetadataVisitor;
 
-impl<'de> Visitor<'de> for FormVisitor {
-    type Value = Form;
+impl<'de> Visitor<'de> for RawMetadataVisitor {
+    type Value = RawMetadata;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object with the members stamp, base and clocks")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Form, A::Error> {
-        let mut form = Form::default();
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RawMetadata, A::Error> {
+        let mut raw = RawMetadata::default();
         while let Some(name) = map.next_key()? {
             match name {
-                Part::Timestamp if form.timestamp.is_none() => form.timestamp = map.next_value()?,
-                Part::Base if form.base.is_none() => form.base = map.next_value()?,
-                Part::Clocks if form.clocks.is_none() => form.clocks = map.next_value()?,
-                Part::Read if form.read.is_none() => form.read = map.next_value()?,
-                Part::Timestamp => return Err(A::Error::duplicate_field("stamp")),
-                Part::Base => return Err(A::Error::duplicate_field("base")),
-                Part::Clocks => return Err(A::Error::duplicate_field("clocks")),
-                Part::Read => return Err(A::Error::duplicate_field("read")),
+                Field::Timestamp if raw.timestamp.is_none() => raw.timestamp = map.next_value()?,
+                Field::Base if raw.base.is_none() => raw.base = map.next_value()?,
+                Field::Clocks if raw.clocks.is_none() => raw.clocks = map.next_value()?,
+                Field::Read if raw.read.is_none() => raw.read = map.next_value()?,
+                Field::Timestamp => return Err(A::Error::duplicate_field("stamp")),
+                Field::Base => return Err(A::Error::duplicate_field("base")),
+                Field::Clocks => return Err(A::Error::duplicate_field("clocks")),
+                Field::Read => return Err(A::Error::duplicate_field("read")),
             }
         }
-        Ok(form)
+        Ok(raw)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Form, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<RawMetadata, A::Error> {
         empty_object(items)
     }
 }
 
-/// What `[]` stands for: not every language tells an empty object from an empty array.
+/// Accepts `[]` as an empty object, since some languages cannot tell the two apart.
 fn empty_object<'de, T: Default, A: SeqAccess<'de>>(mut items: A) -> Result<T, A::Error> {
     match items.next_element::<IgnoredAny>()? {
         None => Ok(T::default()),
-        Some(_) => Err(A::Error::custom("an array in the place of an object")),
+        Some(_) => Err(A::Error::custom("expected an object, found an array")),
     }
 }
 
@@ -326,17 +338,17 @@ impl<'de, V: Deserialize<'de>> Visitor<'de> for PairsVisitor<V> {
     }
 }
 
-impl<'de> Deserialize<'de> for Observed {
+impl<'de> Deserialize<'de> for RawTimestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged)]
         enum Either {
             Timestamp(JsonInteger),
-            Older(JsonInteger, JsonInteger),
+            Legacy(JsonInteger, JsonInteger),
         }
         Ok(match Either::deserialize(deserializer)? {
             Either::Timestamp(number) => Self::Timestamp(number),
-            Either::Older(ms, count) => Self::Older(ms, count),
+            Either::Legacy(ms, count) => Self::Legacy(ms, count),
         })
     }
 }
@@ -361,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn many_spellings_mean_that_nothing_was_observed() {
+    fn all_spellings_of_empty_metadata_are_accepted() {
         for text in [
             "null",
             " \"null\"",
@@ -380,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stamp_of_metadata_from_before_is_its_base() {
+    fn the_timestamp_of_legacy_metadata_becomes_its_base() {
         let json = r#"{"stamp":[1790000000000,2],"clocks":{"0/s0":{"10.10.0.2:8090@1a2b3c":7}}}"#;
         let metadata = Metadata::from_json(json).unwrap();
         assert_eq!(metadata.timestamp.ms(), 1_790_000_000_000);
@@ -389,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_may_have_many_entries_but_not_any_number() {
+    fn the_number_of_entries_is_limited() {
         let with = |entries: usize| {
             let entry = |n| format!(r#""10.0.0.1:1@{n:x}":1"#);
             let entries: Vec<String> = (1..=entries).map(entry).collect();
@@ -401,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_replica_never_gave_out_is_malformed() {
+    fn malformed_metadata_is_rejected() {
         for text in [
             "[{}]",
             "7",
@@ -421,5 +433,32 @@ mod tests {
         ] {
             assert!(Metadata::from_json(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn the_timestamp_is_raised_to_the_latest_entry() {
+        let json = r#"{"stamp":1,"clocks":{"1/2":{"10.0.0.1:1@1":9}}}"#;
+        assert_eq!(Metadata::from_json(json).unwrap().timestamp.as_u64(), 9);
+    }
+
+    #[test]
+    fn missing_dependencies_are_grouped_by_shard_range_unless_the_base_is_missing() {
+        let clocks = r#"{"0/2":{"10.0.0.1:1@1":5,"10.0.0.2:1@1":6},"1/2":{"10.0.0.3:1@1":7}}"#;
+        let missing = |base: u64| {
+            let json = format!(r#"{{"stamp":7,"base":{base},"clocks":{clocks}}}"#);
+            deps_to_json(&Metadata::from_json(&json).unwrap().deps)
+        };
+        assert_eq!(missing(0), clocks);
+        assert_eq!(missing(4), r#"{"*":{"*":4}}"#);
+    }
+
+    #[test]
+    fn a_read_token_depends_on_the_key_and_the_version_and_fits_a_double() {
+        let [a, b] = ["a", "b"].map(|key| Key::new(key).unwrap());
+        let (first, second) = (Some(write_id(1, 1)), Some(write_id(1, 2)));
+        let reads = [(&a, None), (&b, None), (&a, first), (&a, second)];
+        let tokens = std::collections::BTreeSet::from(reads.map(|(key, id)| read_token(key, id)));
+        assert_eq!(tokens.len(), reads.len());
+        assert!(tokens.iter().all(|token| (1..1 << 53).contains(token)));
     }
 }

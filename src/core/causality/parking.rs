@@ -1,7 +1,8 @@
-//! Requests that wait for something that they depend on.
+//! The parking lot: holds client requests until their missing dependencies arrive.
 //!
-//! Each waits for one write at a time, by which it is found when that comes, so that what comes costs what it releases and not what is parked.
-//! Whoever takes a request out looks at it anew.
+//! A request is indexed by one awaited write at a time, so a release does not scan all parked
+//! requests. The caller checks a released request again, and parks it again if another dependency
+//! is still missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +10,11 @@ use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 
-/// What a request waits for: that a stream is covered up to there, or, without one, everything.
+/// The event that a parked request waits for: a writer's write at this timestamp or, without a
+/// writer, the watermark reaching this timestamp.
 pub type AwaitedWrite = (Option<Writer>, Timestamp);
 
-/// Parked requests of type `T`.
+/// A bounded set of waiting requests of type `T`, indexed by awaited write and by deadline.
 #[derive(Debug)]
 pub struct ParkingLot<T> {
     parked: BTreeMap<u64, Parked<T>>,
@@ -30,7 +32,7 @@ struct Parked<T> {
 }
 
 impl<T> ParkingLot<T> {
-    /// A lot for `limit` requests.
+    /// Creates an empty lot that holds at most `limit` requests.
     pub fn new(limit: usize) -> Self {
         Self {
             parked: BTreeMap::new(),
@@ -41,10 +43,10 @@ impl<T> ParkingLot<T> {
         }
     }
 
-    /// Parks `request` until what it waits for is here, at most until `deadline`.
+    /// Parks `request` until the awaited write arrives or `deadline` passes.
     ///
     /// # Errors
-    /// Gives the request back when the lot is full.
+    /// Returns the request if the lot is full.
     pub fn park(&mut self, request: T, awaited: AwaitedWrite, deadline: Millis) -> Result<(), T> {
         if self.is_full() {
             return Err(request);
@@ -62,16 +64,16 @@ impl<T> ParkingLot<T> {
         Ok(())
     }
 
-    /// Takes out the requests whose awaited write has come, in the order they were parked. Of those that wait for one stream, the later ones
-    /// are not looked at while the first one has to wait.
-    pub fn release(&mut self, has_come: impl Fn(&T, &AwaitedWrite) -> bool) -> Vec<T> {
+    /// Removes and returns the requests for which `is_met` holds, in the order they were parked.
+    /// Each writer's requests are checked in timestamp order, up to the first that is not met.
+    pub fn release(&mut self, is_met: impl Fn(&T, &AwaitedWrite) -> bool) -> Vec<T> {
         let mut released = Vec::new();
         let mut next = self.by_awaited.first().copied();
         while let Some((awaited, ticket)) = next {
             let parked = self.parked.get(&ticket);
-            let is_over = parked.is_some_and(|parked| has_come(&parked.request, &awaited));
-            // On to the next write of this stream, or to the next stream.
-            let rest = if is_over {
+            let is_released = parked.is_some_and(|parked| is_met(&parked.request, &awaited));
+            // Continue with this writer's next request if this one is met, else skip the writer.
+            let rest = if is_released {
                 released.push(ticket);
                 (awaited, ticket + 1)
             } else {
@@ -83,45 +85,45 @@ impl<T> ParkingLot<T> {
         released.into_iter().filter_map(|t| self.take(t)).collect()
     }
 
-    /// Takes out every request whose deadline is not after `now`, earliest first.
+    /// Removes and returns the requests whose deadline is at or before `now`, earliest first.
     pub fn expire(&mut self, now: Millis) -> Vec<T> {
         let due = self.by_deadline.range(..=(now, u64::MAX));
         let due: Vec<u64> = due.map(|(_, ticket)| *ticket).collect();
         due.into_iter().filter_map(|t| self.take(t)).collect()
     }
 
-    /// Takes out everything, in the order it was parked.
+    /// Removes and returns all requests, in the order they were parked.
     pub fn drain(&mut self) -> Vec<T> {
         let tickets: Vec<u64> = self.parked.keys().copied().collect();
         tickets.into_iter().filter_map(|t| self.take(t)).collect()
     }
 
-    /// Drops the requests that nobody waits for any more.
+    /// Drops the requests for which `is_wanted` returns false.
     pub fn retain(&mut self, mut is_wanted: impl FnMut(&T) -> bool) {
-        let gone =
+        let unwanted =
             |(ticket, parked): (&u64, &Parked<T>)| (!is_wanted(&parked.request)).then_some(*ticket);
-        let gone: Vec<u64> = self.parked.iter().filter_map(gone).collect();
-        for ticket in gone {
+        let unwanted: Vec<u64> = self.parked.iter().filter_map(unwanted).collect();
+        for ticket in unwanted {
             self.take(ticket);
         }
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline, or `None` if the lot is empty.
     pub fn next_deadline(&self) -> Option<Millis> {
         self.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Whether no more can be parked.
+    /// True if the lot has reached its limit.
     pub fn is_full(&self) -> bool {
         self.parked.len() >= self.limit
     }
 
-    /// Requests parked now.
+    /// Returns the number of parked requests.
     pub fn len(&self) -> usize {
         self.parked.len()
     }
 
-    /// Whether none is parked.
+    /// True if no request is parked.
     pub fn is_empty(&self) -> bool {
         self.parked.is_empty()
     }
@@ -141,21 +143,21 @@ mod tests {
 
     fn lot(awaited: &[(u16, u64)]) -> ParkingLot<usize> {
         let mut lot = ParkingLot::new(awaited.len());
-        for (request, (of, ms)) in awaited.iter().enumerate() {
-            let awaited = (Some(writer(*of)), Timestamp::from_ms(*ms));
+        for (request, (n, ms)) in awaited.iter().enumerate() {
+            let awaited = (Some(writer(*n)), Timestamp::from_ms(*ms));
             lot.park(request, awaited, 100 + request as u64).unwrap();
         }
         lot
     }
 
-    fn upto(of: u16, ms: u64) -> impl Fn(&usize, &AwaitedWrite) -> bool {
-        move |_, (stream_of, timestamp)| {
-            *stream_of == Some(writer(of)) && *timestamp <= Timestamp::from_ms(ms)
+    fn upto(n: u16, ms: u64) -> impl Fn(&usize, &AwaitedWrite) -> bool {
+        move |_, (awaited, timestamp)| {
+            *awaited == Some(writer(n)) && *timestamp <= Timestamp::from_ms(ms)
         }
     }
 
     #[test]
-    fn requests_leave_when_what_they_wait_for_has_come_in_the_order_they_were_parked() {
+    fn requests_are_released_in_parking_order_when_their_writes_arrive() {
         let mut lot = lot(&[(2, 5), (1, 9), (2, 3), (2, 7), (1, 1)]);
         assert!(lot.release(upto(3, 9)).is_empty());
         assert_eq!(lot.release(upto(2, 5)), [0, 2]);
@@ -164,20 +166,32 @@ mod tests {
     }
 
     #[test]
-    fn a_full_lot_gives_the_request_back_and_who_has_gone_makes_room() {
+    fn a_full_lot_returns_the_request_and_dropping_one_makes_room() {
         let mut lot = lot(&[(1, 1), (1, 1)]);
         let awaited = (None, Timestamp::from_ms(1));
         assert_eq!(lot.park(7, awaited, 100), Err(7));
         lot.retain(|request| *request != 0);
         assert_eq!(lot.park(7, awaited, 100), Ok(()));
-        assert_eq!(lot.release(|_, (stream, _)| stream.is_none()), [7]);
+        assert_eq!(lot.release(|_, (writer, _)| writer.is_none()), [7]);
     }
 
     #[test]
-    fn what_is_due_expires_and_the_rest_waits_on() {
+    fn only_requests_at_or_past_their_deadline_expire() {
         let mut lot = lot(&[(1, 1), (1, 2), (2, 1)]);
         assert_eq!(lot.expire(101), [0, 1]);
         assert_eq!(lot.drain(), [2]);
         assert!(lot.is_empty() && lot.next_deadline().is_none());
+    }
+
+    #[test]
+    fn a_request_that_awaits_the_watermark_is_not_released_by_a_write() {
+        let mut lot = ParkingLot::new(2);
+        for (request, ms) in [(0, 9), (1, 5)] {
+            lot.park(request, (None, Timestamp::from_ms(ms)), 100)
+                .unwrap();
+        }
+        assert!(lot.release(upto(1, 9)).is_empty());
+        assert_eq!(lot.release(|_, (_, timestamp)| timestamp.ms() <= 5), [1]);
+        assert_eq!(lot.expire(100), [0]);
     }
 }

@@ -12,11 +12,11 @@ use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 
-/// The vector clock and the watermark of a range state.
+/// A vector clock and a watermark, which together decide whether a write is still awaited.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// The watermark. It does not prove that a write was applied: it also passes writes that are
-    /// on a forgotten node or on a disk that is not mounted.
+    /// The writes that are no longer awaited. This does not prove that a write was applied: the
+    /// watermark also passes writes that are on a forgotten node or on an unmounted disk.
     pub watermark: Watermark,
     /// The writes that were applied.
     pub clock: VectorClock,
@@ -29,18 +29,18 @@ impl Coverage {
     }
 }
 
-/// The state of a set of slots.
+/// The replication state that a set of slots has in common.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RangeState {
-    /// The slots.
+    /// The slots that this state describes.
     pub slots: SlotSet,
-    /// Their vector clock and watermark.
+    /// The vector clock and the watermark of the slots.
     pub coverage: Coverage,
     /// The GC horizon: tombstones at or below it may have been collected.
     pub gc_horizon: Watermark,
     /// True once the slots are bootstrapped, or no peer was found that has them.
     pub bootstrapped: bool,
-    /// How far back their history reaches.
+    /// How far back the history of the slots reaches, which decides what is reported as lost.
     pub history: HistoryBounds,
 }
 
@@ -66,14 +66,11 @@ impl RangeState {
     /// Returns the last write of each writer that is still above the GC horizon.
     pub fn unstable_writes(&self) -> impl Iterator<Item = WriteId> + '_ {
         let entries = self.coverage.clock.recent().iter();
-        let writes = entries.map(|(stream, timestamp)| WriteId {
-            timestamp,
-            writer: stream,
-        });
+        let writes = entries.map(|(writer, timestamp)| WriteId { timestamp, writer });
         writes.filter(|write| write.timestamp > self.gc_horizon.get(&write.writer.member))
     }
 
-    /// Merges a peer's state of the same slots, together with the writes that were missing.
+    /// Merges a peer's state of the same slots. The caller must also apply the missing writes.
     fn merge(&mut self, other: &Self) {
         self.coverage.watermark.merge(&other.coverage.watermark);
         self.coverage.clock.merge(&other.coverage.clock);
@@ -106,7 +103,7 @@ impl RangeState {
     }
 }
 
-/// All that a node has. No slot is in two of them.
+/// A node's range states. No slot belongs to more than one of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RangeStates(Vec<RangeState>);
 
@@ -117,37 +114,37 @@ impl From<Vec<RangeState>> for RangeStates {
 }
 
 impl RangeStates {
-    /// What there is of this slot, if it is held.
+    /// Returns the range state that contains `slot`, if the slot is held.
     pub fn get(&self, slot: Slot) -> Option<&RangeState> {
         self.0
             .iter()
             .find(|range_state| range_state.slots.contains(slot))
     }
 
-    /// All of them.
+    /// Iterates over the range states.
     pub fn iter(&self) -> impl Iterator<Item = &RangeState> {
         self.0.iter()
     }
 
-    /// The same, to be changed alike for all slots of each.
+    /// Iterates mutably over the range states. A change applies to all slots of a state.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut RangeState> {
         self.0.iter_mut()
     }
 
-    /// The slots that are held.
+    /// Returns all slots that are held.
     pub fn slots(&self) -> SlotSet {
         self.slots_where(|_| true)
     }
 
-    /// Those of which this is so.
-    pub fn slots_where(&self, is_so: impl Fn(&RangeState) -> bool) -> SlotSet {
-        let range_states = self.0.iter().filter(|range_state| is_so(range_state));
+    /// Returns the slots of the range states that satisfy `predicate`.
+    pub fn slots_where(&self, predicate: impl Fn(&RangeState) -> bool) -> SlotSet {
+        let range_states = self.0.iter().filter(|range_state| predicate(range_state));
         range_states.fold(SlotSet::empty(), |slots, range_state| {
             slots.union(&range_state.slots)
         })
     }
 
-    /// What there is of these slots.
+    /// Returns copies of the range states that overlap `slots`, each restricted to those slots.
     pub fn within(&self, slots: &SlotSet) -> impl Iterator<Item = RangeState> {
         let parts = self
             .0
@@ -157,7 +154,7 @@ impl RangeStates {
         parts.map(|(range_state, slots)| range_state.restricted_to(slots))
     }
 
-    /// Holds these slots from now on, as far as it does not yet, with nothing in them.
+    /// Adds an empty, unbootstrapped range state for those of `slots` that are not held yet.
     pub fn add_slots(&mut self, slots: &SlotSet) {
         let gained = slots.difference(&self.slots());
         if !gained.is_empty() {
@@ -165,13 +162,13 @@ impl RangeStates {
         }
     }
 
-    /// Takes over what another one holds of these slots.
+    /// Moves the state of `slots` out of `from` into this collection, which must not hold them yet.
     pub fn take_from(&mut self, from: &mut Self, slots: &SlotSet) {
         self.0.extend(from.within(slots));
         from.remove_slots(slots);
     }
 
-    /// Holds these slots no longer.
+    /// Discards the state of `slots`.
     pub fn remove_slots(&mut self, slots: &SlotSet) {
         for range_state in &mut self.0 {
             range_state.slots = range_state.slots.difference(slots);
@@ -179,12 +176,13 @@ impl RangeStates {
         self.0.retain(|range_state| !range_state.slots.is_empty());
     }
 
-    /// Takes over what another node has of its slots, after the writes that were lacking have come.
+    /// Merges a peer's range state into the slots that both hold. The caller must also apply the
+    /// writes that were missing there.
     pub fn merge(&mut self, other: &RangeState) {
         self.update(&other.slots, |range_state| range_state.merge(other));
     }
 
-    /// There is nothing of these slots that others have.
+    /// Marks `slots` as bootstrapped.
     pub fn mark_bootstrapped(&mut self, slots: &SlotSet) {
         self.update(slots, |range_state| range_state.bootstrapped = true);
     }
@@ -197,7 +195,7 @@ impl RangeStates {
         self.unite();
     }
 
-    /// Those that have become alike are one.
+    /// Combines the range states that have become equivalent.
     pub fn unite(&mut self) {
         let mut united: Vec<RangeState> = Vec::with_capacity(self.0.len());
         for range_state in self.0.drain(..) {
@@ -223,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_takes_over_of_some_slots_changes_no_other_ones() {
+    fn merging_the_state_of_some_slots_leaves_the_others_unchanged() {
         let mut range_states = RangeStates::default();
         range_states.add_slots(&slots(&[1, 2, 3]));
         let mut other = RangeState::new(slots(&[2, 3, 4]));
@@ -247,7 +245,11 @@ mod tests {
             ..other
         };
         range_states.merge(&rest);
-        assert_eq!(range_states.iter().count(), 1, "they are alike again");
+        assert_eq!(
+            range_states.iter().count(),
+            1,
+            "the states are united again"
+        );
     }
 
     #[test]
@@ -290,5 +292,19 @@ mod tests {
             .clock
             .raise(unsharded.writer, unsharded.timestamp);
         assert_eq!(united(vec![older, of_shard(1)]), [2, 1]);
+    }
+
+    #[test]
+    fn slots_move_between_collections_with_their_state() {
+        let (mut owned, mut handoff) = (RangeStates::default(), RangeStates::default());
+        owned.add_slots(&slots(&[1, 2]));
+        owned.mark_bootstrapped(&slots(&[1, 2]));
+        owned.add_slots(&slots(&[2, 3]));
+        handoff.take_from(&mut owned, &slots(&[2, 3, 4]));
+        assert_eq!(
+            (owned.slots(), handoff.slots()),
+            (slots(&[1]), slots(&[2, 3]))
+        );
+        assert_eq!(handoff.slots_where(|state| state.bootstrapped), slots(&[2]));
     }
 }

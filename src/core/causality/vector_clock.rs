@@ -176,7 +176,7 @@ impl VectorClock {
         entries: &'a Clock,
         slots: &'a SlotSet,
     ) -> impl Iterator<Item = Writer> + 'a {
-        let mut writes_here = remembering(|range| slots.intersects_range(range));
+        let mut writes_here = cache_last(|range| slots.intersects_range(range));
         let ahead = entries.iter().filter(|(writer, to)| self.get(writer) < *to);
         let writers = ahead.map(|(writer, _)| writer);
         writers.filter(move |writer| writes_here(writer.range))
@@ -222,7 +222,7 @@ impl VectorClock {
     /// Drops the writers whose shard range contains none of `slots`, so that owners with different
     /// reshard histories arrive at the same stable part.
     pub fn restrict_to(&mut self, slots: &SlotSet) {
-        let mut writes_here = remembering(|range| slots.intersects_range(range));
+        let mut writes_here = cache_last(|range| slots.intersects_range(range));
         self.recent.retain(|writer, _| writes_here(writer.range));
         let mut entries = Clock::clone(&self.stable.entries);
         entries.retain(|writer, _| writes_here(writer.range));
@@ -269,7 +269,7 @@ impl VectorClock {
 }
 
 /// Caches the last result of `test`. Entries are sorted by shard range, so it runs once for each.
-fn remembering(test: impl Fn(ShardRange) -> bool) -> impl FnMut(ShardRange) -> bool {
+fn cache_last(test: impl Fn(ShardRange) -> bool) -> impl FnMut(ShardRange) -> bool {
     let mut last: Option<(ShardRange, bool)> = None;
     move |range| {
         let known = last.filter(|(known, _)| *known == range);

@@ -1,52 +1,53 @@
-//! Decides which wall time a node goes by.
+//! Decides which wall time a node uses, by a vote among the members' clocks (protocol §15).
 //!
-//! A node goes by its own clock, except while more than half of all members agree on a time that is
-//! more than the allowed drift away: then it goes by their median. Without such a majority a wrong
-//! clock is believed, so a single node, or a laptop that has slept, follows its clock.
+//! A node uses its own clock, unless more than half of all members agree on a time that is more
+//! than the allowed drift away; then it uses their median. Without such a majority the node trusts
+//! its clock even if it is wrong, so a single node, or a laptop that has slept, follows its clock.
 //!
 //! Peers' clocks are kept as offsets from this node's monotonic clock, so a sample stays usable as
-//! it ages. After a start or a jump of the own clock no sample is trusted, because all clocks may
-//! have jumped together; the time is *pending* until fresh heartbeats decide, or for 500 ms.
+//! it ages. After a start or a jump of the local clock no sample is trusted, because all clocks may
+//! have jumped together. The time is then *pending* until fresh heartbeats decide, or for 500 ms.
 
 use std::collections::BTreeMap;
 
 use crate::core::Millis;
 use crate::core::id::writer::Member;
 
-/// The longest time for which the wall time stays pending, and so clients wait.
+/// The longest time for which the wall time stays pending. Client requests wait meanwhile.
 pub const PENDING_MAX_MS: Millis = 500;
 
 /// A delayed heartbeat looks like a clock that was set back. A peer's clock therefore counts as set
-/// back only after all its heartbeats have said so for this long.
+/// back only after all its heartbeats have shown the earlier time for this long.
 const SET_BACK_AFTER_MS: Millis = 1_000;
 
 /// A silent peer keeps its vote for an hour. Beyond that, monotonic clocks may have drifted apart.
 const SAMPLE_MAX_AGE_MS: Millis = 3_600_000;
 
-/// How well a [`WallTime`] is supported.
+/// Whether other members' clocks confirm a [`WallTime`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeSupport {
-    /// The node has just started or its clock has jumped. Nothing irreversible may be based on it.
+    /// The node has just started or its clock has jumped. No irreversible step may use this time.
     Pending,
-    /// No majority agrees on any time, so the node's own clock is believed.
+    /// No majority agrees on any time, so the node trusts its own clock.
     OwnClock,
-    /// More than half of all members agree with it.
+    /// More than half of all members agree with this time.
     Majority,
 }
 
-/// The wall time that a node goes by.
+/// The wall time that a node uses, after comparing its clock with those of the other members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WallTime {
     /// Milliseconds since the Unix epoch.
     pub ms: u64,
-    /// What the node's own clock shows; differs from `ms` while it is overruled or has just jumped.
+    /// The node's own clock. It differs from `ms` while it is overruled or has just jumped.
     pub raw_ms: u64,
-    /// How well `ms` is supported.
+    /// Whether other members confirm `ms`.
     pub support: TimeSupport,
 }
 
 impl WallTime {
-    /// Milliseconds by which the own clock is ahead of a majority that overrules it; otherwise 0.
+    /// Returns the milliseconds by which the local clock is ahead of a majority that overrules it.
+    /// The result is negative if the clock is behind, and 0 if it is not overruled.
     pub fn overruled_by_ms(self) -> i64 {
         match self.support {
             TimeSupport::Majority => offset(self.raw_ms, self.ms),
@@ -55,13 +56,13 @@ impl WallTime {
     }
 }
 
-/// One peer's wall clock.
+/// The latest measurement of one peer's wall clock.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
-    /// Its wall clock minus this node's monotonic clock.
+    /// The peer's wall clock minus this node's monotonic clock, in milliseconds.
     offset: i64,
-    heard_at: Millis,
-    /// Since when its heartbeats have shown a much earlier time than `offset` predicts.
+    received_at: Millis,
+    /// Since when the peer's heartbeats have shown a much earlier time than `offset` predicts.
     behind_since: Option<Millis>,
 }
 
@@ -80,16 +81,16 @@ pub struct ClockVote {
     max_drift_ms: u64,
     members: usize,
     samples: BTreeMap<Member, Sample>,
-    /// `None` if it has to be computed again.
+    /// The cached result of the vote, or `None` if it has to be computed again.
     verdict: Option<Verdict>,
-    /// The offsets of the own clock and of the time in use at the last reading.
+    /// The offsets of the local clock and of the time in use at the last reading.
     last: Option<(i64, i64)>,
-    /// `None` unless the time is pending.
+    /// When the pending state ends at the latest, or `None` if the time is not pending.
     pending_until: Option<Millis>,
 }
 
 impl ClockVote {
-    /// Starts with a pending time, in a cluster of so many members.
+    /// Creates a vote among `members` nodes, including this one. The time starts as pending.
     pub fn new(max_drift_ms: u64, members: usize, now: Millis) -> Self {
         Self {
             max_drift_ms,
@@ -105,7 +106,7 @@ impl ClockVote {
     pub fn record(&mut self, peer: Member, raw_ms: u64, now: Millis) {
         let fresh = Sample {
             offset: offset(raw_ms, now),
-            heard_at: now,
+            received_at: now,
             behind_since: None,
         };
         let sample = self.samples.entry(peer).or_insert(fresh);
@@ -117,16 +118,16 @@ impl ClockVote {
         self.verdict = None;
     }
 
-    /// Drops the samples that are too old or not of these members, which include this node.
+    /// Sets the voters, which include this node, and drops old samples and those of non-members.
     pub fn set_members(&mut self, members: &[Member], now: Millis) {
         self.members = members.len();
         self.samples.retain(|peer, sample| {
-            members.contains(peer) && now - sample.heard_at < SAMPLE_MAX_AGE_MS
+            members.contains(peer) && now - sample.received_at < SAMPLE_MAX_AGE_MS
         });
         self.verdict = None;
     }
 
-    /// Returns the time to go by, given the own wall clock.
+    /// Returns the wall time to use, given the local wall clock `raw_ms`.
     pub fn read(&mut self, raw_ms: u64, now: Millis) -> WallTime {
         let own = offset(raw_ms, now);
         let (own_before, in_use_before) = self.last.unwrap_or((own, own));

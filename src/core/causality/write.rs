@@ -1,4 +1,7 @@
-//! A write: the key, and the version of its value that the write made.
+//! Writes, and the versions and values that they store under a key.
+//!
+//! A version is immutable and carries its write ID and dependencies. Of two versions of a key, the
+//! one with the larger write ID is current (last writer wins, protocol §3).
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,28 +14,28 @@ use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
 
-/// A JSON value as the text it arrived in; never re-parsed. Cheap to clone.
+/// A JSON value, stored as the text that the client sent. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 pub struct Value(Arc<str>);
 
 impl Value {
-    /// Nesting allowed in a value (contract §2).
+    /// The maximum nesting depth of arrays and objects in a value (contract §2).
     pub const MAX_DEPTH: usize = 128;
 
-    /// The value, or `None` if it is nested deeper than [`Value::MAX_DEPTH`]. `text` is one
-    /// well-formed JSON value; that is the caller's to have checked.
+    /// Creates a value, or returns `None` if it is nested deeper than [`Value::MAX_DEPTH`]. The
+    /// caller must have checked that `text` is one well-formed JSON value.
     pub fn new(text: &str) -> Option<Self> {
         // Each level takes two brackets, so a short text needs no scan.
         let is_shallow = text.len() <= 2 * Self::MAX_DEPTH || nesting(text) <= Self::MAX_DEPTH;
         is_shallow.then(|| Self(text.into()))
     }
 
-    /// One that this replica has saved.
+    /// Creates a value without validation, for text that this node has persisted itself.
     pub(crate) fn from_trusted(text: &str) -> Self {
         Self(text.into())
     }
 
-    /// Its JSON text.
+    /// Returns the JSON text.
     pub fn json(&self) -> &str {
         &self.0
     }
@@ -52,7 +55,7 @@ impl fmt::Debug for Value {
 }
 
 impl<'de> Deserialize<'de> for Value {
-    /// From a peer: the text is checked to be one JSON value, since it will be sent to clients as it is.
+    /// Checks that a peer has sent exactly one JSON value, since clients receive the text verbatim.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = <&str>::deserialize(deserializer)?;
         serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(serde::de::Error::custom)?;
@@ -60,7 +63,7 @@ impl<'de> Deserialize<'de> for Value {
     }
 }
 
-/// How deep arrays and objects are nested in a JSON text; a scalar is 0 deep.
+/// Returns the nesting depth of arrays and objects in a JSON text. A scalar has depth 0.
 fn nesting(json: &str) -> usize {
     let (mut depth, mut deepest) = (0_usize, 0);
     let (mut in_string, mut escaped) = (false, false);
@@ -83,21 +86,21 @@ fn nesting(json: &str) -> usize {
     deepest
 }
 
-/// What a write put in the key's place.
+/// The content of a version: a value, or a marker that the key is absent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
-    /// A PUT's value.
+    /// A value without a deadline, written by a PUT.
     Value(Value),
-    /// A DELETE: the key is absent.
+    /// The result of a DELETE: the key is absent.
     Tombstone,
-    /// A PUT's value until there; from then on the key is absent.
+    /// A value with a deadline. The key reads as absent from the deadline on.
     Expiring(Value, Timestamp),
-    /// The same afterwards, without the value.
+    /// The tombstone that replaces an expired value. It keeps the deadline.
     Expired(Timestamp),
 }
 
 impl Content {
-    /// The value that it has, or had until it expired.
+    /// Returns the stored value, even if its deadline has passed.
     pub fn value(&self) -> Option<&Value> {
         match self {
             Self::Value(value) | Self::Expiring(value, _) => Some(value),
@@ -106,42 +109,44 @@ impl Content {
     }
 }
 
-/// What a client has observed, or what a write depends on.
+/// A set of writes that a client has observed or that a write depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Dependencies {
-    /// Everything up to there was at every node.
+    /// Stands for all writes up to this timestamp, which the stable watermark has passed.
     pub base: Timestamp,
-    /// Of each stream the last write that was observed.
+    /// The last observed write of each writer, apart from those that `base` stands for.
     pub clock: Clock,
 }
 
 impl Dependencies {
-    /// Takes over all that the other one has.
+    /// Adds all dependencies of `other`.
     pub fn merge(&mut self, other: &Self) {
         self.base = self.base.max(other.base);
         self.clock.merge(&other.clock);
     }
 
-    /// The latest stamp in it.
+    /// Returns the largest timestamp among the base and the clock entries.
     pub fn latest(&self) -> Timestamp {
         let timestamps = self.clock.iter().map(|(_, timestamp)| timestamp);
         timestamps.fold(self.base, Timestamp::max)
     }
 }
 
-/// The state of a key that one write made.
+/// The state of a key as one write left it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// Which write. Its stamp is above everything that it depends on; of two versions of a key the larger name wins.
+    /// The ID of the write. Its timestamp is above those of all dependencies, and of two versions
+    /// of a key, the one with the larger ID wins.
     pub id: WriteId,
-    /// What it depends on: what its client had observed, of all shards.
+    /// The writes that the client had observed, in all shards, when it made this write.
     pub deps: Arc<Dependencies>,
-    /// What it put there.
+    /// The value or tombstone that was written.
     pub content: Content,
 }
 
 impl Version {
-    /// From when on the key is absent, if it is or will be.
+    /// Returns the time from which the key is absent: that of the delete, or the value's deadline.
+    /// Returns `None` for a value that never expires.
     pub fn absent_from(&self) -> Option<Timestamp> {
         match self.content {
             Content::Value(_) => None,
@@ -150,30 +155,32 @@ impl Version {
         }
     }
 
-    /// What a key with this version has at that time.
+    /// Returns the value, or `None` if this version is a tombstone or has expired at `now`.
     pub fn value_at(&self, now: Timestamp) -> Option<&Value> {
-        let is_there = self.absent_from().is_none_or(|gone| now < gone);
-        self.content.value().filter(|_| is_there)
+        let is_present = self
+            .absent_from()
+            .is_none_or(|absent_from| now < absent_from);
+        self.content.value().filter(|_| is_present)
     }
 }
 
-/// One write, on its way from replica to replica. Cheap to clone.
+/// A key with a new version: the unit of replication. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write {
-    /// Where.
+    /// The key that was written.
     pub key: Key,
-    /// What.
+    /// The version that the write created.
     pub version: Arc<Version>,
 }
 
 impl Write {
-    /// Which write.
+    /// Returns the write ID.
     pub fn id(&self) -> WriteId {
         self.version.id
     }
 
-    /// An estimate of its bytes in memory and on the wire: key, value, an entry of 56 bytes for each
-    /// dependency, and a fixed part for the rest.
+    /// Estimates the size of the write in memory and on the wire, in bytes: the key, the value, 56
+    /// bytes for each dependency, and a fixed overhead.
     pub fn weight(&self) -> usize {
         const FIXED: usize = 192;
         const ENTRY: usize = 56;
@@ -183,14 +190,15 @@ impl Write {
     }
 }
 
-/// Hash of a key and the write that it has, if it exists; the same on every replica and in every build.
-pub fn fingerprint(key: &Key, name: Option<WriteId>) -> u64 {
+/// Hashes a key together with its current write ID, if it has one. The result is the same on every
+/// replica and in every build.
+pub fn fingerprint(key: &Key, id: Option<WriteId>) -> u64 {
     let mut hash = Xxh3::new();
     hash.update(key.as_str().as_bytes());
     hash.update(&[0xff]);
-    if let Some(name) = name {
-        hash.update(&name.timestamp.as_u64().to_le_bytes());
-        hash.update(&name.writer.generation.as_u64().to_le_bytes());
+    if let Some(id) = id {
+        hash.update(&id.timestamp.as_u64().to_le_bytes());
+        hash.update(&id.writer.generation.as_u64().to_le_bytes());
     }
     hash.digest()
 }
@@ -207,14 +215,14 @@ mod tests {
     }
 
     #[test]
-    fn a_value_128_deep_is_taken_and_one_129_deep_is_not() {
+    fn a_value_may_be_nested_128_deep_but_not_129() {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
         assert!(Value::new(&nested(128)).is_some());
         assert!(Value::new(&nested(129)).is_none());
     }
 
     #[test]
-    fn a_peers_value_that_is_not_json_is_refused() {
+    fn a_value_from_a_peer_is_rejected_if_it_is_not_json() {
         let bytes = postcard::to_stdvec("{\"a\":").unwrap();
         assert!(postcard::from_bytes::<Value>(&bytes).is_err());
         let bytes = postcard::to_stdvec("{\"a\":1}").unwrap();
@@ -222,5 +230,22 @@ mod tests {
             postcard::from_bytes::<Value>(&bytes).unwrap().json(),
             "{\"a\":1}"
         );
+    }
+
+    #[test]
+    fn a_value_is_absent_from_its_deadline_on_and_a_tombstone_always() {
+        let mut version = Version::clone(&crate::core::testing::write_after(1, 5, &[]).version);
+        let (value, deadline) = (Value::new("1").unwrap(), Timestamp::from_ms(20));
+        for (content, absent_from_ms, is_visible) in [
+            (Content::Value(value.clone()), None, [true, true]),
+            (Content::Expiring(value, deadline), Some(20), [true, false]),
+            (Content::Expired(deadline), Some(20), [false, false]),
+            (Content::Tombstone, Some(5), [false, false]),
+        ] {
+            version.content = content;
+            assert_eq!(version.absent_from().map(Timestamp::ms), absent_from_ms);
+            let values = [19, 20].map(|ms| version.value_at(Timestamp::from_ms(ms)));
+            assert_eq!(values.map(|value| value.is_some()), is_visible);
+        }
     }
 }

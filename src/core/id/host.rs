@@ -1,34 +1,38 @@
-//! Host names. Each is kept once, and stands for a number wherever addresses are compared or travel with writes.
+//! Fixed-size IDs for host names, so that addresses are cheap to copy, compare and encode.
 //!
-//! The number is a function of the name alone, so all nodes have the same one. It begins with the first letters, so that most names are in the
-//! order that people expect; the rest is a hash.
+//! The ID depends only on the name, so all nodes compute the same one. It consists of the first 12
+//! characters and a hash, which keeps most names in alphabetical order. A process-wide table maps
+//! IDs back to names.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Names are remembered for as long as the process lives; beyond so many, new ones are not taken.
+/// The capacity of the name table. Names are never removed, and new ones are rejected at this
+/// limit.
 const NAMES_MAX: usize = 10_000;
-/// The longest name, and the longest part between dots (RFC 1035).
-const LENGTHS: (usize, usize) = (253, 63);
+/// The maximum lengths of a host name and of one of its dot-separated labels (RFC 1035).
+const LENGTHS_MAX: (usize, usize) = (253, 63);
 
 static NAMES: RwLock<BTreeMap<HostId, Arc<str>>> = RwLock::new(BTreeMap::new());
 
-/// What stands for a host name.
+/// The 160-bit ID of a host name. The last field is never zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct HostId(pub(super) u64, pub(super) u64, pub(super) u32);
 
 impl HostId {
-    /// That of a name; `None` if it can be none, or an IP address that went wrong.
+    /// Computes the ID of a host name, ignoring case. Returns `None` if the name is invalid or ends
+    /// in a numeric label, as a mistyped IP address does.
     pub(super) fn from_name(name: &str) -> Option<Self> {
-        let parts = || name.split('.');
-        let is_letter = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        let is_part =
-            |part: &str| (1..=LENGTHS.1).contains(&part.len()) && part.chars().all(is_letter);
-        let is_number = |part: &str| part.chars().all(|c| c.is_ascii_digit());
-        let is_name = name.len() <= LENGTHS.0 && parts().all(is_part);
-        if !is_name || parts().next_back().is_none_or(is_number) {
+        let labels = || name.split('.');
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        let is_label = |label: &str| {
+            (1..=LENGTHS_MAX.1).contains(&label.len()) && label.chars().all(is_allowed)
+        };
+        let is_number = |label: &str| label.chars().all(|c| c.is_ascii_digit());
+        let is_name = name.len() <= LENGTHS_MAX.0 && labels().all(is_label);
+        if !is_name || labels().next_back().is_none_or(is_number) {
             return None;
         }
         let name = name.to_ascii_lowercase();
@@ -40,12 +44,13 @@ impl HostId {
         };
         let hash = xxh3_64(name.as_bytes());
         let (half, rest) = (hash >> 32, hash & 0xffff_ffff);
-        // An IP address has zero in the last place.
+        // The last field is zero in an IPv6 address, so it must not be zero here.
         let last = u32::try_from(rest).unwrap_or_default() | 1;
         Some(Self(letters(0), letters(8) & !0xffff_ffff | half, last))
     }
 
-    /// The same, and it is remembered from now on. `None` also if too many are.
+    /// Computes the ID of a host name and adds the name to the table. Returns `None` if the name is
+    /// invalid or the table is full.
     pub(super) fn intern(name: &str) -> Option<Self> {
         let host = Self::from_name(name)?;
         if host.name().is_none() {
@@ -58,7 +63,7 @@ impl HostId {
         Some(host)
     }
 
-    /// The name, if it was ever told here.
+    /// Returns the host name, if this process has interned it.
     pub(super) fn name(self) -> Option<Arc<str>> {
         let names = NAMES.read().unwrap_or_else(PoisonError::into_inner);
         names.get(&self).cloned()
@@ -70,19 +75,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_in_their_order_and_letter_case_makes_no_difference() {
+    fn host_ids_sort_like_their_names_and_ignore_case() {
         let names = ["alice", "bob", "causet-0.causet", "causet-1.causet", "db_2"];
         let hosts = names.map(|name| HostId::from_name(name).unwrap());
         assert!(hosts.is_sorted());
         assert_eq!(HostId::from_name("Alice"), HostId::from_name("alice"));
-        let unheard = "never-heard-of";
-        assert_eq!(HostId::from_name(unheard).unwrap().name(), None);
-        let told = HostId::intern("Never-Heard-Of").unwrap().name();
-        assert_eq!(told.as_deref(), Some(unheard));
+        let unknown = "never-heard-of";
+        assert_eq!(HostId::from_name(unknown).unwrap().name(), None);
+        let interned = HostId::intern("Never-Heard-Of").unwrap().name();
+        assert_eq!(interned.as_deref(), Some(unknown));
     }
 
     #[test]
-    fn what_looks_like_a_number_is_no_name() {
+    fn malformed_and_numeric_host_names_are_rejected() {
         for text in [
             "",
             "10.10.0.300",

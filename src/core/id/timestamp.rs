@@ -1,22 +1,24 @@
-//! Stamps: readings of a hybrid logical clock. They order all writes, and extend happens-before.
+//! Timestamps: readings of a hybrid logical clock (HLC), which order writes.
 //!
-//! Kulkarni et al., "Logical Physical Clocks" (2014). A reading is raised above everything seen, so a write is stamped above all that it
-//! depends on, whatever the wall clocks of two nodes say.
+//! Each reading is larger than every timestamp seen before, so a write's timestamp is larger than
+//! those of its dependencies even if the nodes' wall clocks disagree. See Kulkarni et al., "Logical
+//! Physical Clocks" (2014).
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Wall-clock milliseconds since the Unix epoch times 1,024, and a count. Below 2^53, so that every JSON library can hold it.
+/// An HLC reading: milliseconds since the Unix epoch times 1,024, plus a counter. It is below 2^53,
+/// so JSON libraries that use doubles preserve it.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(try_from = "u64")]
 pub struct Timestamp(u64);
 
-/// A number that no replica ever gave out as a stamp; what it came with changed nothing.
+/// The number is larger than [`Timestamp::MAX`]. The request or message that held it is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{0} is no stamp")]
+#[error("{0} is too large for a timestamp")]
 pub struct InvalidTimestamp(u64);
 
 impl TryFrom<u64> for Timestamp {
@@ -32,34 +34,36 @@ impl TryFrom<u64> for Timestamp {
 }
 
 impl Timestamp {
-    /// Before every write.
+    /// A timestamp that is earlier than every write.
     pub const ZERO: Self = Self(0);
-    /// The last one there is, in the year 2248.
+    /// The largest timestamp, in the year 2248.
     pub const MAX: Self = Self((1 << 53) - 1);
     const COUNT_BITS: u32 = 10;
 
-    /// The first one of this millisecond.
+    /// Returns the first timestamp of a wall-clock millisecond, or [`Self::MAX`] if it is too
+    /// large.
     pub fn from_ms(ms: u64) -> Self {
         Self(ms.saturating_mul(1 << Self::COUNT_BITS)).min(Self::MAX)
     }
 
-    /// The wall clock that it was read at, or later.
+    /// Returns the physical part, in milliseconds since the Unix epoch. It can be ahead of the wall
+    /// clock of the node that made the timestamp.
     pub fn ms(self) -> u64 {
         self.0 >> Self::COUNT_BITS
     }
 
-    /// The number that stands for it in JSON.
+    /// Returns the integer that represents the timestamp in JSON.
     pub fn as_u64(self) -> u64 {
         self.0
     }
 
-    /// The next larger one.
+    /// Returns the next larger timestamp, saturating at [`Self::MAX`].
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1).min(Self::MAX)
     }
 
-    /// The reading for an event now: above `self` and `seen`, and not below the wall clock.
+    /// Returns the timestamp for a new event: above `self` and `seen`, and not below `wall_ms`.
     #[must_use]
     pub fn tick(self, seen: Self, wall_ms: u64) -> Self {
         Self::from_ms(wall_ms).max(self.max(seen).next())
@@ -77,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reading_is_above_all_that_was_seen_and_not_below_the_wall_clock() {
+    fn a_new_timestamp_is_above_all_seen_ones_and_not_below_the_wall_clock() {
         let (early, late) = (Timestamp::from_ms(5), Timestamp::from_ms(9));
         assert_eq!(early.tick(late, 7), late.next());
         assert_eq!(late.tick(early, 7), late.next());
@@ -85,9 +89,23 @@ mod tests {
     }
 
     #[test]
-    fn every_json_library_can_hold_a_stamp() {
+    fn timestamps_stay_below_two_to_the_53() {
         assert!(Timestamp::try_from(1 << 53).is_err());
         assert_eq!(Timestamp::from_ms(u64::MAX), Timestamp::MAX);
         assert_eq!(Timestamp::MAX.next(), Timestamp::MAX);
+    }
+
+    #[test]
+    fn the_counter_overflows_into_the_next_millisecond() {
+        let after = |events| (0..events).fold(Timestamp::from_ms(5), |now, _| now.tick(now, 5));
+        assert_eq!(after(1_023).ms(), 5);
+        assert_eq!(after(1_024), Timestamp::from_ms(6));
+    }
+
+    #[test]
+    fn a_timestamp_above_the_maximum_is_not_decoded() {
+        let decode = |number: u64| postcard::from_bytes(&postcard::to_stdvec(&number).unwrap());
+        assert_eq!(decode((1 << 53) - 1), Ok(Timestamp::MAX));
+        assert!(decode(1 << 53).is_err());
     }
 }

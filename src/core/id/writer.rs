@@ -1,7 +1,8 @@
-//! Names of writes. A name never changes, whatever becomes of the shards.
+//! Write IDs and their parts (protocol §1).
 //!
-//! A *member* is a node that belongs to the cluster. A *life* is a process of it with its memory. What a life writes while it keeps one
-//! *group* of keys is a *stream*, and a write is *named* by its stream and its stamp.
+//! A [`Member`] is a node that belongs to the cluster, and a [`Generation`] is one run of that
+//! node. A [`Writer`] is one generation in one [`ShardRange`]. A [`WriteId`] is a writer and a
+//! timestamp. It refers to no shard map, so it stays valid across reshards.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,12 +12,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::{Address, ParseIdError, ShardId};
 
-/// A node that belongs to the cluster. In memory alone, a node is whoever is reached at its address.
+/// A node that belongs to the cluster, up or down, identified by its address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member(Address);
 
 impl Serialize for Member {
-    /// As numbers: every write has one.
+    /// Encodes the address as integers, which is cheaper than text: every write contains members.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.0.to_parts().serialize(serializer)
     }
@@ -25,18 +26,18 @@ impl Serialize for Member {
 impl<'de> Deserialize<'de> for Member {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let address = Address::from_parts(Deserialize::deserialize(deserializer)?);
-        let address = address.ok_or_else(|| serde::de::Error::custom("no address"))?;
+        let address = address.ok_or_else(|| serde::de::Error::custom("invalid member address"))?;
         Ok(Self(address))
     }
 }
 
 impl Member {
-    /// The node that is reached there.
+    /// Returns the member that is identified by `address`.
     pub fn new(address: Address) -> Self {
         Self(address)
     }
 
-    /// Where it is reached.
+    /// Returns the address at which peers reach the member.
     pub fn address(self) -> Address {
         self.0
     }
@@ -54,59 +55,62 @@ impl fmt::Debug for Member {
     }
 }
 
-/// One life of a node with its memory; a later life is larger.
+/// Identifies one run of a node. A later run has a larger generation, and zero means unknown.
 ///
-/// Made of the wall-clock millisecond of the start and 12 random bits, so that a node that restarts within a millisecond, or with its clock
-/// set back to the very same one, does not repeat it. Zero means "no life known".
+/// A generation consists of the start time in milliseconds and 12 random bits. These make a repeat
+/// unlikely if a node restarts within a millisecond or with its clock set back.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 #[serde(try_from = "u64")]
 pub struct Generation(u64);
 
-const GENERATION: &str = "a life in lower-case hexadecimal";
+const EXPECTED_GENERATION: &str = "a generation in lower-case hexadecimal";
 
 impl TryFrom<u64> for Generation {
     type Error = ParseIdError;
 
-    /// Refuses what no start can have made, so that every life has later ones.
+    /// Rejects values beyond any real start time, so that every generation has a successor.
     fn try_from(value: u64) -> Result<Self, ParseIdError> {
-        let made = value >> Self::RANDOM_BITS < Self::WALL_MS_END;
-        made.then_some(Self(value))
-            .ok_or_else(|| ParseIdError::new(&format!("{value:x}"), GENERATION))
+        let is_valid = value >> Self::RANDOM_BITS < Self::WALL_MS_END;
+        is_valid
+            .then_some(Self(value))
+            .ok_or_else(|| ParseIdError::new(&format!("{value:x}"), EXPECTED_GENERATION))
     }
 }
 
 impl Generation {
-    /// No life of that node is known.
+    /// Stands for the generation of a node that has not been heard from.
     pub const UNKNOWN: Self = Self(0);
     const RANDOM_BITS: u32 = 12;
-    /// No wall clock shows this (year 73,000).
+    /// The exclusive upper bound of a start time (the year 73,000).
     const WALL_MS_END: u64 = 1 << 51;
 
-    /// The life that starts now: `wall_ms` since the Unix epoch (below 2^51) and any `random` bits.
+    /// Creates the generation of a run that starts at `wall_ms` since the Unix epoch, which must be
+    /// below 2^51. Only the low 12 bits of `random` are used.
     pub fn new(wall_ms: u64, random: u64) -> Self {
         let low = random & ((1 << Self::RANDOM_BITS) - 1);
         Self((wall_ms << Self::RANDOM_BITS | low).max(1))
     }
 
-    /// When it began by its own clock, in milliseconds since the Unix epoch.
+    /// Returns the start time by the node's own clock, in milliseconds since the Unix epoch.
     pub const fn wall_ms(self) -> u64 {
         self.0 >> Self::RANDOM_BITS
     }
 
-    /// The number that stands for it.
+    /// Returns the generation as an integer.
     pub const fn as_u64(self) -> u64 {
         self.0
     }
 
-    /// The smallest that is later.
+    /// Returns the next larger generation.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
 
-    /// A life that starts not before `wall_ms`, and is later than `self` and all that comes after it by [`next`](Self::next).
+    /// Returns a later generation that starts no earlier than `wall_ms`. It skips at least 4,096
+    /// values, which the old run may have used for its writers through [`next`](Self::next).
     #[must_use]
     pub fn successor(self, wall_ms: u64, random: u64) -> Self {
         Self::new(wall_ms.max(self.wall_ms() + 2), random)
@@ -123,7 +127,7 @@ impl FromStr for Generation {
     type Err = ParseIdError;
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
-        let error = || ParseIdError::new(text, GENERATION);
+        let error = || ParseIdError::new(text, EXPECTED_GENERATION);
         let value = u64::from_str_radix(text, 16).map_err(|_| error())?;
         if value != 0 && format!("{value:x}") == text {
             Self::try_from(value)
@@ -133,7 +137,7 @@ impl FromStr for Generation {
     }
 }
 
-/// The keys of one shard among so many: `0/1` is all of them.
+/// The slots of shard `s` out of `N` shards, printed as `s/N`. The range `0/1` has all slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "(u32, u32)", into = "(u32, u32)")]
 pub struct ShardRange {
@@ -141,37 +145,36 @@ pub struct ShardRange {
     shard: u32,
 }
 
-const GROUP: &str = "a shard of so many, such as 0/2";
+const EXPECTED_RANGE: &str = "a shard range such as 0/2";
 
 impl ShardRange {
-    /// All keys.
+    /// The range of an unsharded cluster, which contains all slots.
     pub const ALL: Self = Self {
         shard_count: 1,
         shard: 0,
     };
-    /// Shards that there can be at most.
+    /// The maximum number of shards.
     pub const SHARDS_MAX: u32 = 1_024;
 
-    /// Shard `shard` of `of`; `None` if there can be no such one.
-    pub fn new(shard: ShardId, of: u32) -> Option<Self> {
+    /// Returns the range of `shard` among `shard_count` shards, or `None` if the shard does not
+    /// exist or the count exceeds [`Self::SHARDS_MAX`].
+    pub fn new(shard: ShardId, shard_count: u32) -> Option<Self> {
         let shard = shard.0;
-        (shard < of && of <= Self::SHARDS_MAX).then_some(Self {
-            shard_count: of,
-            shard,
-        })
+        (shard < shard_count && shard_count <= Self::SHARDS_MAX)
+            .then_some(Self { shard_count, shard })
     }
 
-    /// Which shard.
+    /// Returns the shard, the `s` of `s/N`.
     pub fn shard(self) -> ShardId {
         ShardId(self.shard)
     }
 
-    /// Among how many.
+    /// Returns the total number of shards, the `N` of `s/N`.
     pub fn shard_count(self) -> u32 {
         self.shard_count
     }
 
-    /// Whether the two are different ones of as many, so that they have no key in common.
+    /// True if the ranges are different shards of the same shard count, and therefore disjoint.
     pub fn is_sibling_of(self, other: Self) -> bool {
         self.shard_count == other.shard_count && self != other
     }
@@ -180,15 +183,15 @@ impl ShardRange {
 impl TryFrom<(u32, u32)> for ShardRange {
     type Error = ParseIdError;
 
-    fn try_from((shard, of): (u32, u32)) -> Result<Self, ParseIdError> {
-        Self::new(ShardId(shard), of)
-            .ok_or_else(|| ParseIdError::new(&format!("{shard}/{of}"), GROUP))
+    fn try_from((shard, shard_count): (u32, u32)) -> Result<Self, ParseIdError> {
+        Self::new(ShardId(shard), shard_count)
+            .ok_or_else(|| ParseIdError::new(&format!("{shard}/{shard_count}"), EXPECTED_RANGE))
     }
 }
 
 impl From<ShardRange> for (u32, u32) {
-    fn from(group: ShardRange) -> Self {
-        (group.shard, group.shard_count)
+    fn from(range: ShardRange) -> Self {
+        (range.shard, range.shard_count)
     }
 }
 
@@ -203,27 +206,29 @@ impl FromStr for ShardRange {
 
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
         let numbers = text.split_once('/');
-        let numbers = numbers.and_then(|(shard, of)| Some((shard.parse().ok()?, of.parse().ok()?)));
+        let numbers = numbers.and_then(|(shard, shard_count)| {
+            Some((shard.parse().ok()?, shard_count.parse().ok()?))
+        });
         numbers
             .and_then(|numbers| Self::try_from(numbers).ok())
-            .filter(|group| group.to_string() == text)
-            .ok_or_else(|| ParseIdError::new(text, GROUP))
+            .filter(|range| range.to_string() == text)
+            .ok_or_else(|| ParseIdError::new(text, EXPECTED_RANGE))
     }
 }
 
-/// What one life writes while it keeps one group. Another group, another stream.
+/// One generation of a node in one shard range. A node that changes range becomes a new writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Writer {
-    /// Which keys.
+    /// The shard range that contains all keys of this writer's writes.
     pub range: ShardRange,
-    /// Who.
+    /// The node that makes the writes.
     pub member: Member,
-    /// The life, or what came after it if its node has kept other groups before in that life.
+    /// The node's generation, plus one for each change of shard range within that generation.
     pub generation: Generation,
 }
 
 impl Writer {
-    /// The writer as it stands in metadata, below the group: `ADDRESS@LIFE`.
+    /// Formats the writer as `ADDRESS@GENERATION`, its key within a shard range in client metadata.
     pub fn label(&self) -> impl fmt::Display {
         struct Label(Writer);
         impl fmt::Display for Label {
@@ -234,15 +239,15 @@ impl Writer {
         Label(*self)
     }
 
-    /// The stream of this group by that writer.
+    /// Parses the [`label`](Self::label) of a writer in `range`.
     ///
     /// # Errors
-    /// When the text is no writer.
-    pub fn parse(group: ShardRange, writer: &str) -> Result<Self, ParseIdError> {
-        let error = || ParseIdError::new(writer, "a replica ADDRESS@LIFE");
-        let (address, generation) = writer.rsplit_once('@').ok_or_else(error)?;
+    /// Returns [`ParseIdError`] if the text is not a canonical `ADDRESS@GENERATION`.
+    pub fn parse(range: ShardRange, label: &str) -> Result<Self, ParseIdError> {
+        let error = || ParseIdError::new(label, "a writer ADDRESS@GENERATION");
+        let (address, generation) = label.rsplit_once('@').ok_or_else(error)?;
         Ok(Self {
-            range: group,
+            range,
             member: Member::new(Address::parse_canonical(address)?),
             generation: generation.parse()?,
         })
@@ -255,12 +260,12 @@ impl fmt::Display for Writer {
     }
 }
 
-/// One write. Names are in the order of the writes: by stamp, ties by stream.
+/// Identifies one write. Write IDs order all writes: by timestamp, with ties broken by writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WriteId {
-    /// When.
+    /// The writer's HLC reading when it made the write.
     pub timestamp: Timestamp,
-    /// Whose.
+    /// The writer that made the write.
     pub writer: Writer,
 }
 
@@ -275,7 +280,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_print_back_to_the_same_text_is_no_name() {
+    fn shard_ranges_and_writers_have_exactly_one_text_form() {
         for text in ["0/1", "2/3"] {
             assert_eq!(text.parse::<ShardRange>().unwrap().to_string(), text);
         }
@@ -283,8 +288,8 @@ mod tests {
             assert!(text.parse::<ShardRange>().is_err(), "{text}");
         }
         let parse = |writer| Writer::parse(ShardRange::ALL, writer);
-        let stream = parse("10.0.0.1:80@1a").unwrap();
-        assert_eq!(stream.label().to_string(), "10.0.0.1:80@1a");
+        let writer = parse("10.0.0.1:80@1a").unwrap();
+        assert_eq!(writer.label().to_string(), "10.0.0.1:80@1a");
         for text in [
             "10.0.0.1:080@1a",
             "10.0.0.1:80@01a",
@@ -297,12 +302,56 @@ mod tests {
     }
 
     #[test]
-    fn a_later_life_is_larger_even_if_the_clock_was_set_back() {
+    fn a_successor_is_larger_even_if_the_clock_was_set_back() {
         let generation = Generation::new(1_000, 7);
-        // It may have kept other groups meanwhile, and named streams after what comes next.
-        let streams = (0..4_096).fold(generation, |stream, _| stream.next());
-        assert!(generation.successor(500, 0) > streams);
+        // Each change of shard range within a generation uses up the next value.
+        let last_used = (0..4_096).fold(generation, |used, _| used.next());
+        assert!(generation.successor(500, 0) > last_used);
         assert!(generation.successor(2_000, 0) > generation);
         assert_eq!(generation.wall_ms(), 1_000);
+    }
+
+    #[test]
+    fn a_generation_has_exactly_one_text_form() {
+        assert_eq!("1a".parse::<Generation>().unwrap().as_u64(), 0x1a);
+        for text in ["0", "01", "A", "+1", "", "8000000000000000"] {
+            assert!(text.parse::<Generation>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn successors_with_different_random_bits_differ() {
+        let known = Generation::new(5_000, 0);
+        let successors = (0..1_000).map(|n| known.successor(0, n * 1_021));
+        let successors: std::collections::BTreeSet<Generation> = successors.collect();
+        assert_eq!(successors.len(), 1_000);
+        assert!(successors.iter().all(|successor| *successor > known));
+    }
+
+    #[test]
+    fn a_writer_with_an_invalid_part_is_not_decoded() {
+        let decodes = |range: (u32, u32), port: u16, generation: u64| {
+            let member = (0_u64, 0_u64, 0x0a00_0001_u32, port);
+            let bytes = postcard::to_stdvec(&(range, member, generation)).unwrap();
+            postcard::from_bytes::<Writer>(&bytes).is_ok()
+        };
+        assert!(decodes((1, 2), 80, 1));
+        assert!(!decodes((2, 2), 80, 1), "no such shard");
+        assert!(!decodes((1, 2), 0, 1), "port 0");
+        assert!(!decodes((1, 2), 80, u64::MAX), "no successor");
+    }
+
+    #[test]
+    fn only_different_shards_of_the_same_count_are_siblings() {
+        let range = |text: &str| text.parse::<ShardRange>().unwrap();
+        let siblings = ["0/2", "1/2", "1/3"].map(|text| range("0/2").is_sibling_of(range(text)));
+        assert_eq!(siblings, [false, true, false]);
+    }
+
+    #[test]
+    fn write_ids_sort_by_timestamp_and_then_by_writer() {
+        use crate::core::testing::write_id;
+        assert!(write_id(2, 5) < write_id(1, 6));
+        assert!(write_id(1, 5) < write_id(2, 5));
     }
 }

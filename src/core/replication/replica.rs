@@ -1,27 +1,29 @@
 //! The protocol state of one replica: its range states and its peers' reports. It decides which
-//! requests may be answered, and never touches a value.
+//! requests may be served, and never touches a value.
 //!
 //! Invariants:
-//! - a write that the vector clock covers was given to the store before, so a later read finds it
-//!   or what has replaced it;
-//! - a new write's timestamp is above everything that its client has seen, the closed timestamp and
-//!   the watermark;
-//! - the watermark rises only to the least closed timestamp of all members, and only once the clock
-//!   covers what each of them reported with it;
-//! - only the vector clock proves that a write was applied; the watermark only ends the wait for it.
+//! - A write that the vector clock covers was given to the store before, so a later read finds it
+//!   or a version that has replaced it.
+//! - A new write's timestamp is above everything that its client has seen, the closed timestamp and
+//!   the watermark.
+//! - The watermark rises only to the least closed timestamp of all members, and only once the clock
+//!   covers what each of them reported with it.
+//! - Only the vector clock proves that a write was applied; the watermark only ends the wait for
+//!   it.
 //!
-//! Absent on purpose: values, and membership, which the replica is told.
+//! Values live in the store, and membership is decided elsewhere and passed to
+//! [`Replica::set_cluster`]. Each submodule implements one part of the protocol on [`Replica`].
 
+mod checkpoint;
 mod clients;
-mod comparing;
 mod copies;
-mod joining;
-mod memory;
+mod digests;
+mod maintenance;
+mod member_progress;
 mod merging;
-mod progress;
 mod pushes;
+mod repair;
 mod stable_clocks;
-mod standing;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -29,8 +31,8 @@ mod time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use self::comparing::Comparisons;
-use self::joining::RepairInFlight;
+use self::digests::Comparisons;
+use self::repair::RepairInFlight;
 use self::stable_clocks::StableClocks;
 use crate::core::Millis;
 use crate::core::causality::buffer::{BufferLimits, CausalBuffer};
@@ -45,44 +47,46 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::slot_counters::SlotCounters;
 use crate::core::wire::{Heartbeat, ProgressReport, ServingStatus};
 
+pub use self::checkpoint::ReplicaCheckpoint;
 pub use self::clients::{Admission, AdmitError, RequestScope};
-pub use self::joining::{RepairOutcome, RepairPlan};
-pub use self::memory::ReplicaCheckpoint;
+pub use self::maintenance::Maintenance;
+pub use self::member_progress::MemberProgress;
 pub use self::merging::MergeMarks;
-pub use self::progress::Maintenance;
 pub use self::pushes::Delivery;
-pub use self::standing::MemberProgress;
+pub use self::repair::{RepairOutcome, RepairPlan};
 
-/// Times of a [`Replica`], in milliseconds.
+/// The timeouts and limits of a [`Replica`]. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaConfig {
-    /// How much promises are behind the slowest wall clock: how late a push may come.
+    /// How far the closed timestamp trails the slowest wall clock, and so how late a push may
+    /// arrive.
     pub margin_ms: u64,
-    /// How long somebody is waited for who has what is lacking here.
+    /// How long a bootstrap waits for a peer that has the slots, before they start empty.
     pub bootstrap_ms: Millis,
-    /// Who has said nothing for so long is not counted on.
+    /// How long after its last heartbeat a peer counts as unreachable.
     pub silence_ms: Millis,
-    /// For how long the answer to a join is used.
+    /// How long a repair request waits for its response. A later response is discarded.
     pub repair_timeout_ms: Millis,
-    /// How far apart wall clocks may be and still agree.
+    /// The maximum difference between wall clocks that still counts as agreement.
     pub max_drift_ms: u64,
-    /// The most entries of a stable clock part in one response; at least 1.
+    /// The maximum number of entries of a stable clock part in one response; at least 1.
     pub clock_page_entries: usize,
-    /// What may wait in the causal buffer.
+    /// The capacity of the causal buffer.
     pub buffer: BufferLimits,
 }
 
-/// See the module.
+/// The replication state machine of one node. It tracks which writes the node has applied, and
+/// tells the caller which writes to store and which messages to send.
 #[derive(Debug)]
 pub struct Replica {
     own: Member,
     generation: Generation,
     cluster: Arc<ClusterState>,
-    /// Those who are believed up.
+    /// The members that the failure detector considers up.
     up: BTreeSet<Member>,
-    /// What it keeps, or is to keep.
+    /// The state of the slots that this node owns under the active or the pending shard map.
     range_states: RangeStates,
-    /// What it keeps no longer, until those have it who do.
+    /// The state of slots that this node no longer owns and keeps until their new owners have them.
     handoff_copies: RangeStates,
     stability: StabilityTracker,
     buffer: CausalBuffer,
@@ -90,48 +94,49 @@ pub struct Replica {
     /// True if the clocks may name writers that cannot have written to this replica's slots.
     has_foreign_writers: bool,
     merge_marks: MergeMarks,
-    /// The merge mark whose full repairs are under way.
+    /// The merge mark whose full repairs are in progress, if any.
     settling: Option<Timestamp>,
     /// For each peer, the slots that are still to be repaired in full.
     full_repairs: BTreeMap<Member, SlotSet>,
     comparisons: Comparisons,
     clock_vote: ClockVote,
-    /// The last reading of its hybrid clock.
+    /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
     closed_timestamp: Timestamp,
-    /// Everybody has everything up to there.
+    /// The stable watermark, shared with admitted requests.
     stable: Arc<Watermark>,
-    /// In which it writes, if it keeps anything, and its last write there.
+    /// The writer of this node's new writes, or `None` if the active map gives it no shard.
     writer: Option<Writer>,
-    /// Names its next stream.
+    /// The generation field of the next writer, which is used when the shard range changes.
     next_writer_generation: Generation,
     last_written: Timestamp,
-    /// The slots of groups that were met.
+    /// A cache of the slots of recently used shard ranges.
     range_slots: BTreeMap<ShardRange, Arc<SlotSet>>,
-    /// Whether somebody has said that it knows this life, or nobody was there to say so.
+    /// True once a peer has confirmed this generation, or no peer was found that could. Until then
+    /// the node must not write, because the peers' watermarks may not wait for it.
     is_acknowledged: bool,
-    /// Since when it waits for somebody who has what is lacking here.
+    /// When the node started or its slots last changed. The bootstrap timeout counts from here.
     bootstrap_started_at: Millis,
     repair_in_flight: Option<RepairInFlight>,
-    /// How often it has asked; of several who could answer each has its turn.
+    /// The number of the latest repair request. It also rotates requests among the eligible peers.
     repair_number: u64,
-    /// When it last answered a join.
+    /// When this node last received a repair request. Handoff copies stay while it may be running.
     last_repair_served_at: Option<Millis>,
-    /// Of each of the others up to where it has all of a stream of this one.
+    /// For each peer, the timestamp up to which it has acknowledged the pushes of a local writer.
     push_acks: BTreeMap<Member, (Writer, Timestamp)>,
-    /// What it says of itself, if that has to be saved before.
+    /// The latest persisted report, which heartbeats carry. `None` without a data directory.
     persisted_report: Option<Arc<ProgressReport>>,
     slot_counters: SlotCounters,
     config: ReplicaConfig,
 }
 
 impl Replica {
-    /// A life that begins now, with nothing.
+    /// Creates an empty replica that still has to bootstrap its slots.
     pub fn new(
         own: Member,
         generation: Generation,
         cluster: Arc<ClusterState>,
-        rules: ReplicaConfig,
+        config: ReplicaConfig,
         now: Millis,
     ) -> Self {
         let mut replica = Self {
@@ -141,14 +146,14 @@ impl Replica {
             range_states: RangeStates::default(),
             handoff_copies: RangeStates::default(),
             stability: StabilityTracker::default(),
-            buffer: CausalBuffer::new(rules.buffer),
+            buffer: CausalBuffer::new(config.buffer),
             stable_clocks: StableClocks::default(),
             has_foreign_writers: true,
             merge_marks: MergeMarks::default(),
             settling: None,
             full_repairs: BTreeMap::new(),
             comparisons: Comparisons::default(),
-            clock_vote: ClockVote::new(rules.max_drift_ms, cluster.members().count(), now),
+            clock_vote: ClockVote::new(config.max_drift_ms, cluster.members().count(), now),
             hlc: Timestamp::ZERO,
             closed_timestamp: Timestamp::ZERO,
             stable: Arc::default(),
@@ -166,7 +171,7 @@ impl Replica {
             slot_counters: SlotCounters::new(
                 u32::try_from(generation.wall_ms() & 0xffff_ffff).unwrap_or(0),
             ),
-            config: rules,
+            config,
             cluster,
         };
         replica
@@ -176,7 +181,7 @@ impl Replica {
         replica
     }
 
-    /// Continues in a later generation, as a new writer, with all its data.
+    /// Continues in a later generation as a new writer, keeping all data.
     pub fn renew(&mut self, generation: Generation) {
         debug_assert!(generation > self.generation, "generations only grow");
         (self.generation, self.next_writer_generation) = (generation, generation);
@@ -184,7 +189,7 @@ impl Replica {
         self.update_writer();
     }
 
-    /// Who it is.
+    /// Returns this node's member and generation.
     pub fn identity(&self) -> NodeIdentity {
         NodeIdentity {
             member: self.own,
@@ -192,12 +197,13 @@ impl Replica {
         }
     }
 
-    /// The cluster as it knows it.
+    /// Returns this replica's copy of the membership state.
     pub fn cluster(&self) -> &Arc<ClusterState> {
         &self.cluster
     }
 
-    /// The cluster is another one from now on, or others are up.
+    /// Updates the membership state and the set of members that are up. Slots that the node loses
+    /// become handoff copies, and slots that it gains start to bootstrap.
     pub fn set_cluster(&mut self, cluster: Arc<ClusterState>, up: BTreeSet<Member>, now: Millis) {
         self.up = up;
         if self.cluster == cluster {
@@ -210,25 +216,27 @@ impl Replica {
         self.stability.retain_members(&self.cluster);
         self.push_acks
             .retain(|member, _| self.cluster.is_member(*member));
-        let kept = self.cluster.slots_of(self.own);
+        let owned = self.cluster.slots_of(self.own);
         let held = self.range_states.slots();
-        if kept != held {
+        if owned != held {
             self.handoff_copies
-                .take_from(&mut self.range_states, &held.difference(&kept));
-            self.range_states.take_from(&mut self.handoff_copies, &kept);
-            self.range_states.add_slots(&kept);
+                .take_from(&mut self.range_states, &held.difference(&owned));
+            self.range_states
+                .take_from(&mut self.handoff_copies, &owned);
+            self.range_states.add_slots(&owned);
             self.bootstrap_started_at = now;
             self.has_foreign_writers = true;
-            // What was asked for may be kept no longer, or was lacking then and is not now.
+            // The request in flight was made for the old set of slots.
             self.repair_in_flight = None;
         }
         self.update_writer();
-        if !agreed || !kept.difference(&held).is_empty() {
+        if !agreed || !owned.difference(&held).is_empty() {
             self.stability.reset_agreement();
         }
     }
 
-    /// A node has sent a heartbeat, which is to be heeded.
+    /// Processes a peer's heartbeat. The caller must have checked that the sender's generation is
+    /// current.
     pub fn receive_heartbeat(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
         // The watermark must not wait for a report whose clocks this replica cannot read.
         let is_resolved = self.resolve_heartbeat(&mut heartbeat, now);
@@ -238,62 +246,65 @@ impl Replica {
         if let Some(digest) = heartbeat.digest {
             self.compare(from, digest, now);
         }
-        // What is written here from now on is not too late there, however slow this clock is.
+        // Later local writes must be above the peer's closed timestamp, even if this node's wall
+        // clock is slow, or the peer would drop their pushes.
         self.hlc = self.hlc.max(heartbeat.report.closed_timestamp);
-        // From now on it waits for this life.
+        // A peer that knows this generation waits for it before raising its watermark.
         self.is_acknowledged |= heartbeat.cluster.generation(self.own) == self.generation;
         self.stability.record_heartbeat(heartbeat, now, agrees);
     }
 
-    /// Returns the last heartbeats of the members that were heard recently.
+    /// Returns the reports of the members whose last heartbeat is more recent than `silence_ms`.
     fn reachable(&self, now: Millis) -> impl Iterator<Item = &PeerReports> {
         let members = self.cluster.members();
-        let heard = members.filter_map(|member| self.stability.peer(member, &self.cluster));
-        heard.filter(move |heard| now - heard.received_at < self.config.silence_ms)
+        let reports = members.filter_map(|member| self.stability.peer(member, &self.cluster));
+        reports.filter(move |reports| now - reports.received_at < self.config.silence_ms)
     }
 
-    /// Whether it has what there is of all that it keeps by the map that holds, and may write.
+    /// True once the node may serve and write: it has bootstrapped all its slots under the active
+    /// map, and its generation is acknowledged.
     pub fn is_bootstrapped(&self) -> bool {
-        let mut unjoined = self.range_states.iter().filter(|it| !it.bootstrapped);
-        self.is_acknowledged && unjoined.all(|it| !it.slots.intersects(&self.owned_slots()))
+        let mut unbootstrapped = self.range_states.iter().filter(|it| !it.bootstrapped);
+        self.is_acknowledged && unbootstrapped.all(|it| !it.slots.intersects(&self.owned_slots()))
     }
 
-    /// The slots that it keeps by the map that holds.
+    /// Returns the slots that the active shard map assigns to this node.
     pub fn owned_slots(&self) -> SlotSet {
         self.cluster.active_map().slots_of(self.own)
     }
 
-    /// Another group, another stream: who covers its last write covers all before it.
+    /// Starts a new writer if the node's shard range has changed. All writes of one writer then go
+    /// to the same owners, which receive them without gaps.
     fn update_writer(&mut self) {
-        let group = self.cluster.active_map().range_of(self.own);
-        if group == self.writer.map(|stream| stream.range) {
+        let range = self.cluster.active_map().range_of(self.own);
+        if range == self.writer.map(|writer| writer.range) {
             return;
         }
         self.last_written = Timestamp::ZERO;
-        self.writer = group.map(|group| Writer {
-            range: group,
+        self.writer = range.map(|range| Writer {
+            range,
             member: self.own,
             generation: self.next_writer_generation,
         });
         self.next_writer_generation = self.next_writer_generation.next();
     }
 
-    /// The stream in which it writes, if it keeps anything.
+    /// Returns the writer of this node's new writes, or `None` if the node owns no shard.
     pub fn writer(&self) -> Option<Writer> {
         self.writer
     }
 
-    /// What it has.
+    /// Returns the state of the slots that this node owns under the active or the pending map.
     pub fn range_states(&self) -> &RangeStates {
         &self.range_states
     }
 
-    /// The same, and what it keeps no longer.
+    /// Returns the range states of the owned slots, followed by those of the handoff copies.
     pub fn held_states(&self) -> impl Iterator<Item = &RangeState> {
         self.range_states.iter().chain(self.handoff_copies.iter())
     }
 
-    /// Everybody has everything up to there.
+    /// Returns the stable watermark: all owners have the writes at or below it.
     pub fn stable(&self) -> &Arc<Watermark> {
         &self.stable
     }
@@ -312,26 +323,27 @@ impl Replica {
         sizes.max().unwrap_or_default()
     }
 
-    /// The causal buffer.
+    /// Returns the causal buffer.
     pub fn buffer(&self) -> &CausalBuffer {
         &self.buffer
     }
 
-    fn slots_of(&mut self, group: ShardRange) -> Arc<SlotSet> {
-        const GROUPS_MAX: usize = 64;
-        if self.range_slots.len() > GROUPS_MAX {
+    fn slots_of(&mut self, range: ShardRange) -> Arc<SlotSet> {
+        const CACHED_RANGES_MAX: usize = 64;
+        if self.range_slots.len() > CACHED_RANGES_MAX {
             self.range_slots.clear();
         }
-        let slots = self.range_slots.entry(group);
+        let slots = self.range_slots.entry(range);
         slots
-            .or_insert_with(|| Arc::new(SlotSet::of_range(group)))
+            .or_insert_with(|| Arc::new(SlotSet::of_range(range)))
             .clone()
     }
 }
 
-/// What a replica in this state does for clients, given what else is known.
-pub fn status_of(has_joined: bool, is_removed: bool, is_stopping: bool) -> ServingStatus {
-    match (is_stopping, is_removed, has_joined) {
+/// Returns the status that a node reports. Stopping takes precedence over removed, and both over
+/// the bootstrap state.
+pub fn status_of(is_bootstrapped: bool, is_removed: bool, is_stopping: bool) -> ServingStatus {
+    match (is_stopping, is_removed, is_bootstrapped) {
         (true, ..) => ServingStatus::Stopping,
         (_, true, _) => ServingStatus::Removed,
         (.., false) => ServingStatus::Starting,

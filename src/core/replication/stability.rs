@@ -1,7 +1,9 @@
-//! What the others have said, and the one place that answers "has everybody …?".
+//! Collects the peers' reports and derives the watermark bound and the stable watermark from them
+//! (protocol §6).
 //!
-//! Everybody is who belongs to the cluster, up or down, as [`Cluster::members`] has it; who is up is asked for where a node that is down must
-//! not hold things up. Where a conclusion can never be taken back, only reports of nodes count that know the same cluster.
+//! Both are minimums over all of [`ClusterState::members`], up or down, so one member that is down
+//! holds them back. Neither can be lowered again, so only reports from peers with the same
+//! membership state and shard map count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,33 +16,35 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::wire::{Heartbeat, ProgressReport};
 
-/// The last reports of the others.
+/// The latest reports of all peers, and the stable watermark that follows from them.
 #[derive(Debug, Default)]
 pub struct StabilityTracker {
-    peer: BTreeMap<Member, PeerReports>,
-    /// Everybody has had everything up to there.
+    peers: BTreeMap<Member, PeerReports>,
+    /// The stable watermark: the least watermark of all members. It never decreases.
     stable: Watermark,
 }
 
-/// One other node.
+/// The reports received from the current generation of one peer.
 #[derive(Debug)]
 pub struct PeerReports {
-    /// What it has said last.
+    /// The peer's latest heartbeat.
     pub latest: Arc<Heartbeat>,
-    /// When.
+    /// When the latest heartbeat arrived.
     pub received_at: Millis,
-    /// What it had said a heartbeat before that: writes that were on their way then have arrived, or are lost.
+    /// The report of the heartbeat before the latest. Pushes that were in flight at that time have
+    /// since arrived or been lost.
     pub previous: Option<Arc<ProgressReport>>,
-    /// The last report by which it agreed with this node on the cluster.
+    /// The latest report that was sent with the same membership state as this node's.
     agreed: Option<Arc<ProgressReport>>,
-    /// The one that this node is about to cover.
+    /// The report that this node is catching up with. It stays fixed until it is covered, so the
+    /// watermark advances even if the node is always behind the peer's latest report.
     target: Option<Arc<ProgressReport>>,
-    /// The promise that came with the last report which this node has covered.
+    /// The closed timestamp of the latest report that this node's clocks have covered.
     covered_upto: Timestamp,
 }
 
 impl StabilityTracker {
-    /// Nobody was heard yet, but everybody is known to have had everything up to there.
+    /// Creates a tracker with no reports and with the stable watermark from a checkpoint.
     pub fn resumed(stable: Watermark) -> Self {
         Self {
             stable,
@@ -48,13 +52,14 @@ impl StabilityTracker {
         }
     }
 
-    /// A heartbeat has come, of a node that goes by the cluster as this node knows it, or by another one.
+    /// Records a peer's heartbeat. It counts towards the watermarks only if `agrees` is true, which
+    /// means that the peer has the same membership state as this node.
     pub fn record_heartbeat(&mut self, heartbeat: Arc<Heartbeat>, now: Millis, agrees: bool) {
         let from = heartbeat.from;
         let report = heartbeat.report.clone();
-        let known = self.peer.remove(&from.member);
+        let known = self.peers.remove(&from.member);
         let known = known.filter(|known| known.latest.from.generation == from.generation);
-        let mut heard = known.unwrap_or_else(|| PeerReports {
+        let mut reports = known.unwrap_or_else(|| PeerReports {
             latest: heartbeat.clone(),
             received_at: now,
             previous: None,
@@ -62,64 +67,70 @@ impl StabilityTracker {
             target: None,
             covered_upto: Timestamp::ZERO,
         });
-        // One that was overtaken on its way says nothing new.
-        if heard.latest.report.closed_timestamp <= report.closed_timestamp {
-            heard.previous = Some(heard.latest.report.clone());
-            heard.latest = heartbeat;
-            heard.received_at = now;
+        // Ignore a heartbeat that a later one has overtaken.
+        if reports.latest.report.closed_timestamp <= report.closed_timestamp {
+            reports.previous = Some(reports.latest.report.clone());
+            reports.latest = heartbeat;
+            reports.received_at = now;
             if agrees {
-                heard.target.get_or_insert_with(|| report.clone());
-                heard.agreed = Some(report);
+                reports.target.get_or_insert_with(|| report.clone());
+                reports.agreed = Some(report);
             }
         }
-        self.peer.insert(from.member, heard);
+        self.peers.insert(from.member, reports);
     }
 
-    /// The cluster is another one, or this node keeps more: what was said before proves nothing.
+    /// Stops counting the reports received so far towards the watermarks. Call this when the
+    /// membership state changes or this node gains slots.
     pub fn reset_agreement(&mut self) {
-        for heard in self.peer.values_mut() {
-            (heard.agreed, heard.target, heard.covered_upto) = (None, None, Timestamp::ZERO);
+        for reports in self.peers.values_mut() {
+            (reports.agreed, reports.target, reports.covered_upto) = (None, None, Timestamp::ZERO);
         }
     }
 
-    /// What somebody has said last, in the life that is known.
+    /// Returns a member's reports, unless they are from another generation than `cluster` records.
     pub fn peer(&self, member: Member, cluster: &ClusterState) -> Option<&PeerReports> {
-        let heard = self.peer.get(&member);
-        heard.filter(|heard| heard.latest.from.generation == cluster.generation(member))
+        let reports = self.peers.get(&member);
+        reports.filter(|reports| reports.latest.from.generation == cluster.generation(member))
     }
 
-    /// Whether this is true of what each of them has said last.
+    /// True if each of `members` has reported in its current generation and satisfies `predicate`.
     pub fn all(
         &self,
         members: impl IntoIterator<Item = Member>,
         cluster: &ClusterState,
-        is_so: impl Fn(&PeerReports) -> bool,
+        predicate: impl Fn(&PeerReports) -> bool,
     ) -> bool {
         let mut members = members.into_iter();
-        members.all(|member| self.peer(member, cluster).is_some_and(&is_so))
+        members.all(|member| self.peer(member, cluster).is_some_and(&predicate))
     }
 
-    /// Up to which stamp nobody writes any more, nor takes pushes, and this node has all that there is: the least promise of all, as far as it
-    /// covers what each reported with that.
+    /// Returns the timestamp to which the watermark may rise: the least closed timestamp of all
+    /// members. A peer's closed timestamp counts only once `range_states` covers the writes that
+    /// the peer reported with it. `own` is this node and its closed timestamp.
     pub fn closed_and_covered(
         &mut self,
         own: (Member, Timestamp),
-        has: &RangeStates,
+        range_states: &RangeStates,
         cluster: &ClusterState,
     ) -> Timestamp {
         let (own, mut least) = own;
         for member in cluster.members().filter(|member| *member != own) {
-            let heard = self.peer.get_mut(&member);
-            least = least.min(heard.map_or(Timestamp::ZERO, |heard| heard.advance_covered(has)));
+            let reports = self.peers.get_mut(&member);
+            least = least.min(reports.map_or(Timestamp::ZERO, |reports| {
+                reports.advance_covered(range_states)
+            }));
         }
         least
     }
 
-    /// Up to where everybody has everything. It never goes back: who loses its memory has to join before it counts.
+    /// Raises the stable watermark to the least watermark of all members and returns it. `own` is
+    /// this node and its watermark. The result never decreases: a member that loses its data
+    /// bootstraps before it serves again.
     pub fn stable(&mut self, own: (Member, Watermark), cluster: &ClusterState) -> &Watermark {
         let (own, mut least) = own;
         for member in cluster.members().filter(|member| *member != own) {
-            let report = self.peer.get(&member).and_then(|it| it.agreed.as_deref());
+            let report = self.peers.get(&member).and_then(|it| it.agreed.as_deref());
             least = match report {
                 Some(report) => least.meet(&report.watermark),
                 None => Watermark::default(),
@@ -129,50 +140,163 @@ impl StabilityTracker {
         &self.stable
     }
 
-    /// Forgets what those have said who do not belong any more.
+    /// Drops the reports of nodes that are no longer members.
     pub fn retain_members(&mut self, cluster: &ClusterState) {
-        self.peer.retain(|member, _| cluster.is_member(*member));
+        self.peers.retain(|member, _| cluster.is_member(*member));
     }
 
-    /// The slowest wall clock that anybody who belongs has told of.
+    /// Returns the earliest wall time in the peers' latest reports, or `None` if there are none.
     pub fn slowest_clock_ms(&self) -> Option<u64> {
-        let heard = self.peer.values();
-        heard.map(|heard| heard.latest.report.wall_ms).min()
+        let reports = self.peers.values();
+        reports.map(|reports| reports.latest.report.wall_ms).min()
     }
 
-    /// Those of whom something was heard since `since`.
+    /// Returns the peers whose latest heartbeat arrived at or after `since`.
     pub fn peers_heard_since(&self, since: Millis) -> BTreeSet<Member> {
         let recent = self
-            .peer
+            .peers
             .iter()
-            .filter(|(_, heard)| heard.received_at >= since);
+            .filter(|(_, reports)| reports.received_at >= since);
         recent.map(|(member, _)| *member).collect()
     }
 }
 
 impl PeerReports {
-    /// The promise up to which `has` covers what this node has reported.
-    fn advance_covered(&mut self, has: &RangeStates) -> Timestamp {
-        let covers = |report: &ProgressReport| includes_all(has.iter(), &report.range_states);
+    /// Returns the closed timestamp of the peer's latest report that `range_states` has covered.
+    fn advance_covered(&mut self, range_states: &RangeStates) -> Timestamp {
+        let covers =
+            |report: &ProgressReport| includes_all(range_states.iter(), &report.range_states);
         if self.agreed.as_deref().is_some_and(covers) {
             self.target = self.agreed.clone();
         }
-        if let Some(due) = self.target.take_if(|due| covers(due)) {
-            self.covered_upto = self.covered_upto.max(due.closed_timestamp);
+        if let Some(target) = self.target.take_if(|target| covers(target)) {
+            self.covered_upto = self.covered_upto.max(target.closed_timestamp);
             self.target = self
                 .agreed
                 .clone()
-                .filter(|it| it.closed_timestamp > due.closed_timestamp);
+                .filter(|it| it.closed_timestamp > target.closed_timestamp);
         }
         self.covered_upto
     }
 }
 
-/// Whether of the slots that both hold the first one has all that the other one has.
+/// True if a repair from `theirs` would add nothing to `ours` in the slots that both hold.
 pub fn includes_all<'a>(
-    has: impl Iterator<Item = &'a RangeState>,
-    other: &'a [RangeState],
+    ours: impl Iterator<Item = &'a RangeState>,
+    theirs: &'a [RangeState],
 ) -> bool {
-    let mut pairs = has.flat_map(|own| other.iter().map(move |other| (own, other)));
+    let mut pairs = ours.flat_map(|own| theirs.iter().map(move |other| (own, other)));
     pairs.all(|(own, other)| own.includes(other))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::id::writer::Generation;
+    use crate::core::testing::{member, replica, wall, writer};
+    use crate::core::wire::ServingStatus;
+
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::from_ms(ms)
+    }
+
+    fn watermark(ms: u64) -> Watermark {
+        (1..=3).map(|n| (member(n), at(ms))).collect()
+    }
+
+    /// The range states of a node that has applied member 2's writes up to `ms`.
+    fn applied(ms: u64) -> RangeStates {
+        let mut range_states = replica(1, &[]).range_states().clone();
+        for range_state in range_states.iter_mut() {
+            range_state.coverage.clock.raise(writer(2), at(ms));
+        }
+        range_states
+    }
+
+    /// A heartbeat of member `n` whose closed timestamp and watermark are at `closed_ms`.
+    fn heartbeat(n: u16, closed_ms: u64, applied_ms: u64) -> Arc<Heartbeat> {
+        let mut heartbeat = replica(n, &[]).heartbeat(ServingStatus::Serving, wall(closed_ms));
+        let report = Arc::make_mut(&mut heartbeat.report);
+        report.closed_timestamp = at(closed_ms);
+        report.watermark = watermark(closed_ms);
+        report.range_states = applied(applied_ms).iter().cloned().collect();
+        Arc::new(heartbeat)
+    }
+
+    /// Returns the watermark bound of member 1, which has closed 1,000 ms, in milliseconds.
+    fn bound(tracker: &mut StabilityTracker, peers: &[u16], applied_ms: u64) -> u64 {
+        let (own, replica) = ((member(1), at(1_000)), replica(1, peers));
+        tracker
+            .closed_and_covered(own, &applied(applied_ms), replica.cluster())
+            .ms()
+    }
+
+    #[test]
+    fn the_watermark_is_bounded_by_the_least_closed_timestamp_of_all_members() {
+        let mut tracker = StabilityTracker::default();
+        assert_eq!(bound(&mut tracker, &[], 0), 1_000, "a single node");
+        tracker.record_heartbeat(heartbeat(2, 700, 0), 0, true);
+        assert_eq!(bound(&mut tracker, &[2, 3], 0), 0, "member 3 is silent");
+        tracker.record_heartbeat(heartbeat(3, 690, 0), 0, true);
+        assert_eq!(bound(&mut tracker, &[2, 3], 0), 690);
+    }
+
+    #[test]
+    fn a_closed_timestamp_counts_once_the_writes_reported_with_it_are_covered() {
+        let mut tracker = StabilityTracker::default();
+        for (closed_ms, applied_ms) in [(100, 90), (200, 190), (300, 290)] {
+            tracker.record_heartbeat(heartbeat(2, closed_ms, applied_ms), 0, true);
+        }
+        let bounds = [89, 90, 290].map(|applied_ms| bound(&mut tracker, &[2], applied_ms));
+        assert_eq!(bounds, [0, 100, 300]);
+    }
+
+    #[test]
+    fn reports_under_another_membership_state_do_not_count() {
+        let mut tracker = StabilityTracker::default();
+        tracker.record_heartbeat(heartbeat(2, 100, 0), 0, false);
+        assert_eq!(bound(&mut tracker, &[2], 0), 0);
+        tracker.record_heartbeat(heartbeat(2, 200, 0), 0, true);
+        assert_eq!(bound(&mut tracker, &[2], 0), 200);
+        tracker.reset_agreement();
+        assert_eq!(bound(&mut tracker, &[2], 0), 0);
+    }
+
+    #[test]
+    fn an_overtaken_heartbeat_is_ignored() {
+        let mut tracker = StabilityTracker::default();
+        tracker.record_heartbeat(heartbeat(2, 200, 0), 10, true);
+        tracker.record_heartbeat(heartbeat(2, 100, 0), 20, true);
+        assert_eq!(tracker.slowest_clock_ms(), Some(200));
+        assert_eq!(tracker.peers_heard_since(10), [member(2)].into());
+        assert!(tracker.peers_heard_since(11).is_empty());
+    }
+
+    #[test]
+    fn the_stable_watermark_is_the_least_watermark_and_never_decreases() {
+        let (mut tracker, replica) = (StabilityTracker::default(), replica(1, &[2, 3]));
+        let stable = |tracker: &mut StabilityTracker| {
+            tracker
+                .stable((member(1), watermark(900)), replica.cluster())
+                .clone()
+        };
+        tracker.record_heartbeat(heartbeat(2, 700, 0), 0, true);
+        assert!(stable(&mut tracker).is_empty());
+        tracker.record_heartbeat(heartbeat(3, 800, 0), 0, true);
+        assert_eq!(stable(&mut tracker), watermark(700));
+        tracker.reset_agreement();
+        assert_eq!(stable(&mut tracker), watermark(700));
+    }
+
+    #[test]
+    fn reports_of_ended_generations_and_former_members_are_not_used() {
+        let mut tracker = StabilityTracker::default();
+        let mut cluster = ClusterState::clone(replica(1, &[2]).cluster());
+        tracker.record_heartbeat(heartbeat(2, 100, 0), 0, true);
+        assert!(tracker.all([member(2)], &cluster, |_| true));
+        cluster.record_generation(member(2), Generation::new(9_000, 0));
+        assert!(!tracker.all([member(2)], &cluster, |_| true));
+        tracker.retain_members(replica(1, &[]).cluster());
+        assert_eq!(tracker.slowest_clock_ms(), None);
+    }
 }

@@ -1,4 +1,7 @@
-//! What clients ask for: whether their metadata is met here, and the writes that they make.
+//! Client requests: checks their metadata against the range states, and creates their writes.
+//!
+//! A request is *admitted* if none of its dependencies in the requested slots is still awaited
+//! (protocol §2). A dependency that is neither awaited nor applied is reported as lost.
 
 use std::sync::Arc;
 
@@ -14,35 +17,38 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::sharding::placement::{Slot, slot_of};
 
-/// Why a request cannot be answered here and now.
+/// The reason why a replica cannot serve a request now. Nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AdmitError {
-    /// This replica has nothing of the key, or is not the one to write it.
+    /// The replica does not hold the requested slots.
     NotOwner,
-    /// It has not seen this.
+    /// The replica has not yet applied these dependencies of the request.
     Unmet(Dependencies),
 }
 
-/// A request whose metadata is met, and what is to become of these.
+/// The result of admitting a request, with everything needed to build the response's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admission {
-    /// Everybody has everything up to there.
+    /// The stable watermark. Entries at or below it are dropped from the response's metadata.
     pub stable: Arc<Watermark>,
-    /// What the client has named and is lost.
+    /// The writes in the request's metadata that are lost.
     pub lost: LostWrites,
-    /// Whether everything is lost that the client had seen up to its base.
+    /// True if the writes up to the metadata's base are lost, because the slots started empty
+    /// since.
     pub base_is_lost: bool,
-    /// The time by which the client is told what has expired.
+    /// The time against which the request checks expiry. [`Replica::admit`] leaves it at zero for
+    /// the caller to set from [`Replica::time_for`].
     pub now: Timestamp,
 }
 
 impl Admission {
-    /// Whether the client is to be told of losses.
+    /// True if the response has to report lost writes.
     pub fn has_losses(&self) -> bool {
         self.base_is_lost || !self.lost.is_empty()
     }
 
-    /// What a write that the client makes depends on, of what it `sent`. Who reads the write has not seen what is lost.
+    /// Removes the lost writes from a request's metadata, so that a write made with it does not
+    /// pass them on to its readers as dependencies.
     #[must_use]
     pub fn without_losses(&self, sent: Metadata) -> Metadata {
         if self.has_losses() {
@@ -52,24 +58,25 @@ impl Admission {
         }
     }
 
-    /// What the client gets, after what it `sent` and has read or made by this.
+    /// Returns the metadata for the response: the request's metadata `sent` plus the version `seen`
+    /// that was read or written, without the stable and the lost entries.
     #[must_use]
     pub fn response_metadata(&self, sent: Metadata, seen: Option<&Version>) -> Metadata {
         let mut metadata = sent;
         if self.base_is_lost {
-            // Once that is beyond what is lost, the client is told no more.
-            let past = Arc::make_mut(&mut metadata.deps);
-            past.base = past.base.max(self.stable.highest());
+            // Move the base past the lost writes, so that the loss is reported only once.
+            let deps = Arc::make_mut(&mut metadata.deps);
+            deps.base = deps.base.max(self.stable.highest());
         }
         if let Some(version) = seen {
             metadata.observe(version);
-            let gone = version
+            let absent_from = version
                 .absent_from()
                 .filter(|_| version.value_at(self.now).is_none());
-            metadata.timestamp = metadata.timestamp.max(gone.unwrap_or_default());
+            metadata.timestamp = metadata.timestamp.max(absent_from.unwrap_or_default());
         }
-        let is_lost = |stream: &Writer, timestamp| {
-            let lost = self.lost.get(stream);
+        let is_lost = |writer: &Writer, timestamp| {
+            let lost = self.lost.get(writer);
             lost.is_some_and(|(_, upto)| timestamp <= *upto)
         };
         metadata.prune(&self.stable, is_lost);
@@ -77,60 +84,58 @@ impl Admission {
     }
 }
 
-/// What a request is about.
+/// The keys that a request accesses, which determine the dependencies to check.
 #[derive(Debug, Clone, Copy)]
 pub enum RequestScope<'a> {
-    /// This key.
+    /// A single key.
     Key(&'a Key),
-    /// All keys that are kept here.
+    /// All keys that this replica owns, as in a list request.
     All,
-    /// No key: what holds for any that is kept here will do.
+    /// No particular key. The metadata is checked against the replica's first slot, if it has any.
     Any,
 }
 
 impl Replica {
-    /// Whether a request can be answered, with this metadata.
+    /// Checks whether the replica can serve a request with this metadata, and which of the
+    /// request's dependencies are lost.
     ///
     /// # Errors
-    /// [`Unready`] says what is in the way.
-    pub fn admit(
-        &self,
-        subject: RequestScope,
-        metadata: &Metadata,
-    ) -> Result<Admission, AdmitError> {
-        let mut admitted = Admission {
+    /// Returns [`AdmitError`] if a dependency is still awaited or the slots are not held here.
+    pub fn admit(&self, scope: RequestScope, metadata: &Metadata) -> Result<Admission, AdmitError> {
+        let mut admission = Admission {
             stable: self.stable.clone(),
             ..Admission::default()
         };
-        let mut is_kept = matches!(subject, RequestScope::Any);
-        for (range_state, slot) in self.states_in_scope(subject) {
-            is_kept = true;
+        let mut is_held = matches!(scope, RequestScope::Any);
+        for (range_state, slot) in self.states_in_scope(scope) {
+            is_held = true;
             let missing = self.missing_deps(range_state, slot, &metadata.deps);
             if missing != Dependencies::default() {
                 return Err(AdmitError::Unmet(missing));
             }
-            admitted.base_is_lost |= range_state.history.is_base_lost(metadata.deps.base);
-            let has = &range_state.coverage.clock;
-            let concerned = metadata.deps.clock.iter();
-            for (stream, timestamp) in
-                concerned.filter(|it| self.range_overlaps(it.0.range, range_state, slot))
+            admission.base_is_lost |= range_state.history.is_base_lost(metadata.deps.base);
+            let applied = &range_state.coverage.clock;
+            let entries = metadata.deps.clock.iter();
+            for (writer, timestamp) in
+                entries.filter(|it| self.range_overlaps(it.0.range, range_state, slot))
             {
                 // The write is not awaited, so it is lost unless the clock covers it.
-                let last = has.get(&stream);
+                let last = applied.get(&writer);
                 if timestamp > last.max(range_state.history.untracked_upto) {
-                    admitted.lost.insert(stream, (last, timestamp));
+                    admission.lost.insert(writer, (last, timestamp));
                 }
             }
         }
-        is_kept.then_some(admitted).ok_or(AdmitError::NotOwner)
+        is_held.then_some(admission).ok_or(AdmitError::NotOwner)
     }
 
-    /// Where there is what a request is about, and in which slot of it, if it is in one.
+    /// Returns the range states that a request accesses, each with the slot if only one is
+    /// accessed.
     fn states_in_scope(
         &self,
-        subject: RequestScope,
+        scope: RequestScope,
     ) -> impl Iterator<Item = (&RangeState, Option<Slot>)> {
-        let slot = match subject {
+        let slot = match scope {
             RequestScope::Key(key) => Some(slot_of(key)),
             RequestScope::Any => self.range_states.slots().first_from(0),
             RequestScope::All => None,
@@ -142,84 +147,86 @@ impl Replica {
                 .or_else(|| self.handoff_copies.get(slot));
             range_state.map(|range_state| (range_state, Some(slot)))
         });
-        let is_all = matches!(subject, RequestScope::All);
+        let is_all = matches!(scope, RequestScope::All);
         let all = self.range_states.iter().filter(move |_| is_all);
         one.into_iter()
             .chain(all.map(|range_state| (range_state, None)))
     }
 
-    /// Whether a group has this slot, or any of those that are held there.
+    /// True if `range` contains `slot` or, without a slot, any slot of `range_state`.
     fn range_overlaps(
         &self,
-        group: ShardRange,
+        range: ShardRange,
         range_state: &RangeState,
         slot: Option<Slot>,
     ) -> bool {
         match (slot, self.writer) {
-            (Some(slot), _) => group.contains(slot),
-            (None, Some(own)) if own.range == group => true,
-            (None, Some(own)) if own.range.is_sibling_of(group) => false,
-            (None, _) => range_state.slots.iter().any(|slot| group.contains(slot)),
+            (Some(slot), _) => range.contains(slot),
+            (None, Some(own)) if own.range == range => true,
+            (None, Some(own)) if own.range.is_sibling_of(range) => false,
+            (None, _) => range_state.slots.iter().any(|slot| range.contains(slot)),
         }
     }
 
-    /// What of `past` concerns this and is not covered.
+    /// Returns the dependencies that affect the accessed slots and are still awaited.
     fn missing_deps(
         &self,
         range_state: &RangeState,
         slot: Option<Slot>,
-        past: &Dependencies,
+        deps: &Dependencies,
     ) -> Dependencies {
-        let is_missing = |(stream, timestamp): &(Writer, Timestamp)| {
-            let name = WriteId {
+        let is_missing = |(writer, timestamp): &(Writer, Timestamp)| {
+            let id = WriteId {
                 timestamp: *timestamp,
-                writer: *stream,
+                writer: *writer,
             };
-            self.range_overlaps(stream.range, range_state, slot)
-                && !self.is_write_met(range_state, &name)
+            self.range_overlaps(writer.range, range_state, slot)
+                && !self.is_write_met(range_state, &id)
         };
         Dependencies {
-            base: if past.base > range_state.coverage.watermark.highest() {
-                past.base
+            base: if deps.base > range_state.coverage.watermark.highest() {
+                deps.base
             } else {
                 Timestamp::ZERO
             },
-            clock: past.clock.iter().filter(is_missing).collect(),
+            clock: deps.clock.iter().filter(is_missing).collect(),
         }
     }
 
-    /// Whether this write is there, or nobody can have it any more of whom others know: its writer is not waited for, and all floors have passed it.
-    fn is_write_met(&self, range_state: &RangeState, name: &WriteId) -> bool {
-        let is_past = || {
+    /// True if a request need not wait for this write: it was applied or the watermark has passed
+    /// it. A write of a non-member counts as passed once the entries of all members have passed it.
+    fn is_write_met(&self, range_state: &RangeState, id: &WriteId) -> bool {
+        let has_watermark_passed = || {
             let watermark = &range_state.coverage.watermark;
             let mut members = self.cluster.members();
-            !self.cluster.is_member(name.writer.member)
-                && members.all(|member| watermark.get(&member) >= name.timestamp)
+            !self.cluster.is_member(id.writer.member)
+                && members.all(|member| watermark.get(&member) >= id.timestamp)
         };
-        !range_state.coverage.awaits(name) || is_past()
+        !range_state.coverage.awaits(id) || has_watermark_passed()
     }
 
-    /// Whether what a request waits for has come.
-    pub fn is_met(&self, subject: RequestScope, (stream, timestamp): &AwaitedWrite) -> bool {
-        self.states_in_scope(subject)
-            .all(|(range_state, _)| match *stream {
+    /// True if the write or watermark that a parked request waits for has arrived.
+    pub fn is_met(&self, scope: RequestScope, (writer, timestamp): &AwaitedWrite) -> bool {
+        self.states_in_scope(scope)
+            .all(|(range_state, _)| match *writer {
                 None => range_state.coverage.watermark.highest() >= *timestamp,
-                Some(stream) => {
-                    let name = WriteId {
+                Some(writer) => {
+                    let id = WriteId {
                         timestamp: *timestamp,
-                        writer: stream,
+                        writer,
                     };
-                    self.is_write_met(range_state, &name)
+                    self.is_write_met(range_state, &id)
                 }
             })
     }
 
-    /// Another one if this key may have been written to since.
+    /// Returns a counter that changes whenever this key's slot may have been written.
     pub fn write_counter(&self, key: &Key) -> (u32, u32) {
         self.slot_counters.get(slot_of(key))
     }
 
-    /// By how many milliseconds the client's stamp is ahead of the wall clock, unless this replica has reached it.
+    /// Returns the milliseconds by which the client's timestamp is ahead of the wall clock, or 0 if
+    /// this replica's HLC has already reached the timestamp (ADR 10).
     pub fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
         if metadata.timestamp <= self.hlc {
             return 0;
@@ -227,7 +234,9 @@ impl Replica {
         metadata.timestamp.ms().saturating_sub(wall_ms)
     }
 
-    /// Makes a write; `None` if this replica does not keep the key. Returns it with the stamp of the one before it in its stream.
+    /// Creates a write and covers it in the vector clocks; the caller must pass it to the store.
+    /// Returns the write and the timestamp of the writer's previous write, or `None` if the key is
+    /// outside this node's shard range.
     pub fn write(
         &mut self,
         key: Key,
@@ -236,7 +245,7 @@ impl Replica {
         wall_ms: u64,
     ) -> Option<(Write, Timestamp)> {
         let slot = slot_of(&key);
-        let stream = self.writer().filter(|stream| stream.range.contains(slot))?;
+        let writer = self.writer().filter(|writer| writer.range.contains(slot))?;
         let watermarks = self
             .range_states
             .iter()
@@ -246,56 +255,27 @@ impl Replica {
             Timestamp::max,
         );
         self.hlc = self.hlc.tick(seen, wall_ms);
-        let name = WriteId {
+        let id = WriteId {
             timestamp: self.hlc,
-            writer: stream,
+            writer,
         };
-        let after = std::mem::replace(&mut self.last_written, name.timestamp);
-        let group = self.slots_of(stream.range);
+        let previous = std::mem::replace(&mut self.last_written, id.timestamp);
+        let range_slots = self.slots_of(writer.range);
         for range_state in self.range_states.iter_mut() {
-            if range_state.slots.intersects(&group) {
-                range_state.coverage.clock.raise(stream, name.timestamp);
+            if range_state.slots.intersects(&range_slots) {
+                range_state.coverage.clock.raise(writer, id.timestamp);
             }
         }
         self.slot_counters.increment(slot);
         let version = Version {
-            id: name,
+            id,
             deps: metadata.deps.clone(),
             content,
         };
         let version = Arc::new(version);
-        Some((Write { key, version }, after))
+        Some((Write { key, version }, previous))
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::causality::write::Value;
-    use crate::core::membership::cluster::ClusterState;
-    use crate::core::sharding::map::ShardMap;
-    use crate::core::testing::{CONFIG, member, wall, write_after, writer};
-
-    #[test]
-    fn who_has_seen_that_a_key_has_expired_sees_so_by_a_clock_that_is_behind() {
-        let (own, generation) = (member(1), writer(1).generation);
-        let cluster = ClusterState::new(own, generation, &[], ShardMap::unsharded());
-        let replica = Replica::new(own, generation, Arc::new(cluster), CONFIG, 0);
-        let mut version = Version::clone(&write_after(1, 5, &[]).version);
-        version.content = Content::Expiring(Value::new("1").unwrap(), Timestamp::from_ms(20));
-
-        let fast = Admission {
-            now: replica.time_for(&Metadata::default(), wall(30)),
-            ..Admission::default()
-        };
-        assert_eq!(version.value_at(fast.now), None);
-        let told = fast.response_metadata(Metadata::default(), Some(&version));
-        assert_eq!(version.value_at(replica.time_for(&told, wall(10))), None);
-        let nothing = Metadata::default();
-        assert!(
-            version
-                .value_at(replica.time_for(&nothing, wall(10)))
-                .is_some()
-        );
-    }
-}
+mod tests;

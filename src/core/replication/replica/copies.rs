@@ -1,4 +1,4 @@
-//! How many replicas have a write, for clients that want more than one to have it.
+//! Counts the replicas that have a write, for clients that wait for more than one copy.
 
 use super::Replica;
 use crate::core::id::Key;
@@ -7,43 +7,67 @@ use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::sharding::placement::slot_of;
 
 impl Replica {
-    /// Up to where it has all of a stream, as far as it keeps what that is about.
-    pub fn applied_upto(&mut self, stream: Writer) -> Timestamp {
-        let group = self.slots_of(stream.range);
-        let concerned = self
+    /// Returns the timestamp up to which this replica has applied the writer's writes in all slots
+    /// that it owns of the writer's shard range, or zero if it owns none.
+    pub fn applied_upto(&mut self, writer: Writer) -> Timestamp {
+        let range_slots = self.slots_of(writer.range);
+        let overlapping = self
             .range_states
             .iter()
-            .filter(|it| it.slots.intersects(&group));
-        let upto = concerned.map(|range_state| range_state.coverage.clock.get(&stream));
+            .filter(|it| it.slots.intersects(&range_slots));
+        let upto = overlapping.map(|range_state| range_state.coverage.clock.get(&writer));
         upto.min().unwrap_or_default()
     }
 
-    /// Another one has all of a stream of this one up to there.
-    pub fn record_push_ack(&mut self, by: Member, stream: Writer, upto: Timestamp) {
-        self.push_acks.insert(by, (stream, upto));
+    /// Records that peer `by` has acknowledged all writes of a local writer up to `upto`.
+    pub fn record_push_ack(&mut self, by: Member, writer: Writer, upto: Timestamp) {
+        self.push_acks.insert(by, (writer, upto));
     }
 
-    /// How many have this write, which was made here, and how many are to have it; this one included.
-    pub fn count_copies(&self, key: &Key, name: &WriteId) -> (usize, usize) {
+    /// Returns how many owners of `key` are known to have a local write, and how many owners there
+    /// are. Both counts include this node.
+    pub fn count_copies(&self, key: &Key, id: &WriteId) -> (usize, usize) {
         let slot = slot_of(key);
         let others = self.cluster.members().filter(|it| *it != self.own);
         let owners = others.filter(|it| self.cluster.slots_of(*it).contains(slot));
-        let has = |member: &Member| {
-            let copied = self.push_acks.get(member);
-            let was_pushed = copied
-                .is_some_and(|(stream, upto)| *stream == name.writer && *upto >= name.timestamp);
-            let heard = self.stability.peer(*member, &self.cluster);
+        let has_copy = |member: &Member| {
+            let ack = self.push_acks.get(member);
+            let was_pushed =
+                ack.is_some_and(|(writer, upto)| *writer == id.writer && *upto >= id.timestamp);
+            let reports = self.stability.peer(*member, &self.cluster);
             was_pushed
-                || heard.is_some_and(|heard| {
-                    let mut range_states = heard.latest.report.range_states.iter();
-                    range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(name))
+                || reports.is_some_and(|reports| {
+                    let mut range_states = reports.latest.report.range_states.iter();
+                    range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(id))
                 })
         };
-        let (mut have, mut all) = (1, 1);
+        let (mut copies, mut total) = (1, 1);
         for owner in owners {
-            have += usize::from(has(&owner));
-            all += 1;
+            copies += usize::from(has_copy(&owner));
+            total += 1;
         }
-        (have, all)
+        (copies, total)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{batch, heartbeat, member, replica, write_after, writer};
+
+    #[test]
+    fn a_copy_counts_once_its_owner_has_acknowledged_the_push_or_reported_the_write() {
+        let (mut origin, mut third) = (replica(1, &[2, 3]), replica(3, &[1, 2]));
+        let write = write_after(1, 5, &[]);
+        let count = |replica: &Replica| replica.count_copies(&write.key, &write.id());
+        origin.record_push_ack(member(2), writer(1), Timestamp::from_ms(4));
+        origin.receive_heartbeat(heartbeat(&third, 0), 0);
+        assert_eq!(count(&origin), (1, 3));
+        origin.record_push_ack(member(2), writer(1), Timestamp::from_ms(5));
+        assert_eq!(count(&origin), (2, 3));
+        third.deliver(batch(0, vec![write.clone()]));
+        assert_eq!(third.applied_upto(writer(1)), Timestamp::from_ms(5));
+        origin.receive_heartbeat(heartbeat(&third, 0), 0);
+        assert_eq!(count(&origin), (3, 3));
     }
 }

@@ -1,8 +1,8 @@
-//! Settles the merge of returning data: a forgotten node, a disk or a snapshot.
+//! Settles the merge of returning data: a forgotten node, a disk or a snapshot (protocol §8).
 //!
 //! A write that arrives below the watermark may meet its key's tombstone on one replica and miss it
 //! on another, which has collected it already. Both then have the same clock and different values,
-//! which a repair by difference cannot see. So a replica that takes such a write, or makes a full
+//! which a repair by difference cannot see. So a replica that applies such a write, or makes a full
 //! repair other than a bootstrap, sets its *merge mark*, and repairs pass the mark on. Once the
 //! stable watermark has passed the mark, all replicas cover the same writes. Each replica that
 //! knows the mark then makes one full repair with each other owner of its slots.
@@ -10,7 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
-use super::joining::bootstrapped_slots;
+use super::repair::bootstrapped_slots;
 use crate::core::Millis;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
@@ -20,7 +20,8 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{RepairPage, RepairPart};
 
-/// The merge marks of a replica. They survive restarts.
+/// The timestamps that record whether a replica still has to settle a merge of returning data. They
+/// are part of the checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MergeMarks {
     /// The latest mark that the replica has set or received; zero if there is none.
@@ -38,12 +39,12 @@ impl Replica {
     }
 
     /// Updates the merge mark for a page that is about to be applied and holds only new writes.
-    pub(super) fn note_merge(&mut self, page: &RepairPage, now: Millis) {
+    pub(super) fn update_merge_mark(&mut self, page: &RepairPage, now: Millis) {
         let mut mark = self.merge_marks.latest.max(page.merge_mark);
         if page.writes.iter().any(|write| self.is_late(write))
             || page.parts.iter().any(|part| self.has_missed_deletes(part))
         {
-            // Watermarks follow the slowest wall clock, so none has reached it yet.
+            // Watermarks trail the slowest wall clock, so none has reached this time yet.
             let slowest =
                 Timestamp::from_ms(self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now)));
             let passed = self.stable_watermark().max(self.merge_marks.settled);
@@ -57,7 +58,7 @@ impl Replica {
         range_state.is_some_and(|it| write.id().timestamp <= it.coverage.watermark.highest())
     }
 
-    /// True if the peer may have collected tombstones that this replica's data has never met.
+    /// True if the peer may have collected tombstones that this replica has never applied.
     fn has_missed_deletes(&self, part: &RepairPart) -> bool {
         self.range_states
             .within(&part.range_state.slots)
@@ -87,25 +88,25 @@ impl Replica {
             self.settling = Some(mark);
             let others = self.cluster.members().filter(|it| *it != self.own);
             self.full_repairs = others.map(|owner| (owner, own.clone())).collect();
-            // A page in flight was read too early to count.
+            // A page in flight was read before the mark became stable, so it must not count.
             self.repair_in_flight = None;
         }
         false
     }
 
     /// Returns the slots for which a full repair with this peer is scheduled and possible.
-    pub(super) fn due_in_full(&self, peer: &PeerReports) -> SlotSet {
+    pub(super) fn full_repair_slots(&self, peer: &PeerReports) -> SlotSet {
         let due = self.full_repairs.get(&peer.latest.from.member);
         due.map_or_else(SlotSet::empty, |due| {
             due.intersection(&bootstrapped_slots(peer))
         })
     }
 
-    pub(super) fn note_repaired_in_full(&mut self, peer: Member, slots: &SlotSet) {
+    pub(super) fn record_full_repair(&mut self, peer: Member, slots: &SlotSet) {
         if let Some(due) = self.full_repairs.get_mut(&peer) {
             *due = due.difference(slots);
             if !due.intersects(&self.cluster.slots_of(peer)) {
-                self.comparisons.note_repaired(peer);
+                self.comparisons.mark_repaired(peer);
             }
         }
     }

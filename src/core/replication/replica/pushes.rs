@@ -1,37 +1,39 @@
-//! What peers push.
+//! Applies the writes that peers push, in causal order (protocol §3).
 
 use super::Replica;
-use crate::core::causality::buffer::PushedWrite;
+use crate::core::causality::buffer::{CausalBuffer, PushedWrite};
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::Write;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::slot_of;
 use crate::core::wire::WriteBatch;
 
-/// What became of a batch.
+/// The result of delivering a batch of pushed writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Delivery {
-    /// Writes for the store, causes before effects.
+    /// The writes that the store has to apply, causes before effects.
     pub ready: Vec<Write>,
-    /// How many wait.
+    /// The number of the batch's writes that were put into the causal buffer.
     pub waiting: usize,
-    /// How many were not taken: they come too late, or too many wait. A join brings them, if anybody has them.
+    /// The number of writes that were dropped because they were at or below the closed timestamp or
+    /// the buffer was full. A repair fetches them later.
     pub dropped: usize,
 }
 
 impl Replica {
-    /// Takes in a batch of writes.
+    /// Applies, buffers or drops each write of a pushed batch, and releases the buffered writes
+    /// that the batch unblocks.
     pub fn deliver(&mut self, batch: WriteBatch) -> Delivery {
         let mut delivery = Delivery::default();
-        let mut after = batch.after;
+        let mut previous_timestamp = batch.after;
         for write in batch.writes {
             let timestamp = write.id().timestamp;
             self.hlc = self.hlc.max(timestamp);
             let pushed = PushedWrite {
                 write,
-                previous_timestamp: after,
+                previous_timestamp,
             };
-            after = timestamp;
+            previous_timestamp = timestamp;
             if timestamp <= self.closed_timestamp {
                 delivery.dropped += 1;
             } else if !self.try_apply(&pushed, &mut delivery.ready) {
@@ -46,12 +48,12 @@ impl Replica {
         delivery
     }
 
-    /// Takes what has waited for what has come by now.
+    /// Applies the buffered writes that are no longer blocked, and returns them for the store.
     pub(super) fn release_buffered(&mut self) -> Vec<Write> {
         let mut ready = Vec::new();
         if self.buffer.writes() > 0 {
             let limits = self.config.buffer;
-            let empty = crate::core::causality::buffer::CausalBuffer::new(limits);
+            let empty = CausalBuffer::new(limits);
             let mut buffer = std::mem::replace(&mut self.buffer, empty);
             buffer.release(|pushed| self.try_apply(pushed, &mut ready));
             self.buffer = buffer;
@@ -59,15 +61,17 @@ impl Replica {
         ready
     }
 
-    /// Raises the clocks of the slots that this concerns, as far as they cover what comes before it. Whether none is left to wait.
+    /// Covers the write in each range state of its shard range where its predecessor and its
+    /// dependencies allow that. Adds it to `ready` when its own slot covers it. Returns false if
+    /// any range state still awaits the write.
     fn try_apply(&mut self, pushed: &PushedWrite, ready: &mut Vec<Write>) -> bool {
-        let (name, previous) = (pushed.write.id(), pushed.previous());
-        let group = self.slots_of(name.writer.range);
+        let (id, previous) = (pushed.write.id(), pushed.previous());
+        let range_slots = self.slots_of(id.writer.range);
         let slot = slot_of(&pushed.write.key);
         let mut is_done = true;
         for range_state in self.range_states.iter_mut() {
             // A write below the watermark is left to a repair, which sets the merge mark.
-            if !range_state.coverage.awaits(&name) || !range_state.slots.intersects(&group) {
+            if !range_state.coverage.awaits(&id) || !range_state.slots.intersects(&range_slots) {
                 continue;
             }
             let follows =
@@ -76,10 +80,7 @@ impl Replica {
                 is_done = false;
                 continue;
             }
-            range_state
-                .coverage
-                .clock
-                .raise(name.writer, name.timestamp);
+            range_state.coverage.clock.raise(id.writer, id.timestamp);
             if range_state.slots.contains(slot) {
                 self.slot_counters.increment(slot);
                 ready.push(pushed.write.clone());
@@ -91,26 +92,21 @@ impl Replica {
 
 /// True if none of the write's dependencies in its own shard range is awaited.
 fn has_causes(range_state: &RangeState, write: &Write) -> bool {
-    let group = write.id().writer.range;
+    let range = write.id().writer.range;
     let causes = write.version.deps.clock.iter();
-    let mut causes = causes.filter(|(stream, _)| stream.range == group);
-    causes.all(|(stream, timestamp)| {
-        !range_state.coverage.awaits(&WriteId {
-            timestamp,
-            writer: stream,
-        })
-    })
+    let mut causes = causes.filter(|(writer, _)| writer.range == range);
+    causes.all(|(writer, timestamp)| !range_state.coverage.awaits(&WriteId { timestamp, writer }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::core::id::timestamp::Timestamp;
-    use crate::core::testing::{replica, wall, write_after, writer};
+    use crate::core::testing::{batch, replica, wall, write_after, write_id, writer};
 
     #[test]
-    fn a_push_is_taken_only_above_the_promise() {
-        for (ms, taken) in [(99, 0), (100, 0), (101, 1)] {
+    fn a_push_is_applied_only_above_the_closed_timestamp() {
+        for (ms, applied) in [(99, 0), (100, 0), (101, 1)] {
             let mut replica = replica(1, &[2]);
             replica.tick(0, wall(100));
             let delivery = replica.deliver(WriteBatch {
@@ -118,7 +114,54 @@ mod tests {
                 after: Timestamp::ZERO,
                 writes: vec![write_after(2, ms, &[])],
             });
-            assert_eq!(delivery.ready.len(), taken, "written at {ms}");
+            assert_eq!(delivery.ready.len(), applied, "written at {ms}");
         }
+    }
+
+    fn ready_ms(delivery: &Delivery) -> Vec<u64> {
+        delivery
+            .ready
+            .iter()
+            .map(|write| write.id().timestamp.ms())
+            .collect()
+    }
+
+    #[test]
+    fn an_early_write_waits_and_is_applied_after_its_dependency() {
+        let mut replica = replica(1, &[2, 3]);
+        let early = replica.deliver(batch(0, vec![write_after(3, 6, &[write_id(2, 5)])]));
+        assert_eq!((early.ready.len(), early.waiting), (0, 1));
+        let cause = batch(0, vec![write_after(2, 5, &[])]);
+        assert_eq!(ready_ms(&replica.deliver(cause.clone())), [5, 6]);
+        assert_eq!(replica.deliver(cause), Delivery::default(), "a duplicate");
+        assert_eq!(replica.buffer().writes(), 0);
+    }
+
+    #[test]
+    fn a_gap_holds_back_the_later_writes_of_its_writer() {
+        let mut replica = replica(1, &[2]);
+        let later = batch(1, vec![write_after(2, 2, &[]), write_after(2, 3, &[])]);
+        assert_eq!(replica.deliver(later).waiting, 2);
+        assert_eq!(replica.applied_upto(writer(2)), Timestamp::ZERO);
+        let first = replica.deliver(batch(0, vec![write_after(2, 1, &[])]));
+        assert_eq!(ready_ms(&first), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_dependency_in_another_shard_range_does_not_hold_a_write_back() {
+        let mut cause = write_id(3, 5);
+        cause.writer.range = "1/2".parse().unwrap();
+        let delivery = replica(1, &[2]).deliver(batch(0, vec![write_after(2, 6, &[cause])]));
+        assert_eq!(ready_ms(&delivery), [6]);
+    }
+
+    #[test]
+    fn waiting_writes_are_dropped_when_the_buffer_is_full_or_their_timestamp_is_closed() {
+        let mut replica = replica(1, &[2]);
+        let writes = (2..8).map(|ms| write_after(2, ms, &[])).collect();
+        let delivery = replica.deliver(batch(1, writes));
+        assert_eq!((delivery.waiting, delivery.dropped), (4, 2));
+        replica.tick(0, wall(4));
+        assert_eq!(replica.buffer().writes(), 1);
     }
 }

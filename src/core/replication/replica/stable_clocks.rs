@@ -24,7 +24,7 @@ const UNUSED_MAX_MS: Millis = 10_000;
 /// The stable parts in recent use, this replica's own included.
 #[derive(Debug, Default)]
 pub(super) struct StableClocks {
-    /// Each with the time of its last use.
+    /// The stable parts by ID, each with the time of its last use.
     known: BTreeMap<StableId, (StableClock, Millis)>,
     fetch: Option<Fetch>,
 }
@@ -36,7 +36,7 @@ struct Fetch {
     id: StableId,
     entries: Clock,
     /// True if the last request was answered. Otherwise the fetch is abandoned, so that another
-    /// peer gets its turn.
+    /// peer can be asked.
     may_continue: bool,
 }
 
@@ -116,7 +116,7 @@ impl Replica {
         })
     }
 
-    /// Returns those of a peer's range states whose clocks are known by now.
+    /// Returns those of a peer's range states whose clocks can be resolved, with resolved clocks.
     pub(super) fn resolved<'a>(
         &'a self,
         theirs: &'a [RangeState],
@@ -161,7 +161,7 @@ impl Replica {
         RepairResponse::Clock(entries.take(self.config.clock_page_entries).collect())
     }
 
-    pub(super) fn take_clock_page(&mut self, page: &Clock, now: Millis) -> RepairOutcome {
+    pub(super) fn receive_clock_page(&mut self, page: &Clock, now: Millis) -> RepairOutcome {
         let Some(mut fetch) = self.stable_clocks.fetch.take() else {
             return RepairOutcome::Discarded;
         };

@@ -1,5 +1,5 @@
-//! Repairs and merges between a few replicas with their stores. Messages go through their encoding,
-//! so that stable clock parts have to be resolved.
+//! Tests of repairs and merges between a few replicas with their stores. Messages are encoded and
+//! decoded, so that stable clock parts have to be resolved.
 
 use super::*;
 use crate::core::causality::metadata::Metadata;
@@ -7,9 +7,10 @@ use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::causality::write::{Content, Value};
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
+use crate::core::membership::cluster::ForgetDecision;
 use crate::core::sharding::placement::slot_of;
 use crate::core::store::{PageLimits, Store};
-use crate::core::testing::{CONFIG, member, replica, wall, write_id};
+use crate::core::testing::{CONFIG, batch, member, replica, wall, write_after, write_id};
 use crate::core::wire::{Digest, RepairPage, RepairQuery, RepairResponse, decode, encode};
 
 const DAY_MS: u64 = 86_400_000;
@@ -24,12 +25,12 @@ fn key(text: &str) -> Key {
     Key::new(text).unwrap()
 }
 
-fn sent<M: serde::Serialize + serde::de::DeserializeOwned>(message: &M) -> M {
+fn round_trip<M: serde::Serialize + serde::de::DeserializeOwned>(message: &M) -> M {
     decode(&encode(message)).unwrap()
 }
 
 impl Node {
-    /// Member `n` among these others. It has found no peer to bootstrap from.
+    /// Returns member `n` among `others`, after it has found no peer to bootstrap from.
     fn empty(n: u16, others: &[u16]) -> Self {
         let mut replica = replica(n, others);
         assert_eq!(replica.next_repair(10), None);
@@ -69,8 +70,8 @@ impl Node {
         due
     }
 
-    fn hear(&mut self, peer: &Self, now: Millis) {
-        let heartbeat = sent(&peer.replica.heartbeat(ServingStatus::Serving, wall(now)));
+    fn receive_heartbeat(&mut self, peer: &Self, now: Millis) {
+        let heartbeat = round_trip(&peer.replica.heartbeat(ServingStatus::Serving, wall(now)));
         let mut cluster = ClusterState::clone(self.replica.cluster());
         cluster.merge(&heartbeat.cluster);
         let up = cluster.members().collect();
@@ -79,47 +80,57 @@ impl Node {
     }
 
     /// Makes one repair request to `peer`, if one is due, and returns it.
-    fn ask(&mut self, peer: &mut Self, limits: PageLimits, now: Millis) -> Option<RepairQuery> {
-        let (whom, request) = self.replica.next_repair(now)?;
-        assert_eq!(whom, peer.replica.own);
-        let response = match peer.replica.plan_repair(sent(&request), now) {
+    fn request_repair(
+        &mut self,
+        peer: &mut Self,
+        limits: PageLimits,
+        now: Millis,
+    ) -> Option<RepairQuery> {
+        let (receiver, request) = self.replica.next_repair(now)?;
+        assert_eq!(receiver, peer.replica.own);
+        let response = match peer.replica.plan_repair(round_trip(&request), now) {
             RepairPlan::Respond(response) => response,
-            RepairPlan::ReadPage(asked) => RepairResponse::Page(RepairPage {
+            RepairPlan::ReadPage(queries) => RepairResponse::Page(RepairPage {
                 merge_mark: peer.replica.pending_merge().unwrap_or_default(),
-                ..peer.store.read_page(asked, limits)
+                ..peer.store.read_page(queries, limits)
             }),
         };
-        let outcome = (self.replica).receive_repair(request.number, Some(sent(&response)), now);
-        if let RepairOutcome::Apply(page, _) = outcome {
+        let outcome =
+            (self.replica).receive_repair(request.number, Some(round_trip(&response)), now);
+        if let RepairOutcome::Apply(page, released) = outcome {
             self.store.apply_page(page);
+            for write in released {
+                self.store.apply(write);
+            }
         }
         Some(request.query)
     }
 
-    /// Hears two heartbeats of `peer` and repairs from it until nothing is due. Returns the requests.
+    /// Receives two heartbeats of `peer` and repairs from it until nothing is due. Returns the
+    /// requests.
     fn repair_from(&mut self, peer: &mut Self, now: Millis) -> Vec<RepairQuery> {
-        self.hear(peer, now);
-        self.hear(peer, now);
+        self.receive_heartbeat(peer, now);
+        self.receive_heartbeat(peer, now);
         let limits = PageLimits { bytes: 1 << 20 };
-        let requests = std::iter::from_fn(|| self.ask(peer, limits, now));
+        let requests = std::iter::from_fn(|| self.request_repair(peer, limits, now));
         let requests: Vec<RepairQuery> = requests.take(100).collect();
         assert!(requests.len() < 100, "the repair does not end");
         requests
     }
 
-    /// Takes a later generation, in a cluster of these other members.
+    /// Moves to a later generation, in a cluster with these other members.
     fn renew(&mut self, others: &[u16], now: Millis) {
         let (own, generation) = (self.replica.own, Generation::new(10_000 + now, 0));
         let mut cluster = ClusterState::clone(replica(9, others).cluster());
-        cluster.forget(member(9), forgetting());
+        cluster.forget(member(9), forget_decision());
         cluster.record_generation(own, generation);
         self.replica.renew(generation);
         (self.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), now);
     }
 }
 
-fn forgetting() -> crate::core::membership::cluster::ForgetDecision {
-    crate::core::membership::cluster::ForgetDecision {
+fn forget_decision() -> ForgetDecision {
+    ForgetDecision {
         decided_at: Timestamp::from_ms(5_000),
         decided_by: member(1),
         by_operator: false,
@@ -146,8 +157,8 @@ fn set(keys: &[&str]) -> BTreeSet<String> {
     keys.iter().map(|key| (*key).to_owned()).collect()
 }
 
-/// An empty replica that has asked the other one at 20 ms, and the number of its request.
-fn asking() -> (Replica, u64) {
+/// Returns an empty replica with a repair request in flight since 20 ms, and the request's number.
+fn repairing() -> (Replica, u64) {
     let (mut newcomer, source) = (replica(1, &[2]), Node::empty(2, &[1]));
     let heartbeat = source.replica.heartbeat(ServingStatus::Serving, wall(20));
     newcomer.receive_heartbeat(Arc::new(heartbeat), 20);
@@ -172,7 +183,7 @@ fn newcomer(others: &[u16]) -> Node {
 }
 
 #[test]
-fn a_replica_serves_once_it_has_what_the_others_have() {
+fn a_replica_is_bootstrapped_once_it_has_copied_a_peers_writes() {
     let (mut newcomer, mut source) = (newcomer(&[2]), Node::empty(2, &[1]));
     source.put("x", 15);
     assert!(!newcomer.replica.is_bootstrapped());
@@ -182,8 +193,8 @@ fn a_replica_serves_once_it_has_what_the_others_have() {
 }
 
 #[test]
-fn only_the_answer_to_the_last_question_is_used() {
-    let (mut newcomer, first) = asking();
+fn only_the_response_to_the_latest_repair_request_is_used() {
+    let (mut newcomer, first) = repairing();
     newcomer.receive_repair(first, None, 21);
     let (_, second) = newcomer.next_repair(22).unwrap();
     assert!(!is_used(&mut newcomer, first, 23));
@@ -191,8 +202,8 @@ fn only_the_answer_to_the_last_question_is_used() {
 }
 
 #[test]
-fn the_answer_of_a_member_that_has_restarted_since_is_void() {
-    let (mut newcomer, number) = asking();
+fn the_response_of_a_peer_that_has_restarted_since_is_discarded() {
+    let (mut newcomer, number) = repairing();
     let mut cluster = ClusterState::clone(newcomer.cluster());
     cluster.record_generation(member(2), Generation::new(9_000, 0));
     newcomer.set_cluster(Arc::new(cluster), BTreeSet::new(), 21);
@@ -200,14 +211,14 @@ fn the_answer_of_a_member_that_has_restarted_since_is_void() {
 }
 
 #[test]
-fn what_the_only_source_had_when_it_died_in_the_middle_of_a_join_is_told_to_be_lost() {
+fn writes_are_reported_as_lost_if_their_only_source_dies_during_a_bootstrap() {
     let (mut newcomer, mut source) = (newcomer(&[2]), Node::empty(2, &[1]));
     let mut keys = [key("a"), key("b")];
     keys.sort_by_key(slot_of);
     source.put(keys[0].as_str(), 15);
     let newest = source.put(keys[1].as_str(), 16);
-    newcomer.hear(&source, 20);
-    newcomer.ask(&mut source, PageLimits { bytes: 1 }, 20);
+    newcomer.receive_heartbeat(&source, 20);
+    newcomer.request_repair(&mut source, PageLimits { bytes: 1 }, 20);
 
     let alone = replica(1, &[]).cluster;
     newcomer.replica.set_cluster(alone, BTreeSet::new(), 40);
@@ -216,8 +227,8 @@ fn what_the_only_source_had_when_it_died_in_the_middle_of_a_join_is_told_to_be_l
     let mut metadata = Metadata::default();
     metadata.observe(source.store.get(&keys[1]).unwrap());
     let lost = keys.map(|key| {
-        let admitted = newcomer.replica.admit(RequestScope::Key(&key), &metadata);
-        admitted.unwrap().lost.get(&newest.writer).copied()
+        let admission = newcomer.replica.admit(RequestScope::Key(&key), &metadata);
+        admission.unwrap().lost.get(&newest.writer).copied()
     });
     assert_eq!(lost, [None, Some((Timestamp::ZERO, newest.timestamp))]);
 }
@@ -233,7 +244,7 @@ fn a_watermark_that_rose_on_an_empty_node_deletes_nothing() {
     // This node knows the first one only as a forgotten member, so its watermark passes the write.
     let mut fresh = Node::empty(2, &[]);
     let mut cluster = ClusterState::clone(fresh.replica.cluster());
-    cluster.forget(member(1), forgetting());
+    cluster.forget(member(1), forget_decision());
     (fresh.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), 20);
     fresh.put("meanwhile", 25);
     fresh.tick(30);
@@ -306,12 +317,12 @@ fn a_write_that_met_its_tombstone_on_only_one_replica_is_settled_by_the_merge_ma
 #[test]
 fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica() {
     let [_, mut two, _] = diverged();
-    let (mark, memory) = (
+    let (mark, checkpoint) = (
         two.replica.pending_merge(),
         two.replica.checkpoint(ServingStatus::Serving, 50),
     );
     let next = (member(2), Generation::new(9_000, 0));
-    let resumed = Replica::resume(&memory, next, memory.cluster.clone(), CONFIG, 0);
+    let resumed = Replica::resume(&checkpoint, next, checkpoint.cluster.clone(), CONFIG, 0);
     assert_eq!(resumed.pending_merge(), mark);
     let mut newcomer = newcomer(&[2, 3]);
     newcomer.repair_from(&mut two, 60);
@@ -321,8 +332,8 @@ fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica
 #[test]
 fn a_bootstrap_fetches_the_stable_clock_in_pages_and_sets_no_merge_mark() {
     let mut source = Node::empty(2, &[]);
-    for turn in 0..5 {
-        let now = 20 + 10 * turn;
+    for round in 0..5 {
+        let now = 20 + 10 * round;
         source.put("x", now);
         source.renew(&[], now);
         source.tick(now + 5);
@@ -344,7 +355,7 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
     run(&mut nodes, 20);
     let [one, two] = &mut nodes;
     let mut corrupt_and_compare = |text: &str, now: Millis| {
-        let mut stray = crate::core::testing::write_after(1, 1, &[]);
+        let mut stray = write_after(1, 1, &[]);
         (stray.key, Arc::make_mut(&mut stray.version).id) = (key(text), write_id(1, 2));
         one.store.apply(stray);
         one.replica.comparisons.discard_own_digest();
@@ -352,7 +363,7 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
             one.tick(at);
             two.tick(at);
         }
-        one.hear(two, now + 1_000);
+        one.receive_heartbeat(two, now + 1_000);
         assert_eq!(*one.replica.differing_peers(), [member(2)].into());
         one.repair_from(two, now + 1_000);
         (one.keys(), one.replica.differing_peers().len())
@@ -368,22 +379,28 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
 #[test]
 fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_its_deadline() {
     let (mut node, peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
-    let believed = WallTime {
+    let unconfirmed = WallTime {
         support: TimeSupport::OwnClock,
         ..wall(DAY_MS)
     };
-    assert_eq!(node.replica.tick(20, believed).expire_upto, Timestamp::ZERO);
+    assert_eq!(
+        node.replica.tick(20, unconfirmed).expire_upto,
+        Timestamp::ZERO
+    );
     assert_eq!(
         node.replica.closed_timestamp,
         Timestamp::ZERO,
         "no member has checked it"
     );
-    node.hear(&peer, 30);
+    node.receive_heartbeat(&peer, 30);
     assert_eq!(
-        node.replica.tick(30, believed).expire_upto,
+        node.replica.tick(30, unconfirmed).expire_upto,
         Timestamp::from_ms(30)
     );
-    assert_eq!(node.replica.tick(90, believed).expire_upto, Timestamp::ZERO);
+    assert_eq!(
+        node.replica.tick(90, unconfirmed).expire_upto,
+        Timestamp::ZERO
+    );
 }
 
 #[test]
@@ -400,4 +417,57 @@ fn a_timestamp_far_ahead_of_a_confirmed_clock_hides_no_value() {
     assert_eq!(time_for(&node, plausible), plausible);
     let wrong = node.put("x", DAY_MS).timestamp;
     assert_eq!(time_for(&node, wrong), Timestamp::from_ms(20));
+}
+
+#[test]
+fn a_missing_write_starts_a_repair_only_after_a_second_heartbeat_reports_it() {
+    let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    node.receive_heartbeat(&peer, 12);
+    peer.put("x", 15);
+    node.receive_heartbeat(&peer, 20);
+    assert_eq!(
+        node.replica.next_repair(20),
+        None,
+        "the push may be in flight"
+    );
+    node.receive_heartbeat(&peer, 21);
+    assert!(node.replica.next_repair(21).is_some() && node.replica.is_repairing());
+    assert_eq!(node.replica.next_repair(22), None, "one request at a time");
+}
+
+#[test]
+fn a_repair_releases_the_buffered_writes_that_waited_for_it() {
+    let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    let cause = peer.put("cause", 15);
+    let push = batch(0, vec![write_after(3, 16, &[cause])]);
+    assert_eq!(node.replica.deliver(push).waiting, 1);
+    node.repair_from(&mut peer, 20);
+    assert_eq!(node.keys(), set(&["cause", "k16"]));
+    assert_eq!(node.replica.buffer().writes(), 0);
+}
+
+#[test]
+fn a_repair_response_after_the_timeout_is_discarded() {
+    let (mut newcomer, number) = repairing();
+    assert!(!is_used(
+        &mut newcomer,
+        number,
+        20 + CONFIG.repair_timeout_ms
+    ));
+}
+
+#[test]
+fn stopping_takes_precedence_over_removed_and_both_over_the_bootstrap_state() {
+    assert_eq!(status_of(false, false, false), ServingStatus::Starting);
+    assert_eq!(status_of(true, false, false), ServingStatus::Serving);
+    for is_bootstrapped in [false, true] {
+        assert_eq!(
+            status_of(is_bootstrapped, true, false),
+            ServingStatus::Removed
+        );
+        assert_eq!(
+            status_of(is_bootstrapped, true, true),
+            ServingStatus::Stopping
+        );
+    }
 }

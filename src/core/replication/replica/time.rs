@@ -11,7 +11,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 
 impl Replica {
-    /// Returns the wall time to go by, given what the node's own clock shows.
+    /// Returns the wall time to use, given the reading `raw_ms` of the node's own clock.
     pub fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
         self.clock_vote.read(raw_ms, now)
     }

@@ -1,7 +1,10 @@
-//! What outlives the process of a replica, so that a restart is no more than a short absence.
+//! Checkpoints: the state that a replica persists, so that a restart is only a short absence
+//! (protocol §14).
 //!
-//! A replica that saves says of itself only what it has saved: others let go what everybody has, and must not do so for the sake of what
-//! this one could still lose. What it made or took after it last saved is to it, when it comes back, as if it had been cut off before.
+//! A replica with a data directory reports only what it has persisted. Peers discard tombstones and
+//! handoff copies based on these reports, so a report must not include anything that a power
+//! failure could lose. After a restart, the replica repairs the writes since its last checkpoint as
+//! it would after a partition.
 
 use std::sync::Arc;
 
@@ -17,55 +20,59 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::replication::stability::StabilityTracker;
 use crate::core::wire::{ProgressReport, ServingStatus};
 
-/// All that a replica has to know when it comes back, but for the values.
+/// Everything that a replica needs to resume after a restart, apart from the keys and values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaCheckpoint {
-    /// Who it is.
+    /// The member that wrote the checkpoint.
     pub member: Member,
-    /// Its latest life.
+    /// The member's generation at the time of the checkpoint.
     pub generation: Generation,
-    /// The last reading of its hybrid clock.
+    /// The latest reading of the hybrid logical clock.
     pub hlc: Timestamp,
-    /// What it had and had promised.
+    /// The range states, the watermark and the closed timestamp.
     pub report: Arc<ProgressReport>,
-    /// Everybody had everything up to there.
+    /// The stable watermark.
     pub stable: Arc<Watermark>,
-    /// The cluster as it knew it.
+    /// The membership state and the shard maps.
     pub cluster: Arc<ClusterState>,
-    /// Its merge marks.
+    /// The pending and the settled merge mark.
     pub merge_marks: MergeMarks,
 }
 
 impl Replica {
-    /// One that comes back with what it knew, and begins a new life: no name is used twice, whatever it has not saved.
+    /// Restores a replica from a checkpoint. It runs in a new generation, so it cannot reuse the ID
+    /// of a write that was not persisted.
     pub fn resume(
-        memory: &ReplicaCheckpoint,
+        checkpoint: &ReplicaCheckpoint,
         (own, generation): (Member, Generation),
         cluster: Arc<ClusterState>,
-        rules: ReplicaConfig,
+        config: ReplicaConfig,
         now: Millis,
     ) -> Self {
-        let mut replica = Self::new(own, generation, cluster, rules, now);
-        let kept = replica.range_states.slots();
-        let mut held = RangeStates::from(memory.report.range_states.clone());
+        let mut replica = Self::new(own, generation, cluster, config, now);
+        let owned = replica.range_states.slots();
+        let mut held = RangeStates::from(checkpoint.report.range_states.clone());
         replica.range_states = RangeStates::default();
-        replica.range_states.take_from(&mut held, &kept);
-        replica.range_states.add_slots(&kept);
+        replica.range_states.take_from(&mut held, &owned);
+        replica.range_states.add_slots(&owned);
         replica.handoff_copies = held;
-        // All who wait for it go by what it has promised, and it writes nothing below that. At a new address somebody has to hear of it first.
-        replica.is_acknowledged = memory.member == own && replica.unbootstrapped_slots().is_empty();
-        replica.hlc = memory.hlc;
-        replica.closed_timestamp = memory.report.closed_timestamp;
-        replica.stable = memory.stable.clone();
-        replica.stability = StabilityTracker::resumed(Watermark::clone(&memory.stable));
-        replica.merge_marks = memory.merge_marks;
-        replica.persisted_report = Some(memory.report.clone());
+        // At the same address the node can write at once: peers wait at its persisted closed
+        // timestamp, and it writes only above that. At a new address a peer must acknowledge it
+        // first.
+        replica.is_acknowledged =
+            checkpoint.member == own && replica.unbootstrapped_slots().is_empty();
+        replica.hlc = checkpoint.hlc;
+        replica.closed_timestamp = checkpoint.report.closed_timestamp;
+        replica.stable = checkpoint.stable.clone();
+        replica.stability = StabilityTracker::resumed(Watermark::clone(&checkpoint.stable));
+        replica.merge_marks = checkpoint.merge_marks;
+        replica.persisted_report = Some(checkpoint.report.clone());
         replica
     }
 
-    /// From now on it says only what is saved.
+    /// Makes heartbeats report only the state passed to [`mark_persisted`](Self::mark_persisted).
     pub fn enable_persistence(&mut self) {
-        let nothing = || {
+        let empty_report = || {
             Arc::new(ProgressReport {
                 status: ServingStatus::Starting,
                 wall_ms: 0,
@@ -75,10 +82,11 @@ impl Replica {
                 ready: false,
             })
         };
-        self.persisted_report.get_or_insert_with(nothing);
+        self.persisted_report.get_or_insert_with(empty_report);
     }
 
-    /// What is to be saved now, together with all that the store was told so far.
+    /// Returns the current checkpoint. It must be persisted together with all writes that were
+    /// passed to the store so far.
     pub fn checkpoint(&self, status: ServingStatus, wall_ms: u64) -> ReplicaCheckpoint {
         ReplicaCheckpoint {
             member: self.own,
@@ -91,13 +99,14 @@ impl Replica {
         }
     }
 
-    /// Whether everybody has all that is here, so that nothing but time goes on.
+    /// True if every applied write is at or below the GC horizon, so that only timestamps still
+    /// advance.
     pub fn is_fully_stable(&self) -> bool {
         let mut held = self.held_states();
         held.all(|range_state| range_state.unstable_writes().next().is_none())
     }
 
-    /// That is saved, and will not be lost with the power.
+    /// Records that the checkpoint with this report is durable, so heartbeats may carry the report.
     pub fn mark_persisted(&mut self, report: Arc<ProgressReport>) {
         self.persisted_report = Some(report);
     }
@@ -113,7 +122,7 @@ mod tests {
     use crate::core::sharding::map::{MapOrigin, ShardMap};
     use crate::core::testing::{CONFIG, member, wall};
 
-    fn alone(generation: Generation) -> Replica {
+    fn single_node(generation: Generation) -> Replica {
         let cluster = ClusterState::new(member(1), generation, &[], ShardMap::unsharded());
         let mut replica = Replica::new(member(1), generation, Arc::new(cluster), CONFIG, 0);
         replica.enable_persistence();
@@ -131,19 +140,23 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_says_only_what_it_has_saved() {
-        let mut replica = alone(Generation::new(1_000, 0));
+    fn a_replica_reports_only_what_it_has_persisted() {
+        let mut replica = single_node(Generation::new(1_000, 0));
         write(&mut replica);
-        let said = |replica: &Replica| replica.heartbeat(ServingStatus::Serving, wall(20)).report;
-        assert_eq!(said(&replica).range_states, []);
-        let memory = replica.checkpoint(ServingStatus::Serving, 20);
+        let reported =
+            |replica: &Replica| replica.heartbeat(ServingStatus::Serving, wall(20)).report;
+        assert_eq!(reported(&replica).range_states, []);
+        let checkpoint = replica.checkpoint(ServingStatus::Serving, 20);
         write(&mut replica);
-        replica.mark_persisted(memory.report.clone());
-        assert_eq!(said(&replica).range_states, memory.report.range_states);
+        replica.mark_persisted(checkpoint.report.clone());
+        assert_eq!(
+            reported(&replica).range_states,
+            checkpoint.report.range_states
+        );
     }
 
     #[test]
-    fn who_gains_slots_is_not_ready_by_what_it_saved_before() {
+    fn a_replica_that_gains_slots_does_not_report_its_persisted_ready_flag() {
         let (own, generation, members) =
             (member(1), Generation::new(1_000, 0), [member(2), member(3)]);
         let map = ShardMap::initial(members, 1).unwrap();
@@ -156,11 +169,11 @@ mod tests {
                 .report
                 .ready
         );
-        let made = MapOrigin {
+        let origin = MapOrigin {
             author: own,
             wall_ms: 30,
         };
-        cluster.merge_map(&map.with_member(own, ShardId(0), made).unwrap());
+        cluster.merge_map(&map.with_member(own, ShardId(0), origin).unwrap());
         replica.set_cluster(Arc::new(cluster), [own].into(), 30);
         assert!(
             !replica
@@ -171,37 +184,37 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_back_has_what_it_had_and_uses_no_name_twice() {
+    fn a_resumed_replica_covers_its_persisted_writes_and_reuses_no_write_id() {
         let generation = Generation::new(1_000, 0);
-        let mut replica = alone(generation);
-        let (seen, memory) = (
+        let mut replica = single_node(generation);
+        let (seen, checkpoint) = (
             write(&mut replica),
             replica.checkpoint(ServingStatus::Serving, 20),
         );
         let lost = write(&mut replica);
-        // Its clock has been set back.
+        // The wall clock was set back during the restart.
         let next = generation.successor(3, 0);
-        let back = |own: Member| {
-            let cluster = ClusterState::clone(&memory.cluster).resumed(own, next, &[]);
-            Replica::resume(&memory, (own, next), Arc::new(cluster), CONFIG, 0)
+        let resume_as = |own: Member| {
+            let cluster = ClusterState::clone(&checkpoint.cluster).resumed(own, next, &[]);
+            Replica::resume(&checkpoint, (own, next), Arc::new(cluster), CONFIG, 0)
         };
-        let mut same = back(member(1));
+        let mut same = resume_as(member(1));
         let key = Key::new("k").unwrap();
         assert!(same.is_bootstrapped() && same.admit(RequestScope::Key(&key), &seen).is_ok());
         assert!(
             same.admit(RequestScope::Key(&key), &lost).is_err(),
-            "that was not saved"
+            "this write was not persisted"
         );
         let written = write(&mut same);
-        let streams = |metadata: &Metadata| metadata.deps.clock.iter().next().unwrap().0;
-        assert_ne!(streams(&written), streams(&lost));
+        let writer_of = |metadata: &Metadata| metadata.deps.clock.iter().next().unwrap().0;
+        assert_ne!(writer_of(&written), writer_of(&lost));
 
-        let mut moved = back(member(2));
+        let mut moved = resume_as(member(2));
         assert!(
             !moved.is_bootstrapped(),
-            "others may have to hear of it first"
+            "a peer must acknowledge the new address first"
         );
         assert_eq!(moved.next_repair(10), None);
-        assert!(moved.is_bootstrapped(), "there is nobody");
+        assert!(moved.is_bootstrapped(), "no peer is reachable");
     }
 }

@@ -1,8 +1,9 @@
-//! Repairs: a replica asks a peer for the writes that its vector clock does not cover.
+//! Repairs: a replica asks a peer for the writes that its vector clock does not cover (protocol
+//! §4).
 //!
 //! Repairs bootstrap an empty replica, heal partitions, replace lost pushes, move slots and merge
-//! returning data. One request is in flight at a time. A response is complete for the first slots
-//! that were requested and is applied as it is; the replica then requests the rest.
+//! returning data. One request is in flight at a time. A response is complete for a prefix of the
+//! requested slots and is applied at once; the replica then requests the rest.
 //!
 //! A replica never applies a write that its clock covers, so a deleted value cannot return.
 
@@ -28,7 +29,7 @@ pub(super) struct RepairInFlight {
     generation: Generation,
     sent_at: Millis,
     number: u64,
-    /// True if the request belongs to a scheduled full repair, not to missing writes.
+    /// True for a scheduled full repair, false for a request for missing writes.
     is_scheduled: bool,
 }
 
@@ -37,16 +38,16 @@ pub(super) struct RepairInFlight {
 pub enum RepairPlan {
     /// The store has to read a page for these range states.
     ReadPage(Vec<PageQuery>),
-    /// The response needs no values.
+    /// The response is ready and needs nothing from the store.
     Respond(RepairResponse),
 }
 
-/// What a response to a repair request has brought.
+/// The result of processing the response to a repair request.
 #[derive(Debug)]
 pub enum RepairOutcome {
-    /// Nothing: it failed, came too late or came from an ended generation.
+    /// The request failed, or the response was late, superseded or from an ended generation.
     Discarded,
-    /// Progress in fetching the peer's stable clock; the next request may follow at once.
+    /// The replica is fetching the peer's stable clock part. The next request may follow at once.
     ClockFetch,
     /// The store has to apply the page, then the writes that left the causal buffer.
     Apply(RepairPage, Vec<Write>),
@@ -55,17 +56,17 @@ pub enum RepairOutcome {
 impl Replica {
     /// Returns the next repair request and its receiver, unless none is due or one is in flight.
     pub fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
-        let is_asking =
-            |asking: RepairInFlight| now - asking.sent_at < self.config.repair_timeout_ms;
-        if self.repair_in_flight.is_some_and(is_asking) {
+        let is_pending =
+            |in_flight: RepairInFlight| now - in_flight.sent_at < self.config.repair_timeout_ms;
+        if self.repair_in_flight.is_some_and(is_pending) {
             return None;
         }
         self.repair_in_flight = None;
-        let (whom, query) = self.next_clock_query().or_else(|| self.next_query(now))?;
+        let (peer, query) = self.next_clock_query().or_else(|| self.next_query(now))?;
         self.repair_number += 1;
         self.repair_in_flight = Some(RepairInFlight {
-            peer: whom,
-            generation: self.cluster.generation(whom),
+            peer,
+            generation: self.cluster.generation(peer),
             sent_at: now,
             number: self.repair_number,
             is_scheduled: matches!(query, RepairQuery::Writes { full: true, .. }),
@@ -75,41 +76,36 @@ impl Replica {
             number: self.repair_number,
             query,
         };
-        Some((whom, request))
+        Some((peer, request))
     }
 
     fn next_query(&mut self, now: Millis) -> Option<(Member, RepairQuery)> {
-        let lacking = self.repair_source(now);
-        let full = lacking.is_none();
-        let (whom, slots) = lacking.or_else(|| self.pick_peer(now, |it| self.due_in_full(it)))?;
-        let heard = self.stability.peer(whom, &self.cluster)?;
-        if let Some(unknown) = self.unknown_clock(heard) {
-            self.begin_clock_fetch(whom, unknown.coverage.clock.stable().id());
+        let missing = self.repair_source(now);
+        let full = missing.is_none();
+        let (peer, slots) =
+            missing.or_else(|| self.pick_peer(now, |it| self.full_repair_slots(it)))?;
+        let reports = self.stability.peer(peer, &self.cluster)?;
+        if let Some(unknown) = self.unknown_clock(reports) {
+            self.begin_clock_fetch(peer, unknown.coverage.clock.stable().id());
             return self.next_clock_query();
         }
-        let wants = self.wants(&slots, heard);
-        (!wants.is_empty()).then_some((
-            whom,
-            RepairQuery::Writes {
-                ranges: wants,
-                full,
-            },
-        ))
+        let ranges = self.requested_ranges(&slots, reports);
+        (!ranges.is_empty()).then_some((peer, RepairQuery::Writes { ranges, full }))
     }
 
     /// Describes what this replica has of `slots`, in terms that the peer can resolve.
-    fn wants(&self, slots: &SlotSet, peer: &PeerReports) -> Vec<RequestedRange> {
-        let mut wants = Vec::new();
+    fn requested_ranges(&self, slots: &SlotSet, peer: &PeerReports) -> Vec<RequestedRange> {
+        let mut ranges = Vec::new();
         for theirs in self.resolved(&peer.latest.report.range_states) {
             for own in self.range_states.within(&slots.intersection(&theirs.slots)) {
                 let clock = &own.coverage.clock;
-                wants.push(RequestedRange {
+                ranges.push(RequestedRange {
                     clock: clock.relative_to(&theirs.coverage.clock, &own.slots),
                     slots: own.slots,
                 });
             }
         }
-        wants
+        ranges
     }
 
     /// True while a repair may have brought a write in one slot before its causes in another.
@@ -121,32 +117,35 @@ impl Replica {
 
     /// Picks a peer that has writes, or a stable clock, that this replica lacks, and their slots.
     fn repair_source(&mut self, now: Millis) -> Option<(Member, SlotSet)> {
-        let unjoined = self.unbootstrapped_slots();
+        let unbootstrapped = self.unbootstrapped_slots();
         let has_waited = now - self.bootstrap_started_at >= self.config.bootstrap_ms;
         let is_alone = || {
             let since = now.saturating_sub(self.config.silence_ms);
             self.stability.peers_heard_since(since).is_empty()
         };
-        // The node has moved to another address with all its data, and no peer is there to tell.
-        if !self.is_acknowledged && unjoined.is_empty() && has_waited && is_alone() {
+        // The node has moved to a new address with all its data, and no peer is reachable that
+        // could acknowledge it.
+        if !self.is_acknowledged && unbootstrapped.is_empty() && has_waited && is_alone() {
             self.is_acknowledged = true;
         }
-        if !unjoined.is_empty() {
-            if let Some(source) =
-                self.pick_peer(now, |it| bootstrapped_slots(it).intersection(&unjoined))
-            {
+        if !unbootstrapped.is_empty() {
+            if let Some(source) = self.pick_peer(now, |it| {
+                bootstrapped_slots(it).intersection(&unbootstrapped)
+            }) {
                 return Some(source);
             }
             if has_waited {
                 // No reachable peer has these slots, so they start empty.
-                self.range_states.mark_bootstrapped(&unjoined);
+                self.range_states.mark_bootstrapped(&unbootstrapped);
                 self.is_acknowledged = true;
             }
         }
-        self.pick_peer(now, |heard| match self.unknown_clock(heard) {
+        self.pick_peer(now, |reports| match self.unknown_clock(reports) {
             Some(range_state) => range_state.slots.clone(),
             // Writes in the previous heartbeat cannot be in flight any more: their push was lost.
-            None => self.missing_slots(heard.previous.as_ref().map_or(&[], |it| &it.range_states)),
+            None => {
+                self.missing_slots(reports.previous.as_ref().map_or(&[], |it| &it.range_states))
+            }
         })
     }
 
@@ -157,23 +156,23 @@ impl Replica {
 
     /// Returns the slots in which a peer's range states have something that is missing here.
     fn missing_slots(&self, theirs: &[RangeState]) -> SlotSet {
-        let mut lacking = SlotSet::empty();
+        let mut missing = SlotSet::empty();
         for theirs in self.resolved(theirs) {
             for own in self.range_states.iter().filter(|it| !it.includes(&theirs)) {
-                lacking = lacking.union(&own.slots.intersection(&theirs.slots));
+                missing = missing.union(&own.slots.intersection(&theirs.slots));
             }
         }
-        lacking
+        missing
     }
 
-    /// Picks, in turn, one of the recently heard peers for which `of` returns any slot.
+    /// Picks a reachable peer for which `slots_of` returns any slot, rotating among such peers.
     fn pick_peer(
         &self,
         now: Millis,
-        of: impl Fn(&PeerReports) -> SlotSet,
+        slots_of: impl Fn(&PeerReports) -> SlotSet,
     ) -> Option<(Member, SlotSet)> {
         let reachable = self.reachable(now);
-        let slots = reachable.map(|heard| (heard.latest.from.member, of(heard)));
+        let slots = reachable.map(|reports| (reports.latest.from.member, slots_of(reports)));
         let mut sources: Vec<_> = slots.filter(|(_, slots)| !slots.is_empty()).collect();
         let count = u64::try_from(sources.len()).ok()?;
         let at = usize::try_from(self.repair_number.checked_rem(count)?).ok()?;
@@ -184,54 +183,51 @@ impl Replica {
     pub fn plan_repair(&mut self, request: RepairRequest, now: Millis) -> RepairPlan {
         self.last_repair_served_at = Some(now);
         self.register_own_clocks(now);
-        let (wants, full) = match request.query {
-            RepairQuery::Writes {
-                ranges: wants,
-                full,
-            } => (wants, full),
+        let (ranges, full) = match request.query {
+            RepairQuery::Writes { ranges, full } => (ranges, full),
             RepairQuery::StableClock { id, skip } => {
                 return RepairPlan::Respond(self.clock_page(id, skip, now));
             }
         };
-        let mut asked = Vec::new();
-        for RequestedRange { slots, mut clock } in wants {
+        let mut queries = Vec::new();
+        for RequestedRange { slots, mut clock } in ranges {
             if !self.resolve(&mut clock, now) {
                 return RepairPlan::Respond(RepairResponse::Refused(RepairRefusal::UnknownClock));
             }
             let held = self.range_states.within(&slots);
             let held = held.chain(self.handoff_copies.within(&slots));
-            asked.extend(held.map(|range_state| PageQuery {
+            queries.extend(held.map(|range_state| PageQuery {
                 range_state,
                 peer_clock: clock.clone(),
                 full,
             }));
         }
-        RepairPlan::ReadPage(asked)
+        RepairPlan::ReadPage(queries)
     }
 
-    /// Takes the response to the request with this number; `None` if the request failed.
+    /// Processes the response to the repair request with this number. `response` is `None` if the
+    /// request failed.
     pub fn receive_repair(
         &mut self,
         number: u64,
         response: Option<RepairResponse>,
         now: Millis,
     ) -> RepairOutcome {
-        let Some(asking) = self
+        let Some(in_flight) = self
             .repair_in_flight
-            .take_if(|asking| asking.number == number)
+            .take_if(|in_flight| in_flight.number == number)
         else {
             return RepairOutcome::Discarded;
         };
         let RepairInFlight {
-            peer: whom,
-            generation,
-            ..
-        } = asking;
-        let is_late = now - asking.sent_at >= self.config.repair_timeout_ms;
-        let goes_on = self.cluster.is_member(whom) && self.cluster.generation(whom) == generation;
-        match response.filter(|_| !is_late && goes_on) {
-            Some(RepairResponse::Page(page)) => self.apply_page(page, asking, now),
-            Some(RepairResponse::Clock(entries)) => self.take_clock_page(&entries, now),
+            peer, generation, ..
+        } = in_flight;
+        let is_late = now - in_flight.sent_at >= self.config.repair_timeout_ms;
+        let is_current =
+            self.cluster.is_member(peer) && self.cluster.generation(peer) == generation;
+        match response.filter(|_| !is_late && is_current) {
+            Some(RepairResponse::Page(page)) => self.apply_page(page, in_flight, now),
+            Some(RepairResponse::Clock(entries)) => self.receive_clock_page(&entries, now),
             Some(RepairResponse::Refused(_)) | None => RepairOutcome::Discarded,
         }
     }
@@ -239,14 +235,14 @@ impl Replica {
     fn apply_page(
         &mut self,
         mut page: RepairPage,
-        asking: RepairInFlight,
+        in_flight: RepairInFlight,
         now: Millis,
     ) -> RepairOutcome {
         for part in &mut page.parts {
             let clock = &mut part.range_state.coverage.clock;
             if !self.resolve(clock, now) {
                 // The peer's stable part has changed since its last heartbeat.
-                self.begin_clock_fetch(asking.peer, clock.stable().id());
+                self.begin_clock_fetch(in_flight.peer, clock.stable().id());
                 return RepairOutcome::ClockFetch;
             }
         }
@@ -258,11 +254,11 @@ impl Replica {
         page.retained.extend(covered.map(|write| write.id()));
         let timestamps = page.writes.iter().map(|write| write.id().timestamp);
         self.hlc = timestamps.fold(self.hlc, Timestamp::max);
-        self.note_merge(&page, now);
+        self.update_merge_mark(&page, now);
         for part in &page.parts {
             self.range_states.merge(&part.range_state);
-            if asking.is_scheduled {
-                self.note_repaired_in_full(asking.peer, &part.range_state.slots);
+            if in_flight.is_scheduled {
+                self.record_full_repair(in_flight.peer, &part.range_state.slots);
             }
         }
         self.has_foreign_writers = true;
@@ -274,11 +270,11 @@ impl Replica {
 
 /// Returns the slots that a peer has finished bootstrapping.
 pub(super) fn bootstrapped_slots(peer: &PeerReports) -> SlotSet {
-    let joined = peer
+    let bootstrapped = peer
         .latest
         .report
         .range_states
         .iter()
         .filter(|it| it.bootstrapped);
-    joined.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))
+    bootstrapped.fold(SlotSet::empty(), |slots, it| slots.union(&it.slots))
 }

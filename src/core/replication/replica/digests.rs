@@ -1,6 +1,6 @@
-//! The safety net: replicas with the same vector clocks compare digests of their values.
+//! Detects divergence: replicas with the same vector clocks compare digests of their values.
 //!
-//! When its clocks have stood still for a second, a replica has its store compute a digest and puts
+//! When its clocks have not changed for a second, a replica has its store compute a digest and puts
 //! it in its heartbeats. Two digests are comparable if they have the same [`DigestScope`]. A
 //! difference is reported and starts a full repair, at most once a minute for each peer.
 
@@ -15,15 +15,15 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::wire::{Digest, DigestScope};
 
-/// A digest is computed only after the clocks have stood still for this long: under load they would
+/// A digest is computed only after the clocks have not changed for this long: under load they would
 /// hardly ever equal a peer's.
 const QUIET_MS: Millis = 1_000;
 
 /// Digests omit values that expire in this period or the next. Replicas whose wall clocks are in
-/// the same period therefore name the same time, which is later than both clocks.
+/// the same period therefore use the same cutoff, which is later than both clocks.
 const PERIOD_MS: u64 = 60_000;
 
-/// The least time between two full repairs with a peer whose digest differs.
+/// The minimum time between two full repairs with a peer whose digest differs.
 const REPAIR_EVERY_MS: Millis = 60_000;
 
 /// A replica's own digest and the results of comparing it.
@@ -46,11 +46,11 @@ impl Comparisons {
         (self.scope, self.own) = (None, None);
     }
 
-    pub(super) fn note_repaired(&mut self, peer: Member) {
+    pub(super) fn mark_repaired(&mut self, peer: Member) {
         self.differing.remove(&peer);
     }
 
-    /// Forgets the results for nodes that have restarted or do not share slots with `own` any more.
+    /// Drops the results for peers that have restarted or no longer share slots with `own`.
     pub(super) fn prune(&mut self, own: Member, before: &ClusterState, after: &ClusterState) {
         let peers = after.shard_peers(own);
         let stays = |peer: &Member| {
@@ -88,7 +88,7 @@ impl Replica {
         hashes.fold(0, u64::wrapping_add)
     }
 
-    /// Takes the digest that the store has computed, unless a repair has outdated it meanwhile.
+    /// Records the digest that the store has computed, unless it has become outdated meanwhile.
     pub fn set_digest(&mut self, digest: Digest) {
         let scope = self.comparisons.scope.map(|(scope, _)| scope);
         if scope == Some(digest.scope) {
@@ -96,7 +96,8 @@ impl Replica {
         }
     }
 
-    /// Compares a peer's digest with the own one, if they have the same scope.
+    /// Compares a peer's digest with the local one, if they have the same scope. A mismatch
+    /// schedules a full repair.
     pub(super) fn compare(&mut self, peer: Member, theirs: Digest, now: Millis) {
         let comparisons = &mut self.comparisons;
         let Some(own) = comparisons.own.filter(|own| own.scope == theirs.scope) else {

@@ -1,4 +1,8 @@
-//! What is done with every heartbeat: promise, raise the floors, let go what nobody needs.
+//! The periodic work of a replica, and the heartbeats that report its result (protocol §6).
+//!
+//! Each tick advances the closed timestamp, the watermarks and the GC horizon, in this order. It
+//! then returns the [`Maintenance`] that has become safe: collecting tombstones, releasing handoff
+//! copies and activating a pending shard map (protocol §10).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,29 +19,30 @@ use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{DigestScope, Heartbeat, ProgressReport, ServingStatus};
 
-/// What is due after a heartbeat.
+/// The work that the caller has to perform after a [`Replica::tick`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Maintenance {
     /// Values whose deadline is at most this time can be removed.
     pub expire_upto: Timestamp,
     /// The writers whose collected tombstones the store has to remember.
     pub recent_writers: BTreeSet<Writer>,
-    /// The store has to compute a digest of these slots.
+    /// If set, the store has to compute a digest of these slots for this scope.
     pub digest: Option<(DigestScope, SlotSet)>,
     /// True if the full repairs of a merge have just completed.
     pub has_merged: bool,
-    /// Tombstones up to there can go.
+    /// Tombstones at or below this timestamp can be collected.
     pub collect_upto: Timestamp,
-    /// These slots can go: those who keep them have them.
+    /// Handoff copies that the store can drop, because their new owners have them.
     pub released_slots: SlotSet,
-    /// These have to stay, until those who keep them have them.
+    /// The slots that the store must keep until their new owners have them.
     pub handoff_copies: SlotSet,
-    /// This map is in force: all who are up have what is theirs by it.
+    /// The pending shard map to activate, once all members that are up have copied their slots.
     pub activate_map: Option<MapId>,
 }
 
 impl Replica {
-    /// Raises floors as far as the others have got, and says what is due.
+    /// Advances the closed timestamp and the watermarks as far as the peers' reports allow, and
+    /// returns the maintenance that is due. Call this once per heartbeat interval.
     pub fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
         self.update_voters(now);
         self.advance_closed_timestamp(wall);
@@ -100,11 +105,11 @@ impl Replica {
             .chain(self.handoff_copies.iter_mut())
         {
             let RangeState {
-                coverage: covered,
-                gc_horizon: cut,
+                coverage,
+                gc_horizon,
                 ..
             } = range_state;
-            cut.merge(&covered.watermark.meet(&self.stable));
+            gc_horizon.merge(&coverage.watermark.meet(&self.stable));
         }
     }
 
@@ -138,104 +143,111 @@ impl Replica {
         self.handoff_copies.unite();
     }
 
-    /// It has everything up to there, of all that it keeps. Who keeps nothing lacks nothing.
+    /// Returns the least watermark of the owned slots. A node without slots awaits no writes, so it
+    /// reports its closed timestamp.
     fn watermark(&self) -> Watermark {
         let watermarks = self
             .range_states
             .iter()
             .map(|range_state| range_state.coverage.watermark.clone());
         let least = watermarks.reduce(|one, other| one.meet(&other));
-        let nothing = || {
+        let without_slots = || {
             self.cluster
                 .known_members()
                 .map(|it| (it, self.closed_timestamp))
                 .collect()
         };
-        least.unwrap_or_else(nothing)
+        least.unwrap_or_else(without_slots)
     }
 
-    /// Everybody has everything up to there, whoever has written it: no older write can come, and bring back what was deleted.
+    /// Returns the timestamp up to which tombstones can be collected. All owners have all writes up
+    /// to it, so no member has an older write that could restore a deleted key.
     fn gc_horizon(&self) -> Timestamp {
-        let cuts = self.held_states().flat_map(|range_state| {
+        let horizons = self.held_states().flat_map(|range_state| {
             self.cluster
                 .members()
                 .map(|it| range_state.gc_horizon.get(&it))
         });
-        cuts.min().unwrap_or_default()
+        horizons.min().unwrap_or_default()
     }
 
-    /// The slots that it keeps no longer, and that all have who do.
+    /// Drops the handoff copies whose new owners are all reachable and have all their writes, and
+    /// returns their slots. Nothing is dropped while a peer may still be reading a repair page.
     fn release_handoff_copies(&mut self, now: Millis) -> SlotSet {
-        let is_read = |answered| now - answered < self.config.repair_timeout_ms;
+        let may_be_in_progress = |served_at| now - served_at < self.config.repair_timeout_ms;
         let mut released = self.handoff_copies.slots();
-        if released.is_empty() || self.last_repair_served_at.is_some_and(is_read) {
+        if released.is_empty() || self.last_repair_served_at.is_some_and(may_be_in_progress) {
             return SlotSet::empty();
         }
-        let mut kept = SlotSet::empty();
+        let mut assigned = SlotSet::empty();
         for owner in self.cluster.members() {
-            let its = self.cluster.newest_map().slots_of(owner);
-            kept = kept.union(&its);
-            let heard = self.stability.peer(owner, &self.cluster);
-            let heard = heard.filter(|heard| now - heard.received_at < self.config.silence_ms);
-            let lacking = match heard {
-                Some(heard) => self.handoff_slots_missing_at(heard),
+            let owned = self.cluster.newest_map().slots_of(owner);
+            assigned = assigned.union(&owned);
+            let reports = self.stability.peer(owner, &self.cluster);
+            let reports =
+                reports.filter(|reports| now - reports.received_at < self.config.silence_ms);
+            let missing = match reports {
+                Some(reports) => self.handoff_slots_missing_at(reports),
                 None => released.clone(),
             };
-            released = released.difference(&lacking.intersection(&its));
+            released = released.difference(&missing.intersection(&owned));
         }
-        released = released.intersection(&kept);
+        released = released.intersection(&assigned);
         self.handoff_copies.remove_slots(&released);
         released
     }
 
-    /// The leftovers that this one does not have all of.
-    fn handoff_slots_missing_at(&self, heard: &PeerReports) -> SlotSet {
-        let mut lacking = self.handoff_copies.slots();
-        for left in self.handoff_copies.iter() {
-            let theirs = heard.latest.report.range_states.iter();
-            for has in theirs.filter(|it| it.bootstrapped && it.includes(left)) {
-                lacking = lacking.difference(&has.slots.intersection(&left.slots));
+    /// Returns the slots of the handoff copies for which the peer has not reported all writes.
+    fn handoff_slots_missing_at(&self, reports: &PeerReports) -> SlotSet {
+        let mut missing = self.handoff_copies.slots();
+        for copy in self.handoff_copies.iter() {
+            let theirs = reports.latest.report.range_states.iter();
+            for state in theirs.filter(|it| it.bootstrapped && it.includes(copy)) {
+                missing = missing.difference(&state.slots.intersection(&copy.slots));
             }
         }
-        lacking
+        missing
     }
 
-    /// The pending map, if all who are up have what is theirs by it.
+    /// Returns the pending map, if all members that are up have copied the slots that it gives
+    /// them.
     fn map_to_activate(&self) -> Option<MapId> {
         let next = self.cluster.newest_map().id();
-        let is_ready = |heard: &PeerReports| {
-            heard.latest.report.ready && heard.latest.cluster.newest_map().id() == next
+        let is_ready = |reports: &PeerReports| {
+            reports.latest.report.ready && reports.latest.cluster.newest_map().id() == next
         };
         let pending = next != self.cluster.active_map().id() && self.is_ready();
         (pending && self.all_up(is_ready)).then_some(next)
     }
 
-    /// Whether it has what is its by the newest map: while that is pending, also what the others had written before they knew whom to push
-    /// to.
+    /// True once the node has copied all slots that the newest shard map assigns to it. While that
+    /// map is pending, this includes the writes that peers made before they began to push to this
+    /// node.
     pub(super) fn is_ready(&self) -> bool {
         let next = self.cluster.newest_map().id();
-        let is_here = |heard: &PeerReports| {
-            let latest = &heard.latest;
-            let has_all = includes_all(self.range_states.iter(), &latest.report.range_states);
-            latest.cluster.newest_map().id() == next && has_all
+        let is_caught_up = |reports: &PeerReports| {
+            let latest = &reports.latest;
+            let has_writes = includes_all(self.range_states.iter(), &latest.report.range_states);
+            latest.cluster.newest_map().id() == next && has_writes
         };
         let is_pending = next != self.cluster.active_map().id();
         self.range_states
             .iter()
             .all(|range_state| range_state.bootstrapped)
-            && (!is_pending || self.all_up(is_here))
+            && (!is_pending || self.all_up(is_caught_up))
     }
 
-    /// What it says to everybody.
+    /// Builds the heartbeat to send to all peers. With a data directory, it reports the persisted
+    /// state.
     pub fn heartbeat(&self, status: ServingStatus, wall: WallTime) -> Heartbeat {
         let wall_ms = wall.ms;
         let report = match &self.persisted_report {
-            Some(saved) => ProgressReport {
+            Some(persisted) => ProgressReport {
                 status,
                 wall_ms,
-                // What was saved may speak of an earlier map.
+                // The persisted flag may refer to an earlier shard map.
                 ready: self.is_ready(),
-                ..ProgressReport::clone(saved)
+                ..ProgressReport::clone(persisted)
             },
             None => self.report(status, wall_ms),
         };
@@ -248,7 +260,7 @@ impl Replica {
         }
     }
 
-    /// What it has and promises now.
+    /// Returns a report of the current in-memory state.
     pub(super) fn report(&self, status: ServingStatus, wall_ms: u64) -> ProgressReport {
         ProgressReport {
             status,
@@ -266,30 +278,78 @@ mod tests {
     use super::*;
     use crate::core::membership::cluster::ClusterState;
     use crate::core::sharding::map::MapOrigin;
-    use crate::core::testing::{member, replica, wall};
+    use crate::core::testing::{
+        batch, bootstrapped, heartbeat, member, replica, wall, write_after,
+    };
 
     #[test]
-    fn a_map_is_in_force_once_all_who_are_up_have_their_slots() {
+    fn a_map_is_activated_once_all_members_that_are_up_have_their_slots() {
         let (mut one, mut other) = (replica(1, &[2]), replica(2, &[1]));
         let (both, mut cluster) = ([1, 2].map(member), ClusterState::clone(one.cluster()));
-        let made = MapOrigin {
+        let origin = MapOrigin {
             author: member(1),
             wall_ms: 1,
         };
-        let map = cluster.active_map().resharded(both, 1, made).unwrap();
+        let map = cluster.active_map().resharded(both, 1, origin).unwrap();
         cluster.merge_map(&map);
         for replica in [&mut one, &mut other] {
             replica.set_cluster(Arc::new(cluster.clone()), both.into(), 0);
         }
-        let beat =
-            |replica: &Replica| Arc::new(replica.heartbeat(ServingStatus::Serving, wall(20)));
         one.next_repair(20);
-        one.receive_heartbeat(beat(&other), 20);
+        one.receive_heartbeat(heartbeat(&other, 20), 20);
         assert_eq!(one.tick(20, wall(20)).activate_map, None);
 
         other.next_repair(20);
-        other.receive_heartbeat(beat(&one), 20);
-        one.receive_heartbeat(beat(&other), 20);
+        other.receive_heartbeat(heartbeat(&one, 20), 20);
+        one.receive_heartbeat(heartbeat(&other, 20), 20);
         assert_eq!(one.tick(20, wall(20)).activate_map, Some(map.id()));
+    }
+
+    #[test]
+    fn tombstones_are_collected_only_up_to_the_watermark_of_every_member() {
+        let (mut one, mut other) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+        other.tick(20, wall(20));
+        one.receive_heartbeat(heartbeat(&other, 20), 20);
+        assert_eq!(one.tick(20, wall(20)).collect_upto, Timestamp::ZERO);
+        other.receive_heartbeat(heartbeat(&one, 20), 20);
+        other.tick(20, wall(20));
+        one.receive_heartbeat(heartbeat(&other, 20), 20);
+        for now in [20, 500] {
+            assert_eq!(
+                one.tick(now, wall(now)).collect_upto,
+                Timestamp::from_ms(20)
+            );
+        }
+    }
+
+    #[test]
+    fn a_handoff_copy_stays_until_all_new_owners_report_its_writes() {
+        let [mut old, mut two, mut three] = [1, 2, 3].map(|n| bootstrapped(n, &[1, 2, 3]));
+        let push = batch(0, vec![write_after(2, 5, &[])]);
+        old.deliver(push.clone());
+        two.deliver(push.clone());
+        let mut cluster = ClusterState::clone(old.cluster());
+        let origin = MapOrigin {
+            author: member(1),
+            wall_ms: 1,
+        };
+        let map = cluster
+            .active_map()
+            .resharded([2, 3].map(member), 1, origin)
+            .unwrap();
+        cluster.merge_map(&map);
+        cluster.activate_map(map.id());
+        old.set_cluster(Arc::new(cluster), BTreeSet::new(), 20);
+        assert_eq!(old.writer(), None);
+        let mut tick_after = |peer: &Replica| {
+            old.receive_heartbeat(heartbeat(peer, 20), 20);
+            let due = old.tick(20, wall(20));
+            (due.released_slots, due.handoff_copies)
+        };
+        let kept = (SlotSet::empty(), SlotSet::all());
+        assert_eq!(tick_after(&two), kept, "member 3 is silent");
+        assert_eq!(tick_after(&three), kept, "member 3 lacks the write");
+        three.deliver(push);
+        assert_eq!(tick_after(&three), (SlotSet::all(), SlotSet::empty()));
     }
 }

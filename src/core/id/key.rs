@@ -1,0 +1,64 @@
+//! The keys under which clients store values.
+
+use std::borrow::Borrow;
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+/// A client's key: 1 to [`Key::MAX_CHARS`] Unicode scalar values. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub struct Key(Arc<str>);
+
+impl<'de> Deserialize<'de> for Key {
+    /// Applies the length limits of [`Key::new`] to a key that a peer has sent.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let text = <&str>::deserialize(deserializer)?;
+        Self::new(text).ok_or_else(|| serde::de::Error::custom("a key is empty or too long"))
+    }
+}
+
+impl Key {
+    /// The maximum length of a key, in Unicode scalar values (contract §2).
+    pub const MAX_CHARS: usize = 50;
+
+    /// Creates a key. Returns `None` if `text` is empty or longer than [`Key::MAX_CHARS`].
+    pub fn new(text: &str) -> Option<Self> {
+        let fits = !text.is_empty() && text.chars().nth(Self::MAX_CHARS).is_none();
+        fits.then(|| Self(text.into()))
+    }
+
+    /// Returns a dummy key for places that require a key but never read it.
+    pub fn placeholder() -> Self {
+        Self("-".into())
+    }
+
+    /// Returns the key as a string.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Borrow<str> for Key {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_has_one_to_fifty_characters_whatever_their_size_in_bytes() {
+        assert!(Key::new("é").is_some() && Key::new(&"é".repeat(50)).is_some());
+        assert!(Key::new("").is_none() && Key::new(&"é".repeat(51)).is_none());
+    }
+
+    #[test]
+    fn a_key_from_a_peer_has_the_same_limits() {
+        for (length, is_valid) in [(0, false), (50, true), (51, false)] {
+            let bytes = postcard::to_stdvec(&"e".repeat(length)).unwrap();
+            assert_eq!(postcard::from_bytes::<Key>(&bytes).is_ok(), is_valid);
+        }
+    }
+}
