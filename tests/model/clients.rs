@@ -1,11 +1,11 @@
-//! Clients that roam, and remember what they have seen.
+//! Model clients, which move between nodes and record the writes that they have observed.
 
 use rand::RngExt;
 
 use crate::node::Message;
 use crate::world::World;
 use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::{Content, Value};
+use causet::core::causality::write::{Content, Value, Write};
 use causet::core::id::Key;
 use causet::core::id::writer::WriteId;
 use causet::core::replication::replica::RequestScope;
@@ -13,21 +13,21 @@ use causet::core::sharding::placement::slot_of;
 use causet::core::wire::WriteBatch;
 
 const KEYS: u32 = 12;
-/// So long after they have met, clusters that ran apart have each other's data.
-const ACQUAINTED_MS: u64 = 400;
+/// The time that two separate clusters get to exchange data before clients move between them.
+const MERGE_MS: u64 = 400;
 
-/// What a client carries, and what it has seen: numbers of writes.
+/// A client's metadata, and the writes that it has really observed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Client {
     pub(crate) metadata: Metadata,
-    pub(crate) seen: Seen,
+    pub(crate) seen: WriteSet,
 }
 
-/// A set of writes.
+/// A set of writes, as indices into `World::writes`.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Seen(Vec<u64>);
+pub(crate) struct WriteSet(Vec<u64>);
 
-impl Seen {
+impl WriteSet {
     pub(crate) fn insert(&mut self, write: usize) {
         if self.0.len() <= write / 64 {
             self.0.resize(write / 64 + 1, 0);
@@ -44,24 +44,24 @@ impl Seen {
         }
     }
 
-    pub(crate) fn has(&self, write: usize) -> bool {
+    pub(crate) fn contains(&self, write: usize) -> bool {
         self.0
             .get(write / 64)
             .is_some_and(|word| word >> (write % 64) & 1 == 1)
     }
 }
 
-/// A write that was made for a client.
+/// The model's record of an accepted write.
 #[derive(Debug, Clone)]
-pub(crate) struct Made {
+pub(crate) struct RecordedWrite {
     pub(crate) key: Key,
-    pub(crate) name: WriteId,
+    pub(crate) id: WriteId,
     pub(crate) deletes: bool,
-    /// All that its client had seen, and it.
-    pub(crate) past: Seen,
-    /// A crash has destroyed its last copy.
+    /// The write itself and all writes that its client had observed.
+    pub(crate) causes: WriteSet,
+    /// True if a crash has destroyed the last copy of the write.
     pub(crate) lost: bool,
-    /// At some time, no member that some node waits for had it. It may return.
+    /// True if, at some time, a node had no member that held the write. The write may return.
     pub(crate) missing: bool,
     pub(crate) at: u64,
 }
@@ -71,50 +71,53 @@ pub(crate) fn keys() -> impl Iterator<Item = Key> {
 }
 
 #[derive(Clone, Copy)]
-enum Ask {
+enum Operation {
     Put,
     Delete,
     Get,
 }
 
 impl World {
-    /// Clients of clusters that run apart do not roam between them.
+    /// Returns the cluster to which a client is confined while two clusters are still separate.
     fn side_of(&self, client: usize) -> Option<u32> {
-        self.are_apart().then_some(u32::from(client % 2 == 1))
+        self.are_separate().then_some(u32::from(client % 2 == 1))
     }
 
-    fn are_apart(&self) -> bool {
-        self.sides.contains(&1) && self.met.is_none_or(|met| self.now < met + ACQUAINTED_MS)
+    fn are_separate(&self) -> bool {
+        self.sides.contains(&1)
+            && self
+                .introduced_at
+                .is_none_or(|introduced_at| self.now < introduced_at + MERGE_MS)
     }
 
     pub(crate) fn request(&mut self) {
-        let who = self.rng.random_range(0..self.clients.len());
-        let mut client = self.clients[who].clone();
+        let client_index = self.rng.random_range(0..self.clients.len());
+        let mut client = self.clients[client_index].clone();
         match self.rng.random_range(0..100) {
             0..8 => client = Client::default(),
             8..18 => {
                 let other = self.rng.random_range(0..self.clients.len());
-                if self.side_of(who) != self.side_of(other) {
+                if self.side_of(client_index) != self.side_of(other) {
                     return;
                 }
                 let other = &self.clients[other];
                 client.metadata.merge(&other.metadata);
                 client.seen.merge(&other.seen);
             }
-            18..26 if !self.handed_out.is_empty() && self.side_of(who).is_none() => {
-                client = self.handed_out[self.rng.random_range(0..self.handed_out.len())].clone();
+            18..26 if !self.snapshots.is_empty() && self.side_of(client_index).is_none() => {
+                client = self.snapshots[self.rng.random_range(0..self.snapshots.len())].clone();
             }
             _ => {}
         }
-        let ask = match self.rng.random_range(0..10) {
-            0..4 => Ask::Put,
-            4..6 => Ask::Delete,
-            _ => Ask::Get,
+        let operation = match self.rng.random_range(0..10) {
+            0..4 => Operation::Put,
+            4..6 => Operation::Delete,
+            _ => Operation::Get,
         };
         let key = keys().nth(self.rng.random_range(0..KEYS) as usize).unwrap();
         let first = self.rng.random_range(0..self.nodes.len());
         let order = (first..self.nodes.len()).chain(0..first);
-        let side = self.side_of(who);
+        let side = self.side_of(client_index);
         let holds = |at: &usize| {
             let node = self.nodes[*at].as_ref();
             side.is_none_or(|side| side == self.sides[*at])
@@ -127,44 +130,44 @@ impl World {
             return;
         };
         self.count("requests");
-        if self.perform(at, &key, ask, &mut client) {
-            self.handed_out.push(client.clone());
-            self.clients[who] = client;
+        if self.perform(at, &key, operation, &mut client) {
+            self.snapshots.push(client.clone());
+            self.clients[client_index] = client;
         } else {
             self.count("refused");
         }
     }
 
-    fn perform(&mut self, at: usize, key: &Key, ask: Ask, client: &mut Client) -> bool {
+    fn perform(&mut self, at: usize, key: &Key, operation: Operation, client: &mut Client) -> bool {
         let wall_ms = self.wall(at);
         let Some(node) = &mut self.nodes[at] else {
             return false;
         };
-        let Ok(admitted) = node.replica.admit(RequestScope::Key(key), &client.metadata) else {
+        let Ok(admission) = node.replica.admit(RequestScope::Key(key), &client.metadata) else {
             return false;
         };
-        let winner = node.store.get(key).cloned();
-        let is_live = winner
+        let current = node.store.get(key).cloned();
+        let is_live = current
             .as_ref()
             .is_some_and(|it| it.content.value().is_some());
-        let content = match ask {
-            Ask::Put => Some(Content::Value(Value::new("1").unwrap())),
-            Ask::Delete if is_live => Some(Content::Tombstone),
-            Ask::Delete | Ask::Get => None,
+        let content = match operation {
+            Operation::Put => Some(Content::Value(Value::new("1").unwrap())),
+            Operation::Delete if is_live => Some(Content::Tombstone),
+            Operation::Delete | Operation::Get => None,
         };
-        let told = !admitted.lost.is_empty() || admitted.base_is_lost;
-        let lost = admitted.lost.clone();
+        let has_losses = !admission.lost.is_empty() || admission.base_is_lost;
+        let lost = admission.lost.clone();
         let Some(content) = content else {
-            self.judge_read(at, key, winner.as_deref(), (client, told));
-            if let Some(version) = &winner {
-                let made = self.writes.iter().find(|it| it.name == version.id);
+            self.check_read(at, key, current.as_deref(), (client, has_losses));
+            if let Some(version) = &current {
+                let recorded = self.writes.iter().find(|it| it.id == version.id);
                 client
                     .seen
-                    .merge(&made.expect("somebody has made it").past.clone());
+                    .merge(&recorded.expect("every version was recorded").causes.clone());
             }
             client.metadata =
-                admitted.response_metadata(client.metadata.clone(), winner.as_deref());
-            self.judge_lost(&lost, told);
+                admission.response_metadata(client.metadata.clone(), current.as_deref());
+            self.count_loss_reports(&lost, has_losses);
             return true;
         };
         if !node.replica.is_bootstrapped() {
@@ -179,7 +182,8 @@ impl World {
         };
         let peers = node.cluster.shard_peers(node.own);
         node.store.apply(write.clone());
-        client.metadata = admitted.response_metadata(client.metadata.clone(), Some(&write.version));
+        client.metadata =
+            admission.response_metadata(client.metadata.clone(), Some(&write.version));
         let batch = WriteBatch {
             writer: write.id().writer,
             after,
@@ -189,43 +193,41 @@ impl World {
             .into_iter()
             .map(|to| (to, Message::Push(batch.clone())));
         let sent = sent.collect();
-        self.note_write(at, &write, deletes, client);
+        self.record_write(at, &write, deletes, client);
         self.send(at, sent);
-        self.judge_lost(&lost, told);
+        self.count_loss_reports(&lost, has_losses);
         true
     }
 
-    fn note_write(
-        &mut self,
-        at: usize,
-        write: &causet::core::causality::write::Write,
-        deletes: bool,
-        client: &mut Client,
-    ) {
-        let (id, name) = (self.writes.len(), write.id());
-        let seen = |other: &(usize, &Made)| client.seen.has(other.0) && other.1.name >= name;
+    fn record_write(&mut self, at: usize, write: &Write, deletes: bool, client: &mut Client) {
+        let (index, id) = (self.writes.len(), write.id());
+        let seen =
+            |other: &(usize, &RecordedWrite)| client.seen.contains(other.0) && other.1.id >= id;
         if let Some((other, _)) = self.writes.iter().enumerate().find(seen) {
-            self.wrong("stamp below a cause", &format!("write {id} and {other}"));
+            self.fail(
+                "timestamp not above a cause",
+                &format!("write {index} and {other}"),
+            );
         }
-        if self.writes.iter().any(|other| other.name == name) {
-            self.wrong("name used twice", &name.to_string());
+        if self.writes.iter().any(|other| other.id == id) {
+            self.fail("write ID used twice", &id.to_string());
         }
-        client.seen.insert(id);
-        self.writes.push(Made {
+        client.seen.insert(index);
+        self.writes.push(RecordedWrite {
             key: write.key.clone(),
-            name,
+            id,
             deletes,
-            past: client.seen.clone(),
+            causes: client.seen.clone(),
             lost: false,
             missing: false,
             at: self.now,
         });
-        self.find_lost(id);
+        self.find_lost(index);
         self.count("writes");
         let key = write.key.as_str();
-        self.tell(|| {
+        self.trace(|| {
             format!(
-                "WRITE {id} n{at} {key} deletes {deletes} {name} {:?}",
+                "WRITE {index} n{at} {key} deletes {deletes} {id} {:?}",
                 write.version.deps
             )
         });

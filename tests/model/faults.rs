@@ -1,4 +1,4 @@
-//! What goes wrong, and what operators do.
+//! Fault injection and operator actions.
 
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
@@ -6,45 +6,45 @@ use rand::seq::SliceRandom;
 
 use crate::world::{Event, World};
 use causet::core::id::timestamp::Timestamp;
-use causet::core::id::writer::Member;
+use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::ForgetDecision;
 use causet::core::sharding::map::{MapOrigin, ShardMap};
 
-/// What may happen in a run.
+/// The kinds of event that a run may contain, in addition to crashes and message loss.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Faults {
-    /// There may be shards, which are dealt anew.
+    /// The cluster may be sharded, and is resharded.
     shards: bool,
-    /// Members are forgotten.
+    /// Members that are down may be forgotten.
     forgets: bool,
-    /// Two clusters have run apart, until somebody names one to the other.
-    strangers: bool,
+    /// The nodes start as two separate clusters, which are later introduced to each other.
+    separate_clusters: bool,
 }
 
 impl Faults {
     pub(crate) const UNSHARDED: Self = Self {
         shards: false,
         forgets: true,
-        strangers: false,
+        separate_clusters: false,
     };
     pub(crate) const ALL: Self = Self {
         shards: true,
         forgets: true,
-        strangers: false,
+        separate_clusters: false,
     };
-    pub(crate) const STRANGERS: Self = Self {
+    pub(crate) const SEPARATE_CLUSTERS: Self = Self {
         shards: false,
         forgets: false,
-        strangers: true,
+        separate_clusters: true,
     };
 
-    /// What each node is told at its start.
+    /// Returns the view and the shard map with which each node starts.
     pub(crate) fn settings(
         self,
         members: &[Member],
         rng: &mut ChaCha8Rng,
     ) -> Vec<(Vec<Member>, ShardMap)> {
-        if self.strangers {
+        if self.separate_clusters {
             let (one, other) = members.split_at(rng.random_range(1..members.len()));
             let settings =
                 |side: &[Member]| vec![(side.to_vec(), ShardMap::unsharded()); side.len()];
@@ -59,10 +59,11 @@ impl Faults {
         vec![(members.to_vec(), map); members.len()]
     }
 
-    /// Who hears whom at first.
-    pub(crate) fn apart(told: &[(Vec<Member>, ShardMap)]) -> Vec<u32> {
-        told.iter()
-            .map(|(view, _)| u32::from(view[0] != told[0].0[0]))
+    /// Returns the cluster, 0 or 1, in which each node starts.
+    pub(crate) fn initial_sides(startup: &[(Vec<Member>, ShardMap)]) -> Vec<u32> {
+        startup
+            .iter()
+            .map(|(view, _)| u32::from(view[0] != startup[0].0[0]))
             .collect()
     }
 }
@@ -72,18 +73,18 @@ impl World {
         let nodes = self.nodes.len();
         match self.rng.random_range(0..100) {
             0..35 => self.crash_some(),
-            35..62 if !self.faults.strangers => {
+            35..62 if !self.faults.separate_clusters => {
                 let parts = self.rng.random_range(2..=3);
-                self.part = (0..nodes)
+                self.partition = (0..nodes)
                     .map(|_| self.rng.random_range(0..parts))
                     .collect();
-                self.count("cuts");
-                self.tell(|| format!("CUT {:?}", self.part));
+                self.count("partitions");
+                self.trace(|| format!("PARTITION {:?}", self.partition));
                 let long = self.rng.random_bool(0.15);
                 let lasts = self.rng.random_range(100..if long { 2_600 } else { 1_000 });
-                self.at(lasts, Event::Heal);
+                self.schedule(lasts, Event::Heal);
             }
-            35..62 if self.part.contains(&1) => self.introduce(),
+            35..62 if self.partition.contains(&1) => self.introduce(),
             62..70 if self.faults.forgets => self.forget_some(),
             70..92 if self.faults.shards => self.reshard(),
             95.. => {
@@ -104,32 +105,32 @@ impl World {
             return;
         }
         self.count("crashes");
-        self.tell(|| format!("CRASH n{at}"));
+        self.trace(|| format!("CRASH n{at}"));
         self.nodes[at] = None;
         self.find_lost(0);
         let long = self.rng.random_bool(0.15);
         let lasts = self.rng.random_range(20..if long { 3_000 } else { 700 });
-        self.at(lasts, Event::Start(at));
+        self.schedule(lasts, Event::Start(at));
     }
 
-    /// Two clusters hear of each other.
+    /// Connects the two separate clusters, and adds a node of one to the view of the other.
     pub(crate) fn introduce(&mut self) {
-        self.part.fill(0);
-        self.met.get_or_insert(self.now);
+        self.partition.fill(0);
+        self.introduced_at.get_or_insert(self.now);
         let (one, other) = (0, self.nodes.len() - 1);
-        self.count("strangers met");
-        self.tell(|| format!("n{one} is told of n{other}"));
-        // Who restarts from now on is told of all.
-        self.told
+        self.count("clusters introduced");
+        self.trace(|| format!("n{one} is introduced to n{other}"));
+        // A node that restarts from now on has all members in its view.
+        self.startup
             .fill((self.members.clone(), ShardMap::unsharded()));
         let theirs = self.members[other];
         if let Some(node) = &mut self.nodes[one] {
-            node.cluster
-                .record_generation(theirs, causet::core::id::writer::Generation::UNKNOWN);
+            node.cluster.record_generation(theirs, Generation::UNKNOWN);
         }
     }
 
-    /// Whoever hears more than half of all may forget one that it does not hear; an operator may have any node forget any that it does not hear.
+    /// Makes a random node forget members that it considers down. An operator may forget any number
+    /// of them; a node on its own forgets one, and only if it reaches a majority.
     fn forget_some(&mut self) {
         let at = self.rng.random_range(0..self.nodes.len());
         let (now, wall_ms) = (self.now, self.wall(at));
@@ -161,9 +162,9 @@ impl World {
             };
             node.cluster.forget(*member, decision);
         }
-        node.note_cluster(now);
+        node.sync_cluster(now);
         self.count("forgotten");
-        self.tell(|| format!("n{at} FORGETS {down:?}, hears {}", up.len()));
+        self.trace(|| format!("n{at} FORGETS {down:?}, reaches {}", up.len()));
         self.find_lost(0);
     }
 
@@ -175,15 +176,15 @@ impl World {
         };
         let up = node.up(now);
         let shards = self.rng.random_range(1..=(up.len() / 2).max(1));
-        let made = MapOrigin {
+        let origin = MapOrigin {
             author: node.own,
             wall_ms,
         };
-        if let Ok(map) = node.cluster.newest_map().resharded(up, shards, made) {
+        if let Ok(map) = node.cluster.newest_map().resharded(up, shards, origin) {
             node.cluster.merge_map(&map);
-            node.note_cluster(now);
+            node.sync_cluster(now);
             self.count("reshards");
-            self.tell(|| format!("n{at} RESHARDS to {shards}: {map:?}"));
+            self.trace(|| format!("n{at} RESHARDS to {shards}: {map:?}"));
         }
     }
 }

@@ -1,6 +1,6 @@
-//! One node: the cores of its actors, put together without them.
+//! A model node: the core state machines, wired together without actors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::world::SILENCE_MS;
@@ -15,20 +15,20 @@ use causet::core::wire::{
     Heartbeat, HeartbeatResponse, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
 
-/// What nodes send each other.
+/// A message between nodes.
 #[derive(Debug, Clone)]
 pub(crate) enum Message {
     Heartbeat(Arc<Heartbeat>),
-    Answer(HeartbeatResponse),
+    HeartbeatResponse(HeartbeatResponse),
     Push(WriteBatch),
-    Ask(RepairRequest),
-    Page(Generation, u64, RepairResponse),
+    RepairRequest(RepairRequest),
+    RepairResponse(Generation, u64, RepairResponse),
 }
 
-/// To whom, and what.
-pub(crate) type Sent = (Member, Message);
+/// An outgoing message and its receiver.
+pub(crate) type Outgoing = (Member, Message);
 
-pub(crate) const RULES: ReplicaConfig = ReplicaConfig {
+pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 60,
     bootstrap_ms: 200,
     silence_ms: SILENCE_MS,
@@ -41,7 +41,7 @@ pub(crate) const RULES: ReplicaConfig = ReplicaConfig {
     },
 };
 
-/// A running process.
+/// A running node. A crash discards it with all its data.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) own: Member,
@@ -49,10 +49,10 @@ pub(crate) struct Node {
     pub(crate) cluster: ClusterState,
     pub(crate) replica: Replica,
     pub(crate) store: Store,
-    /// When the others were last heard.
-    heard: std::collections::BTreeMap<Member, Millis>,
+    /// When each peer's last heartbeat arrived.
+    last_heard: BTreeMap<Member, Millis>,
     page: PageLimits,
-    /// How often it has taken a later generation.
+    /// The number of times that the node has moved to a later generation.
     pub(crate) renewals: u64,
 }
 
@@ -65,14 +65,14 @@ impl Node {
         now: Millis,
     ) -> Self {
         let cluster = ClusterState::new(own, generation, view, map);
-        let replica = Replica::new(own, generation, Arc::new(cluster.clone()), RULES, now);
+        let replica = Replica::new(own, generation, Arc::new(cluster.clone()), CONFIG, now);
         Self {
             own,
             generation,
             cluster,
             replica,
             store: Store::default(),
-            heard: std::collections::BTreeMap::new(),
+            last_heard: BTreeMap::new(),
             page: PageLimits { bytes: page_bytes },
             renewals: 0,
         }
@@ -80,12 +80,16 @@ impl Node {
 
     pub(crate) fn up(&self, now: Millis) -> BTreeSet<Member> {
         let recent = |(_, at): &(&Member, &Millis)| now - **at < SILENCE_MS;
-        let up = self.heard.iter().filter(recent).map(|(member, _)| *member);
+        let up = self
+            .last_heard
+            .iter()
+            .filter(recent)
+            .map(|(member, _)| *member);
         let up = up.filter(|member| self.cluster.is_member(*member));
         up.chain([self.own]).collect()
     }
 
-    pub(crate) fn note_cluster(&mut self, now: Millis) {
+    pub(crate) fn sync_cluster(&mut self, now: Millis) {
         let cluster = Arc::new(self.cluster.clone());
         self.replica.set_cluster(cluster, self.up(now), now);
     }
@@ -101,8 +105,8 @@ impl Node {
         self.renewals += 1;
     }
 
-    pub(crate) fn beat(&mut self, now: Millis, wall_ms: u64) -> Vec<Sent> {
-        self.note_cluster(now);
+    pub(crate) fn tick(&mut self, now: Millis, wall_ms: u64) -> Vec<Outgoing> {
+        self.sync_cluster(now);
         let wall = self.replica.wall_time(wall_ms, now);
         let due = self.replica.tick(now, wall);
         self.store.collect_tombstones(due.collect_upto);
@@ -110,14 +114,14 @@ impl Node {
         self.store.release(&due.released_slots);
         if let Some(map) = due.activate_map {
             self.cluster.activate_map(map);
-            self.note_cluster(now);
+            self.sync_cluster(now);
         }
-        let mut sent = self.join(now);
-        sent.extend(self.speak(now, wall_ms));
+        let mut sent = self.repair_request(now);
+        sent.extend(self.heartbeats(now, wall_ms));
         sent
     }
 
-    fn speak(&mut self, now: Millis, wall_ms: u64) -> impl Iterator<Item = Sent> + use<> {
+    fn heartbeats(&mut self, now: Millis, wall_ms: u64) -> impl Iterator<Item = Outgoing> + use<> {
         let wall = self.replica.wall_time(wall_ms, now);
         let heartbeat = Arc::new(self.replica.heartbeat(ServingStatus::Serving, wall));
         let others = self
@@ -130,15 +134,16 @@ impl Node {
             .map(move |other| (other, Message::Heartbeat(heartbeat.clone())))
     }
 
-    fn join(&mut self, now: Millis) -> Vec<Sent> {
-        let join = self.replica.next_repair(now);
-        join.into_iter()
-            .map(|(whom, request)| (whom, Message::Ask(request)))
+    fn repair_request(&mut self, now: Millis) -> Vec<Outgoing> {
+        let repair = self.replica.next_repair(now);
+        repair
+            .into_iter()
+            .map(|(peer, request)| (peer, Message::RepairRequest(request)))
             .collect()
     }
 
     /// Merges a peer's membership state, and returns whether the peer's generation is current.
-    fn hear(
+    fn merge_cluster(
         &mut self,
         from: NodeIdentity,
         theirs: &ClusterState,
@@ -151,37 +156,41 @@ impl Node {
             self.renew(wall_ms);
         }
         if self.cluster != known {
-            self.note_cluster(now);
+            self.sync_cluster(now);
         }
         !self.cluster.has_ended(from)
     }
 
-    pub(crate) fn receive(&mut self, message: Message, (now, wall_ms): (Millis, u64)) -> Vec<Sent> {
-        let answer = |node: &Self, to: Member| {
-            let answer = HeartbeatResponse {
+    pub(crate) fn receive(
+        &mut self,
+        message: Message,
+        (now, wall_ms): (Millis, u64),
+    ) -> Vec<Outgoing> {
+        let respond = |node: &Self, to: Member| {
+            let response = HeartbeatResponse {
                 from: node.replica.identity(),
                 cluster: Some(node.replica.cluster().clone()),
             };
-            vec![(to, Message::Answer(answer))]
+            vec![(to, Message::HeartbeatResponse(response))]
         };
         match message {
             Message::Heartbeat(heartbeat) => {
                 let from = heartbeat.from;
                 let known = self.cluster.clone();
-                if !self.hear(from, &heartbeat.cluster, (now, wall_ms)) {
-                    return answer(self, from.member);
+                if !self.merge_cluster(from, &heartbeat.cluster, (now, wall_ms)) {
+                    return respond(self, from.member);
                 }
-                self.heard.insert(from.member, now);
+                self.last_heard.insert(from.member, now);
                 self.replica.receive_heartbeat(heartbeat, now);
-                let mut sent = self.join(now);
+                let mut sent = self.repair_request(now);
                 if self.cluster != known {
-                    sent.extend(self.speak(now, wall_ms));
+                    sent.extend(self.heartbeats(now, wall_ms));
                 }
                 sent
             }
-            Message::Answer(answer) => {
-                if let Some(cluster) = answer.cluster {
-                    self.hear(answer.from, &cluster, (now, wall_ms));
+            Message::HeartbeatResponse(response) => {
+                if let Some(cluster) = response.cluster {
+                    self.merge_cluster(response.from, &cluster, (now, wall_ms));
                 }
                 Vec::new()
             }
@@ -192,24 +201,27 @@ impl Node {
                 }
                 Vec::new()
             }
-            Message::Ask(request) => {
+            Message::RepairRequest(request) => {
                 let (to, number) = (request.from, request.number);
-                let answer = match self.replica.plan_repair(request, now) {
-                    RepairPlan::ReadPage(asked) => {
-                        let mut page = self.store.read_page(asked, self.page);
+                let response = match self.replica.plan_repair(request, now) {
+                    RepairPlan::ReadPage(queries) => {
+                        let mut page = self.store.read_page(queries, self.page);
                         page.merge_mark = self.replica.pending_merge().unwrap_or_default();
                         RepairResponse::Page(page)
                     }
                     RepairPlan::Respond(response) => response,
                 };
-                vec![(to.member, Message::Page(to.generation, number, answer))]
+                vec![(
+                    to.member,
+                    Message::RepairResponse(to.generation, number, response),
+                )]
             }
-            Message::Page(to, number, answer) => {
+            Message::RepairResponse(to, number, response) => {
                 if to != self.generation {
                     return Vec::new();
                 }
-                let is_answered = !matches!(answer, RepairResponse::Refused(_));
-                let outcome = self.replica.receive_repair(number, Some(answer), now);
+                let is_answered = !matches!(response, RepairResponse::Refused(_));
+                let outcome = self.replica.receive_repair(number, Some(response), now);
                 if let RepairOutcome::Apply(page, released) = outcome {
                     self.store.apply_page(page);
                     for write in released {
@@ -217,7 +229,7 @@ impl Node {
                     }
                 }
                 if is_answered {
-                    self.join(now)
+                    self.repair_request(now)
                 } else {
                     Vec::new()
                 }

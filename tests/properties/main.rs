@@ -1,7 +1,27 @@
-//! Laws of the core, tried on random cases.
+//! Property tests of the core.
+//!
+//! Tests that use [`seeded`] try the same cases in every run. Set `PROPTEST_RNG_SEED` to try other
+//! cases, and `PROPTEST_CASES` to try more.
 
-#![expect(clippy::unwrap_used, reason = "a case that cannot go on fails")]
+#![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test case")]
 
+mod clocks;
+mod coverage;
+mod histories;
 mod link;
 mod merging;
+mod metadata;
 mod parsers;
+mod queues;
+mod strategies;
+
+use proptest::test_runner::{Config, RngSeed};
+
+/// Returns proptest's default configuration, with a fixed seed unless the environment sets one.
+fn seeded() -> Config {
+    let mut config = Config::default();
+    if config.rng_seed == RngSeed::Random {
+        config.rng_seed = RngSeed::Fixed(1);
+    }
+    config
+}

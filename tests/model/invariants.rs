@@ -1,4 +1,4 @@
-//! What must be true, by what the model itself knows.
+//! The invariants, checked against the model's own record of all writes.
 
 use causet::core::causality::losses::LostWrites;
 use causet::core::causality::range_state::RangeState;
@@ -8,7 +8,7 @@ use causet::core::id::writer::WriteId;
 use causet::core::replication::replica::RequestScope;
 use causet::core::sharding::placement::slot_of;
 
-use crate::clients::{Client, Made, keys};
+use crate::clients::{Client, RecordedWrite, keys};
 use crate::node::Node;
 use crate::world::World;
 
@@ -19,13 +19,13 @@ fn range_state<'a>(node: &'a Node, key: &Key) -> Option<&'a RangeState> {
         .find(|it| it.slots.contains(slot))
 }
 
-fn covers(node: &Node, write: &Made) -> bool {
-    range_state(node, &write.key).is_some_and(|it| it.coverage.clock.covers(&write.name))
+fn covers(node: &Node, write: &RecordedWrite) -> bool {
+    range_state(node, &write.key).is_some_and(|it| it.coverage.clock.covers(&write.id))
 }
 
 impl World {
-    /// Records, from write `first` on, the writes that no node has, and those that some node's
-    /// members do not have.
+    /// Marks the writes from index `first` on as lost if no node has them, and as missing if some
+    /// node has no member that has them.
     pub(crate) fn find_lost(&mut self, first: usize) {
         let nodes: Vec<&Node> = self.nodes.iter().flatten().collect();
         for write in &mut self.writes[first..] {
@@ -39,54 +39,56 @@ impl World {
 
     /// True if a node that has applied `write` may hold `found` for its key. An earlier version is
     /// allowed only if it was missing and has undone a later delete.
-    fn may_hold(&self, node: &Node, write: &Made, found: Option<WriteId>) -> bool {
+    fn may_hold(&self, node: &Node, write: &RecordedWrite, found: Option<WriteId>) -> bool {
         let mut of_key = self.writes.iter().filter(|it| it.key == write.key);
-        let later_delete = |it: &Made| it.deletes && it.name >= write.name && covers(node, it);
+        let later_delete = |it: &RecordedWrite| it.deletes && it.id >= write.id && covers(node, it);
         match found {
-            Some(found) if found >= write.name => true,
+            Some(found) if found >= write.id => true,
             Some(found) => {
-                of_key.clone().any(later_delete) && of_key.any(|it| it.name == found && it.missing)
+                of_key.clone().any(later_delete) && of_key.any(|it| it.id == found && it.missing)
             }
             None => of_key.any(later_delete),
         }
     }
 
-    /// A clock covers only writes that were applied, and a watermark passes no other write unless
-    /// that is missing.
-    pub(crate) fn judge_claims(&mut self) {
-        let mut wrong = Vec::new();
+    /// Checks that a clock covers only applied writes, and that a watermark passes an unapplied
+    /// write only if that write is missing.
+    pub(crate) fn check_coverage(&mut self) {
+        let mut failures = Vec::new();
         for node in self.nodes.iter().flatten() {
-            for (id, write) in self.writes.iter().enumerate() {
+            for (index, write) in self.writes.iter().enumerate() {
                 let Some(range_state) = range_state(node, &write.key) else {
                     continue;
                 };
                 let found = node.store.get(&write.key).map(|version| version.id);
-                let text = || format!("{} has {found:?} for write {id} {}", node.own, write.name);
-                if range_state.coverage.clock.covers(&write.name) {
+                let text = || format!("{} has {found:?} for write {index} {}", node.own, write.id);
+                if range_state.coverage.clock.covers(&write.id) {
                     if !self.may_hold(node, write, found) {
-                        wrong.push(("covered but not held", text()));
+                        failures.push(("covered but not held", text()));
                     }
-                } else if !range_state.coverage.awaits(&write.name) && !write.missing {
-                    wrong.push(("not awaited and not held", text()));
+                } else if !range_state.coverage.awaits(&write.id) && !write.missing {
+                    failures.push(("not awaited and not held", text()));
                 }
             }
         }
-        for (name, text) in wrong {
-            self.wrong(name, &text);
+        for (name, text) in failures {
+            self.fail(name, &text);
         }
     }
 
-    /// A reader never finds less than it has seen, apart from missing writes.
-    pub(crate) fn judge_read(
+    /// Checks that a read returns nothing older than the client has seen, apart from missing
+    /// writes.
+    pub(crate) fn check_read(
         &mut self,
         at: usize,
         key: &Key,
         found: Option<&Version>,
-        (client, told): (&Client, bool),
+        (client, has_losses): (&Client, bool),
     ) {
         let seen = self.writes.iter().enumerate();
-        let seen = seen.filter(|(id, it)| it.key == *key && client.seen.has(*id) && !it.missing);
-        let Some((id, latest)) = seen.max_by_key(|(_, it)| it.name).filter(|_| !told) else {
+        let seen = seen
+            .filter(|(index, it)| it.key == *key && client.seen.contains(*index) && !it.missing);
+        let Some((index, latest)) = seen.max_by_key(|(_, it)| it.id).filter(|_| !has_losses) else {
             return;
         };
         let (node, found) = (self.nodes[at].as_ref().unwrap(), found.map(|it| it.id));
@@ -94,40 +96,41 @@ impl World {
             let (since, metadata) = (latest.at, client.metadata.to_json());
             let range_state = range_state(node, key);
             let text = format!(
-                "n{at} answers {found:?} for {key:?}, but the client has seen write {id} of {since}: {metadata} {range_state:?}"
+                "n{at} returns {found:?} for {key:?}, but the client has seen write {index} from {since} ms: {metadata} {range_state:?}"
             );
-            self.wrong("stale", &text);
+            self.fail("stale read", &text);
         }
     }
 
     /// Counts the reports of lost writes that name a write which was never missing.
-    pub(crate) fn judge_lost(&mut self, lost: &LostWrites, told: bool) {
-        if told {
-            self.count("told of losses");
+    pub(crate) fn count_loss_reports(&mut self, lost: &LostWrites, has_losses: bool) {
+        if has_losses {
+            self.count("loss reports");
         }
-        for (stream, (after, upto)) in lost {
-            let is_it = |name: &WriteId| {
-                name.writer == *stream && name.timestamp > *after && name.timestamp <= *upto
+        for (writer, (after, upto)) in lost {
+            let is_reported = |id: &WriteId| {
+                id.writer == *writer && id.timestamp > *after && id.timestamp <= *upto
             };
-            let mut named = self.writes.iter().filter(|made| is_it(&made.name));
-            if named.any(|made| !made.missing) {
-                self.count("told wrongly of losses");
+            let mut named = self.writes.iter().filter(|write| is_reported(&write.id));
+            if named.any(|write| !write.missing) {
+                self.count("false loss reports");
             }
         }
     }
 
-    /// When all is quiet, all are as one, and nothing is left over.
-    pub(crate) fn judge_rest(&mut self) {
-        self.judge_claims();
-        let mut wrong = Vec::new();
+    /// Checks that the nodes have converged after the quiet phase, and that no tombstones, handoff
+    /// copies or unstable clock entries remain.
+    pub(crate) fn check_convergence(&mut self) {
+        self.check_coverage();
+        let mut failures = Vec::new();
         let nodes: Vec<&Node> = self.nodes.iter().flatten().collect();
         for (at, node) in nodes.iter().enumerate() {
             let map = node.cluster.active_map().id();
             if map != nodes[0].cluster.newest_map().id() {
-                wrong.push(("maps differ", format!("n{at} goes by {map}")));
+                failures.push(("maps differ", format!("n{at} uses {map}")));
             }
             if !node.cluster.agrees_with(&nodes[0].cluster) {
-                wrong.push((
+                failures.push((
                     "clusters differ",
                     format!("{:?} {:?}", node.cluster, nodes[0].cluster),
                 ));
@@ -142,25 +145,28 @@ impl World {
                 one.watermark == other.watermark && one.clock != other.clock
             });
             if !is_united || !is_at_rest || node.replica.pending_merge().is_some() {
-                wrong.push((
-                    "clocks are left",
+                failures.push((
+                    "clocks are not stable",
                     format!("n{at} {range_states:?} stable {:?}", node.replica.stable()),
                 ));
             }
-            let kept = node.cluster.active_map().slots_of(node.own);
-            let (all, of_kept) = (node.store.summary(), node.store.summary_of(&kept));
-            if all != of_kept {
-                wrong.push(("leftovers are left", format!("n{at} {all:?} {of_kept:?}")));
+            let owned = node.cluster.active_map().slots_of(node.own);
+            let (all, of_owned) = (node.store.summary(), node.store.summary_of(&owned));
+            if all != of_owned {
+                failures.push((
+                    "handoff copies remain",
+                    format!("n{at} {all:?} {of_owned:?}"),
+                ));
             }
             if all.tombstones > 0 {
-                wrong.push((
-                    "tombstones are left",
+                failures.push((
+                    "tombstones remain",
                     format!("n{at} {all:?} stable {:?}", node.replica.stable()),
                 ));
             }
-            for client in &self.handed_out {
+            for client in &self.snapshots {
                 let refused = keys().find(|key| {
-                    kept.contains(slot_of(key))
+                    owned.contains(slot_of(key))
                         && node
                             .replica
                             .admit(RequestScope::Key(key), &client.metadata)
@@ -168,7 +174,7 @@ impl World {
                 });
                 if let Some(key) = refused {
                     let metadata = client.metadata.to_json();
-                    wrong.push((
+                    failures.push((
                         "metadata is refused at rest",
                         format!("n{at} {key:?} {metadata}"),
                     ));
@@ -187,19 +193,19 @@ impl World {
                 .clone()
                 .map(|it| it.store.get(&key).map(|it| it.id))
                 .collect();
-            if held.iter().any(|name| *name != held[0]) {
-                wrong.push(("replicas differ", format!("{key:?}: {held:?}")));
+            if held.iter().any(|id| *id != held[0]) {
+                failures.push(("replicas differ", format!("{key:?}: {held:?}")));
             }
             let surviving = self.writes.iter().filter(|it| it.key == key && !it.lost);
             for write in surviving {
                 if owners.clone().any(|node| !covers(node, write)) {
-                    wrong.push(("a write is lost", format!("{write:?}")));
+                    failures.push(("a write is lost", format!("{write:?}")));
                 }
             }
         }
-        for (name, text) in wrong {
+        for (name, text) in failures {
             let text: String = text.chars().take(1_500).collect();
-            self.wrong(name, &text);
+            self.fail(name, &text);
         }
     }
 }
