@@ -1,23 +1,23 @@
-# What is done often, by `just NAME`. Each line is the whole of it and works without `just`.
+# Common tasks: `just NAME`. Each command also works without `just`.
 
-# a local cluster of three replicas
+# Run a local cluster of three replicas
 cluster:
     cargo run --release
 
-# every test, those in containers included where there is Docker
+# Run all tests; those that need a missing tool, such as Docker, are skipped
 test:
-    cargo nextest run
+    cargo test
 
-# what the editor should not have let pass
+# Check formatting, lints and documentation
 lint:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
     RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
 
-# the container image
+# Build the container image
 image:
     docker build -t causet .
 
-# all that must hold before a change is merged
+# Run every check that a change must pass before it is merged
 ci:
     bash .ci/run

@@ -3,13 +3,12 @@
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
 
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStderr, Command};
-use tokio::time::timeout;
+use std::process::Command;
 
-use crate::support::{
-    DEADLINE, are_free, causet, end_of, free_ports, is_running, loopback, run, send, status, until,
-};
+use crate::support::http::status;
+use crate::support::ports::{self, are_free, loopback};
+use crate::support::process::{is_running, send_signal};
+use crate::support::{Process, Signal, TIMEOUT, causet, http, run, tools, until};
 
 fn cluster(ports: &Range<u16>) -> Command {
     let mut command = causet(&["cluster", "--nodes", &ports.len().to_string()]);
@@ -17,32 +16,24 @@ fn cluster(ports: &Range<u16>) -> Command {
     command
 }
 
-/// A cluster that has told how to talk to it.
-struct Cluster {
-    child: Child,
-    stderr: Lines<BufReader<ChildStderr>>,
-    /// All it printed to standard output.
+/// A running `causet cluster` that has printed its instructions.
+struct LocalCluster {
+    process: Process,
+    /// The standard output up to the end of the instructions.
     said: String,
-    /// The processes of its replicas, as it printed them.
+    /// The process IDs of the replicas, as printed.
     pids: Vec<u32>,
 }
 
-impl Cluster {
-    async fn ready(ports: &Range<u16>) -> Self {
-        Self::of(ports, cluster(ports)).await
+impl LocalCluster {
+    fn ready(ports: &Range<u16>) -> Self {
+        Self::of(ports, cluster(ports))
     }
 
-    async fn of(ports: &Range<u16>, mut command: Command) -> Self {
-        let mut child = command.spawn().unwrap();
-        let mut stdout = BufReader::new(child.stdout.take().unwrap()).lines();
-        let stderr = BufReader::new(child.stderr.take().unwrap()).lines();
-        let mut said = String::new();
-        while !said.contains("Ctrl-C ends") {
-            let line = timeout(DEADLINE, stdout.next_line()).await;
-            let line = line.expect("it gets ready").unwrap();
-            said += &line.expect("it does not end before it is ready");
-            said.push('\n');
-        }
+    fn of(ports: &Range<u16>, command: Command) -> Self {
+        let process = Process::spawn(command);
+        process.await_stdout_line("Ctrl-C ends");
+        let said = process.stdout();
         let pids = said.split("(process ").skip(1);
         let pids: Vec<u32> = pids
             .map(|rest| rest.split([')', ',']).next().unwrap().parse().unwrap())
@@ -50,47 +41,25 @@ impl Cluster {
         assert_eq!(pids.len(), ports.len(), "{said}");
         assert!(pids.iter().all(|pid| is_running(*pid)), "{said}");
         Self {
-            child,
-            stderr,
+            process,
             said,
             pids,
         }
     }
-
-    fn pid(&self) -> u32 {
-        self.child.id().unwrap()
-    }
-
-    /// Reads the log until a line that contains `text`.
-    async fn log_says(&mut self, text: &str) -> String {
-        let found = async {
-            loop {
-                let line = self.stderr.next_line().await.unwrap();
-                let line = line.expect("it says so before it ends");
-                if line.contains(text) {
-                    return line;
-                }
-            }
-        };
-        timeout(DEADLINE, found)
-            .await
-            .unwrap_or_else(|_| panic!("not logged: {text}"))
-    }
 }
 
-async fn nothing_is_left(pids: &[u32], ports: Range<u16>) {
-    until("all replicas have ended", async || {
+fn nothing_is_left(pids: &[u32], ports: &Range<u16>) {
+    until(TIMEOUT, "all replicas have exited", || {
         !pids.iter().any(|pid| is_running(*pid))
-    })
-    .await;
-    until("all ports are free", async || are_free(ports.clone())).await;
+    });
+    ports::await_free(ports);
 }
 
-#[actix_rt::test]
-async fn ctrl_c_ends_every_replica_and_frees_every_port() {
-    for signal in ["INT", "TERM"] {
-        let ports = free_ports(3);
-        let cluster = Cluster::ready(&ports).await;
+#[test]
+fn ctrl_c_ends_every_replica_and_frees_every_port() {
+    for signal in [Signal::INT, Signal::TERM] {
+        let ports = ports::take_range(3);
+        let cluster = LocalCluster::ready(&ports);
         for port in ports.clone() {
             assert!(
                 cluster
@@ -99,105 +68,90 @@ async fn ctrl_c_ends_every_replica_and_frees_every_port() {
                 "{}",
                 cluster.said
             );
-            assert_eq!(status(port, "/ready").await, Some(200));
+            assert_eq!(status(loopback(port), "/ready"), Some(200));
         }
-        let (pids, pid) = (cluster.pids, cluster.child.id().unwrap());
-        send(signal, pid);
-        // Its pipes are read on, as a terminal would.
-        let mut stderr = cluster.stderr;
-        while timeout(DEADLINE, stderr.next_line())
-            .await
-            .unwrap()
-            .unwrap()
-            .is_some()
-        {}
-        assert_eq!(end_of(cluster.child).await.code, Some(0));
-        assert!(!pids.iter().any(|pid| is_running(*pid)));
+        cluster.process.signal(signal);
+        cluster.process.finish().expect_code(0);
+        assert!(!cluster.pids.iter().any(|pid| is_running(*pid)));
         assert!(are_free(ports));
     }
 }
 
-#[actix_rt::test]
-async fn keys_are_dealt_to_as_many_shards_as_it_was_told() {
-    let ports = free_ports(4);
+#[test]
+fn keys_are_dealt_to_as_many_shards_as_it_was_told() {
+    let ports = ports::take_range(4);
     let mut command = cluster(&ports);
     command.args(["--shards", "2"]);
-    let mut cluster = Cluster::of(&ports, command).await;
-    let shard = async |id| status(ports.start, &format!("/shard/members/{id}")).await;
-    assert_eq!(
-        (shard("s1").await, shard("s2").await),
-        (Some(200), Some(404))
-    );
-    cluster.child.kill().await.unwrap();
-    nothing_is_left(&cluster.pids, ports).await;
+    let mut cluster = LocalCluster::of(&ports, command);
+    let shard = |id| status(loopback(ports.start), &format!("/shard/members/{id}"));
+    assert_eq!((shard("s1"), shard("s2")), (Some(200), Some(404)));
+    cluster.process.kill();
+    nothing_is_left(&cluster.pids, &ports);
 }
 
-#[actix_rt::test]
-async fn a_cluster_that_is_killed_takes_its_replicas_along() {
-    let ports = free_ports(3);
-    let mut cluster = Cluster::ready(&ports).await;
-    cluster.child.kill().await.unwrap();
-    nothing_is_left(&cluster.pids, ports).await;
+#[test]
+fn a_cluster_that_is_killed_takes_its_replicas_along() {
+    let ports = ports::take_range(3);
+    let mut cluster = LocalCluster::ready(&ports);
+    cluster.process.kill();
+    nothing_is_left(&cluster.pids, &ports);
 }
 
-#[actix_rt::test]
-async fn a_second_ctrl_c_kills_what_does_not_stop() {
-    let ports = free_ports(2);
-    let cluster = Cluster::ready(&ports).await;
+#[test]
+fn a_second_ctrl_c_kills_what_does_not_stop() {
+    let ports = ports::take_range(2);
+    let cluster = LocalCluster::ready(&ports);
     let (frozen, other) = (cluster.pids[1], cluster.pids[0]);
-    send("STOP", frozen);
-    send("INT", cluster.pid());
-    until("the other has stopped", async || !is_running(other)).await;
-    send("INT", cluster.pid());
-    let (pids, stderr) = (cluster.pids, cluster.stderr);
-    assert_eq!(end_of(cluster.child).await.code, Some(1));
-    drop(stderr);
-    nothing_is_left(&pids, ports).await;
+    send_signal(frozen, Signal::STOP);
+    cluster.process.signal(Signal::INT);
+    until(TIMEOUT, "the other has stopped", || !is_running(other));
+    cluster.process.signal(Signal::INT);
+    cluster.process.finish().expect_code(1);
+    nothing_is_left(&cluster.pids, &ports);
 }
 
-#[actix_rt::test]
-async fn a_replica_that_ends_is_told_and_the_others_go_on() {
-    let ports = free_ports(3);
-    let mut cluster = Cluster::ready(&ports).await;
-    send("KILL", cluster.pids[1]);
-    let line = cluster.log_says("ended unexpectedly").await;
+#[test]
+fn a_replica_that_ends_is_told_and_the_others_go_on() {
+    let ports = ports::take_range(3);
+    let cluster = LocalCluster::ready(&ports);
+    send_signal(cluster.pids[1], Signal::KILL);
+    let line = cluster.process.await_stderr_line("ended unexpectedly");
     assert!(
         line.contains(&loopback(ports.start + 1).to_string()),
         "{line}"
     );
-    assert_eq!(status(ports.start, "/ready").await, Some(200));
-    assert_eq!(status(ports.start + 2, "/ready").await, Some(200));
+    assert_eq!(status(loopback(ports.start), "/ready"), Some(200));
+    assert_eq!(status(loopback(ports.start + 2), "/ready"), Some(200));
     let (_, again) = line
         .split_once("to have it back: causet ")
         .expect("a command");
     let again = again.split_whitespace().collect::<Vec<_>>();
-    let mut again = causet(&again).spawn().expect("it starts");
-    until("it is back", async || {
-        status(ports.start + 1, "/ready").await == Some(200)
-    })
-    .await;
-    again.kill().await.expect("it runs");
-    send("TERM", cluster.pid());
-    nothing_is_left(&cluster.pids, ports).await;
+    let mut again = Process::spawn(causet(&again));
+    http::await_status(loopback(ports.start + 1), "/ready", 200);
+    again.kill();
+    cluster.process.signal(Signal::TERM);
+    nothing_is_left(&cluster.pids, &ports);
 }
 
-#[actix_rt::test]
-async fn the_logs_of_replicas_carry_their_addresses() {
-    let ports = free_ports(2);
-    let mut cluster = Cluster::ready(&ports).await;
-    send("TERM", cluster.pid());
+#[test]
+fn the_logs_of_replicas_carry_their_addresses() {
+    let ports = ports::take_range(2);
+    let cluster = LocalCluster::ready(&ports);
+    cluster.process.signal(Signal::TERM);
     for port in ports {
-        let line = cluster.log_says(&format!("127.0.0.1:{port} | ")).await;
+        let line = cluster
+            .process
+            .await_stderr_line(&format!("127.0.0.1:{port} | "));
         assert!(line.contains("INFO"), "{line}");
     }
 }
 
-#[actix_rt::test]
-async fn a_port_in_use_ends_the_start_before_it_begins() {
-    let ports = free_ports(3);
+#[test]
+fn a_port_in_use_ends_the_start_before_it_begins() {
+    let ports = ports::take_range(3);
     let last = ports.end - 1;
     let tcp = TcpListener::bind(loopback(last)).unwrap();
-    let ended = run(cluster(&ports)).await;
+    let ended = run(cluster(&ports));
     assert_eq!(
         (ended.code, ended.stdout.as_str()),
         (Some(1), ""),
@@ -216,8 +170,9 @@ async fn a_port_in_use_ends_the_start_before_it_begins() {
     );
 
     drop(tcp);
+    ports::await_free(&ports);
     let _udp = UdpSocket::bind(loopback(last)).unwrap();
-    let ended = run(cluster(&ports)).await;
+    let ended = run(cluster(&ports));
     assert_eq!(ended.code, Some(1), "{ended:?}");
     assert!(
         ended.stderr.starts_with(&format!(
@@ -239,27 +194,20 @@ fn conversation(said: &str) -> String {
     commands.join("\n")
 }
 
-#[actix_rt::test]
-async fn the_conversation_goes_as_it_is_told() {
-    if std::process::Command::new("curl")
-        .arg("--version")
-        .output()
-        .is_err()
-    {
-        println!("skipped: there is no curl, by which the conversation is held");
+#[test]
+fn the_conversation_goes_as_it_is_told() {
+    if tools::require_program("curl", &["--version"]).is_none() {
         return;
     }
     for nodes in [1, 3] {
-        let ports = free_ports(nodes);
-        let cluster = Cluster::ready(&ports).await;
+        let ports = ports::take_range(nodes);
+        let cluster = LocalCluster::ready(&ports);
         // Twice, as it may be pasted twice.
         for _ in 0..2 {
             let mut shell = Command::new("sh");
             let script = conversation(&cluster.said);
-            shell
-                .args(["-eu", "-c", &script])
-                .stdout(std::process::Stdio::piped());
-            let ended = end_of(shell.kill_on_drop(true).spawn().unwrap()).await;
+            shell.args(["-eu", "-c", &script]);
+            let ended = run(shell);
             let expected: &[&str] = match nodes {
                 1 => &[r#""value":"where?""#],
                 _ => &[

@@ -2,26 +2,23 @@
 
 use std::ops::Range;
 
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::Child;
-use tokio::time::timeout;
+use crate::support::ports::{self, are_free};
+use crate::support::{Process, Signal, causet};
 
-use crate::support::{DEADLINE, are_free, causet, end_of, free_ports, send, until};
-
-fn demo(ports: &Range<u16>) -> Child {
+fn demo(ports: &Range<u16>) -> Process {
     let port = ports.start.to_string();
     let mut command = causet(&["demo", "--base-port", &port]);
     // What is meant for other clusters.
     command
         .env("SHARD_COUNT", "7")
         .env("CAUSET_SYNC", "nonsense");
-    command.spawn().unwrap()
+    Process::spawn(command)
 }
 
-#[actix_rt::test]
-async fn who_has_read_the_reply_is_never_told_that_there_is_no_question() {
-    let ports = free_ports(3);
-    let ended = end_of(demo(&ports)).await;
+#[test]
+fn who_has_read_the_reply_is_never_told_that_there_is_no_question() {
+    let ports = ports::take_range(3);
+    let ended = demo(&ports).finish();
     assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
     let mut rest = ended.stdout.as_str();
     for shown in [
@@ -45,24 +42,15 @@ async fn who_has_read_the_reply_is_never_told_that_there_is_no_question() {
     assert!(are_free(ports));
 }
 
-#[actix_rt::test]
-async fn nothing_is_left_of_it_when_it_is_ended_while_a_replica_is_frozen() {
-    for (signal, code) in [("INT", Some(0)), ("KILL", None)] {
-        let ports = free_ports(3);
-        let mut child = demo(&ports);
-        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let question = async {
-            while let Some(line) = lines.next_line().await.unwrap() {
-                // C is frozen by then.
-                if line.contains("Ann asks a question") {
-                    return;
-                }
-            }
-            panic!("it ended before that");
-        };
-        timeout(DEADLINE, question).await.unwrap();
-        send(signal, child.id().unwrap());
-        assert_eq!(end_of(child).await.code, code);
-        until("all ports are free", async || are_free(ports.clone())).await;
+#[test]
+fn nothing_is_left_of_it_when_it_is_ended_while_a_replica_is_frozen() {
+    for (signal, code) in [(Signal::INT, Some(0)), (Signal::KILL, None)] {
+        let ports = ports::take_range(3);
+        let demo = demo(&ports);
+        // Replica C is frozen before this line is printed.
+        demo.await_stdout_line("Ann asks a question");
+        demo.signal(signal);
+        assert_eq!(demo.finish().code, code);
+        ports::await_free(&ports);
     }
 }

@@ -1,21 +1,20 @@
-//! `causet export` and `causet import`: keys as lines of JSON; and `causet cluster --data-dir`, which keeps them itself.
-
-#[allow(dead_code, reason = "only directories are needed here")]
-#[path = "../support/folder.rs"]
-mod folder;
+//! `causet export` and `causet import`: keys as lines of JSON; and `causet cluster --data-dir`,
+//! which keeps them itself.
 
 use std::collections::BTreeMap;
+use std::io::{self, Read};
 use std::ops::Range;
-use std::process::Stdio;
+use std::process::Command;
 
 use causet::time::{SystemClock, WallClock};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, Command};
 
-use self::folder::Folder;
+use crate::support::files::{path_in, temp_dir};
+use crate::support::ports::{self, loopback};
+use crate::support::process::run_with_input;
 use crate::support::{
-    Ended, are_free, causet, end_of, free_ports, loopback, run, send, status, text, until,
+    Finished, Process, Replica, ReplicaBuilder, Request, Signal, TIMEOUT, causet, http, run, slots,
+    until,
 };
 
 /// Keys that do not go into a path, a line or a quoted text as they are.
@@ -60,48 +59,33 @@ fn many() -> BTreeMap<String, Value> {
     (0..60).map(|n| (format!("key{n}"), json!(n))).collect()
 }
 
-async fn start(mut command: Command, ports: Range<u16>) -> Child {
-    let quiet = command.stdout(Stdio::null()).stderr(Stdio::null());
-    let child = quiet.spawn().unwrap();
+/// Runs `causet cluster` and waits until its replicas are ready.
+fn start(command: Command, ports: Range<u16>) -> Process {
+    let process = Process::spawn(command);
     for port in ports {
-        until("all replicas are ready", async || {
-            status(port, "/ready").await == Some(200)
-        })
-        .await;
+        http::await_status(loopback(port), "/ready", 200);
     }
-    child
+    process
 }
 
-/// A replica that is alone at this port.
-async fn replica(port: u16) -> Child {
-    let address = loopback(port).to_string();
-    let arguments = [
-        "replica",
-        "--listen",
-        "127.0.0.1",
-        "--socket-address",
-        &address,
-    ];
-    start(causet(&arguments), port..port + 1).await
+/// Starts a replica without peers at this port.
+fn replica(port: u16) -> Replica {
+    ReplicaBuilder::fixed(loopback(port)).start()
 }
 
-async fn import(port: u16, lines: &str) -> Ended {
-    let mut command = causet(&["import", "--node", &format!("http://127.0.0.1:{port}")]);
-    let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
-    let mut stdin = child.stdin.take().unwrap();
-    stdin.write_all(lines.as_bytes()).await.unwrap();
-    drop(stdin);
-    end_of(child).await
+fn import(port: u16, lines: &str) -> Finished {
+    let command = causet(&["import", "--node", &format!("http://127.0.0.1:{port}")]);
+    run_with_input(command, lines)
 }
 
-async fn export(port: u16) -> Ended {
+fn export(port: u16) -> Finished {
     let node = format!("http://127.0.0.1:{port}");
-    run(causet(&["export", "--node", &node])).await
+    run(causet(&["export", "--node", &node]))
 }
 
 /// The keys and values of an export that says that it has all.
 #[track_caller]
-fn entries(export: &Ended) -> BTreeMap<String, Value> {
+fn entries(export: &Finished) -> BTreeMap<String, Value> {
     assert_eq!(export.code, Some(0), "{}", export.stderr);
     let entry = |line: &str| {
         let line: BTreeMap<String, Value> = serde_json::from_str(line).unwrap();
@@ -118,7 +102,7 @@ fn entries(export: &Ended) -> BTreeMap<String, Value> {
         "none is there twice"
     );
     let said = format!("{} keys written", entries.len());
-    assert_eq!(export.last_line(), said);
+    assert_eq!(export.last_stderr_line(), said);
     entries
 }
 
@@ -134,95 +118,93 @@ fn assert_same(found: &BTreeMap<String, Value>, expected: &BTreeMap<String, Valu
     assert_eq!(found.len(), expected.len(), "{:?}", found.keys());
 }
 
-#[actix_rt::test]
-async fn what_is_exported_and_imported_elsewhere_is_the_same_there_whatever_is_in_it() {
-    let ports = free_ports(2);
+#[test]
+fn what_is_exported_and_imported_elsewhere_is_the_same_there_whatever_is_in_it() {
+    let ports = ports::take_range(2);
     let (from, to) = (ports.start, ports.start + 1);
-    let _replicas = (replica(from).await, replica(to).await);
-    let written = import(from, &lines(awkward())).await;
+    let (_source, target) = (replica(from), replica(to));
+    let written = import(from, &lines(awkward()));
     assert_eq!(written.code, Some(0), "{written:?}");
-    let exported = export(from).await;
+    let exported = export(from);
     assert_same(&entries(&exported), &awkward());
-    let imported = import(to, &exported.stdout).await;
+    let imported = import(to, &exported.stdout);
     assert_eq!(imported.code, Some(0), "{imported:?}");
     assert_eq!(
-        imported.last_line(),
+        imported.last_stderr_line(),
         "12 keys created, 0 replaced, 0 lines refused"
     );
-    assert_same(&entries(&export(to).await), &awkward());
+    assert_same(&entries(&export(to)), &awkward());
     // As a client finds it.
-    let found = text(to, "/kvs/Gr%C3%BC%C3%9Fe").await.unwrap();
-    let value = format!("\"value\":{}", awkward()["Grüße"]);
-    assert!(found.contains(&value), "{found}");
+    let found = target.fetch("/kvs/Gr%C3%BC%C3%9Fe").member("value");
+    assert_eq!(found, Some(awkward()["Grüße"].to_string()));
 }
 
-#[actix_rt::test]
-async fn what_will_expire_does_so_after_an_import_too() {
-    let ports = free_ports(2);
+#[test]
+fn what_will_expire_does_so_after_an_import_too() {
+    let ports = ports::take_range(2);
     let (from, to) = (ports.start, ports.start + 1);
-    let _replicas = (replica(from).await, replica(to).await);
+    let (_source, target) = (replica(from), replica(to));
     let year = 365 * 86_400;
     let later = SystemClock.now_ms() / 1_000 + year;
     let lines = format!(
         "{{\"key\":\"later\",\"value\":1,\"expires\":{later}.5}}\n{{\"key\":\"over\",\"value\":1,\"expires\":7}}\n"
     );
-    let written = import(from, &lines).await;
+    let written = import(from, &lines);
     assert_eq!(
-        written.last_line(),
+        written.last_stderr_line(),
         "1 keys created, 0 replaced, 0 lines refused, 1 had expired"
     );
-    let exported = export(from).await;
-    assert_eq!(import(to, &exported.stdout).await.code, Some(0));
-    let answer = text(to, "/kvs/later").await.unwrap();
-    let found: Value = serde_json::from_str(answer.lines().last().unwrap()).unwrap();
+    let exported = export(from);
+    assert_eq!(import(to, &exported.stdout).code, Some(0));
+    let found = target.fetch("/kvs/later").json();
     let left = found["ttl"].as_f64().unwrap();
     assert!(left > 1.0 && left < 366.0 * 86_400.0, "{left}");
 }
 
-#[actix_rt::test]
-async fn large_values_are_exported_as_others_are() {
-    let port = free_ports(1).start;
-    let _replica = replica(port).await;
+#[test]
+fn large_values_are_exported_as_others_are() {
+    slots::HEAVY.take_slot();
+    let port = ports::take();
+    let _replica = replica(port);
     let large = |n: usize| (format!("key{n}"), json!("x".repeat(n << 17)));
     let large: BTreeMap<String, Value> = (1..=8).map(large).collect();
-    let written = import(port, &lines(large.clone())).await;
+    let written = import(port, &lines(large.clone()));
     assert_eq!(written.code, Some(0), "{written:?}");
-    assert_same(&entries(&export(port).await), &large);
+    assert_same(&entries(&export(port)), &large);
 }
 
-#[actix_rt::test]
-async fn a_value_that_was_written_in_several_lines_is_exported_in_one() {
-    let port = free_ports(1).start;
-    let _replica = replica(port).await;
-    let put = awc::Client::default().put(format!("http://127.0.0.1:{port}/kvs/k"));
-    let put = put.send_body("{\"value\":{\r\n\"a\": \"b\\nc\"\n}}").await;
-    assert_eq!(put.unwrap().status(), 201);
-    assert_eq!(entries(&export(port).await)["k"], json!({"a": "b\nc"}));
+#[test]
+fn a_value_that_was_written_in_several_lines_is_exported_in_one() {
+    let port = ports::take();
+    let replica = replica(port);
+    let put = Request::new("PUT", "/kvs/k").body("{\"value\":{\r\n\"a\": \"b\\nc\"\n}}");
+    replica.request(&put).expect_status(201);
+    assert_eq!(entries(&export(port))["k"], json!({"a": "b\nc"}));
 }
 
-#[actix_rt::test]
-async fn an_export_of_a_replica_without_keys_has_no_lines() {
-    let port = free_ports(1).start;
-    let _replica = replica(port).await;
-    assert_same(&entries(&export(port).await), &BTreeMap::new());
+#[test]
+fn an_export_of_a_replica_without_keys_has_no_lines() {
+    let port = ports::take();
+    let _replica = replica(port);
+    assert_same(&entries(&export(port)), &BTreeMap::new());
 }
 
-#[actix_rt::test]
-async fn an_import_that_is_repeated_changes_nothing_and_says_so() {
-    let port = free_ports(1).start;
-    let _replica = replica(port).await;
+#[test]
+fn an_import_that_is_repeated_changes_nothing_and_says_so() {
+    let port = ports::take();
+    let _replica = replica(port);
     for said in ["60 keys created, 0 replaced", "0 keys created, 60 replaced"] {
-        let ended = import(port, &lines(many())).await;
+        let ended = import(port, &lines(many()));
         assert_eq!(ended.code, Some(0), "{ended:?}");
-        assert_eq!(ended.last_line(), format!("{said}, 0 lines refused"));
-        assert_same(&entries(&export(port).await), &many());
+        assert_eq!(ended.last_stderr_line(), format!("{said}, 0 lines refused"));
+        assert_same(&entries(&export(port)), &many());
     }
 }
 
-#[actix_rt::test]
-async fn bad_lines_are_named_by_their_numbers_and_the_others_are_written() {
-    let port = free_ports(1).start;
-    let _replica = replica(port).await;
+#[test]
+fn bad_lines_are_named_by_their_numbers_and_the_others_are_written() {
+    let port = ports::take();
+    let _replica = replica(port);
     let too_long = format!(r#"{{"key":"{}","value":1}}"#, "x".repeat(51));
     let given = [
         r#"{"key":"first","value":1}"#,
@@ -234,7 +216,7 @@ async fn bad_lines_are_named_by_their_numbers_and_the_others_are_written() {
         r#"{"key":"more","value":2,"comment":"is fine"}"#,
         r#"{"key":"cut","val"#,
     ];
-    let ended = import(port, &given.join("\n")).await;
+    let ended = import(port, &given.join("\n"));
     assert_eq!(ended.code, Some(1), "{ended:?}");
     for number in 1..=given.len() {
         let is_named = ended.stderr.contains(&format!("line {number}: "));
@@ -246,16 +228,19 @@ async fn bad_lines_are_named_by_their_numbers_and_the_others_are_written() {
     }
     let all = "2 keys created, 0 replaced, 5 lines refused";
     assert!(ended.stderr.contains(all), "{ended:?}");
-    assert_eq!(ended.last_line(), "causet: not all lines were written");
+    assert_eq!(
+        ended.last_stderr_line(),
+        "causet: not all lines were written"
+    );
     let written = [("first", json!(1)), ("more", json!(2))];
     let written = written.map(|(key, value)| (key.to_owned(), value));
-    assert_same(&entries(&export(port).await), &written.into());
+    assert_same(&entries(&export(port)), &written.into());
 }
 
-#[actix_rt::test]
-async fn an_export_from_where_nobody_answers_says_so_and_writes_nothing() {
-    let port = free_ports(1).start;
-    let ended = export(port).await;
+#[test]
+fn an_export_from_where_nobody_answers_says_so_and_writes_nothing() {
+    let port = ports::take();
+    let ended = export(port);
     assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), ""));
     let start = format!("causet: no answer from 127.0.0.1:{port}: ");
     assert!(ended.stderr.starts_with(&start), "{ended:?}");
@@ -269,96 +254,95 @@ fn cluster(ports: &Range<u16>, arguments: &[&str]) -> Command {
     command
 }
 
-#[actix_rt::test]
-async fn an_export_has_the_keys_of_all_shards_whichever_node_is_asked() {
-    let ports = free_ports(4);
-    let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone()).await;
-    let written = import(ports.start, &lines(many())).await;
+#[test]
+fn an_export_has_the_keys_of_all_shards_whichever_node_is_asked() {
+    let ports = ports::take_range(4);
+    let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone());
+    let written = import(ports.start, &lines(many()));
     assert_eq!(written.code, Some(0), "{written:?}");
     for port in ports {
-        until("both members of each shard have all of it", async || {
-            let exported = export(port).await;
+        until(TIMEOUT, "both members of each shard have all of it", || {
+            let exported = export(port);
             exported.stdout.lines().count() == many().len()
-        })
-        .await;
-        assert_same(&entries(&export(port).await), &many());
+        });
+        assert_same(&entries(&export(port)), &many());
     }
 }
 
-#[actix_rt::test]
-async fn an_export_that_a_reshard_overtakes_does_not_pass_for_whole() {
-    let ports = free_ports(6);
-    let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone()).await;
+#[test]
+fn an_export_that_a_reshard_overtakes_does_not_pass_for_whole() {
+    let ports = ports::take_range(6);
+    let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone());
     let large = many()
         .into_keys()
         .map(|key| (key, json!("x".repeat(20_000))));
-    assert_eq!(import(ports.start, &lines(large)).await.code, Some(0));
+    assert_eq!(import(ports.start, &lines(large)).code, Some(0));
     let node = format!("http://127.0.0.1:{}", ports.start);
-    let mut export = causet(&["export", "--node", &node]).spawn().unwrap();
+    let (export, mut output) = Process::spawn_piped(causet(&["export", "--node", &node]));
     // The first shard is more than a pipe holds: the export stands still in it.
-    export.stdout.as_mut().unwrap().read_u8().await.unwrap();
-    let dealt = run(causet(&["reshard", "3", "--node", &node])).await;
+    output.read_exact(&mut [0]).unwrap();
+    let dealt = run(causet(&["reshard", "3", "--node", &node]));
     assert_eq!(dealt.code, Some(0), "{dealt:?}");
-    let ended = end_of(export).await;
+    io::copy(&mut output, &mut io::sink()).unwrap();
+    let ended = export.finish();
     assert_eq!(ended.code, Some(1), "{}", ended.stderr);
     assert!(ended.stderr.contains("export again"), "{}", ended.stderr);
 }
 
-#[actix_rt::test]
-async fn an_export_after_a_reshard_has_no_old_copies() {
-    let ports = free_ports(6);
+#[test]
+fn an_export_after_a_reshard_has_no_old_copies() {
+    let ports = ports::take_range(6);
     let mut command = cluster(&ports, &["--shards", "2"]);
     // For so long a replica keeps the copies that it has handed to another one.
     command.env("CAUSET_CALL_TIMEOUT_MS", "20000");
-    let _cluster = start(command, ports.clone()).await;
-    assert_eq!(import(ports.start, &lines(many())).await.code, Some(0));
+    let _cluster = start(command, ports.clone());
+    assert_eq!(import(ports.start, &lines(many())).code, Some(0));
     let node = format!("http://127.0.0.1:{}", ports.start);
-    let dealt = run(causet(&["reshard", "3", "--node", &node])).await;
+    let dealt = run(causet(&["reshard", "3", "--node", &node]));
     assert_eq!(dealt.code, Some(0), "{dealt:?}");
     for port in ports {
-        assert_same(&entries(&export(port).await), &many());
+        assert_same(&entries(&export(port)), &many());
     }
 }
 
-#[actix_rt::test]
-async fn a_local_cluster_with_a_data_directory_has_all_when_it_runs_again() {
-    let folder = Folder::new();
-    let ports = free_ports(3);
-    let arguments = ["--data-dir", &folder.text("data")];
-    for signal in ["TERM", "KILL", "INT"] {
-        let running = start(cluster(&ports, &arguments), ports.clone()).await;
-        if signal == "TERM" {
-            let written = import(ports.start, &lines(many())).await;
+#[test]
+fn a_local_cluster_with_a_data_directory_has_all_when_it_runs_again() {
+    let folder = temp_dir();
+    let ports = ports::take_range(3);
+    let arguments = ["--data-dir", &path_in(&folder, "data")];
+    for signal in [Signal::TERM, Signal::KILL, Signal::INT] {
+        let running = start(cluster(&ports, &arguments), ports.clone());
+        if signal == Signal::TERM {
+            let written = import(ports.start, &lines(many()));
             assert_eq!(written.code, Some(0), "{written:?}");
         } else {
             for port in ports.clone() {
                 // The signal may have come before a write had reached the others.
-                until("all have all keys", async || {
-                    entries(&export(port).await) == many()
-                })
-                .await;
+                until(TIMEOUT, "all have all keys", || {
+                    entries(&export(port)) == many()
+                });
             }
         }
-        send(signal, running.id().unwrap());
-        let code = end_of(running).await.code;
-        assert_eq!(code, (signal != "KILL").then_some(0), "SIG{signal}");
-        until("all replicas have ended", async || are_free(ports.clone())).await;
+        running.signal(signal);
+        let code = running.finish().code;
+        assert_eq!(code, (signal != Signal::KILL).then_some(0), "{signal:?}");
+        ports::await_free(&ports);
     }
 }
 
-#[actix_rt::test]
-async fn a_local_cluster_runs_again_with_the_replicas_and_shards_that_it_had() {
-    let (folder, ports) = (Folder::new(), free_ports(4));
-    let (data, base) = (folder.text("data"), ports.start.to_string());
+#[test]
+fn a_local_cluster_runs_again_with_the_replicas_and_shards_that_it_had() {
+    let (folder, ports) = (temp_dir(), ports::take_range(4));
+    let (data, base) = (path_in(&folder, "data"), ports.start.to_string());
     let first = cluster(&ports, &["--data-dir", &data, "--shards", "2"]);
-    let running = start(first, ports.clone()).await;
-    assert_eq!(import(ports.start, &lines(many())).await.code, Some(0));
-    send("INT", running.id().unwrap());
-    end_of(running).await;
-    let mut again = causet(&["cluster", "--data-dir", &data, "--base-port", &base]);
-    let mut running = again.spawn().unwrap();
-    running.stdout.as_mut().unwrap().read_u8().await.unwrap();
-    send("INT", running.id().unwrap());
-    let shown = end_of(running).await.stdout;
+    let running = start(first, ports.clone());
+    assert_eq!(import(ports.start, &lines(many())).code, Some(0));
+    running.signal(Signal::INT);
+    running.finish();
+    let again = causet(&["cluster", "--data-dir", &data, "--base-port", &base]);
+    let running = Process::spawn(again);
+    running.await_stdout_line("");
+    running.signal(Signal::INT);
+    let shown = running.finish().stdout;
     assert_eq!(shown.matches("shard s1").count(), 2, "{shown}");
 }

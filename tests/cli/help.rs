@@ -4,9 +4,9 @@ use causet::config::{SETTINGS, SettingKind};
 
 use crate::support::{causet, run};
 
-#[actix_rt::test]
-async fn help_shows_flag_variable_default_and_unit_of_every_setting() {
-    let help = run(causet(&["replica", "--help"])).await;
+#[test]
+fn help_shows_flag_variable_default_and_unit_of_every_setting() {
+    let help = run(causet(&["replica", "--help"]));
     assert_eq!((help.code, help.stderr.as_str()), (Some(0), ""));
     for setting in SETTINGS {
         let unit = match &setting.kind {
@@ -29,20 +29,20 @@ async fn help_shows_flag_variable_default_and_unit_of_every_setting() {
     }
 }
 
-#[actix_rt::test]
-async fn help_never_shows_the_values_of_the_environment() {
+#[test]
+fn help_never_shows_the_values_of_the_environment() {
     let mut command = causet(&["replica", "--help"]);
     command
         .env("VIEW", "10.1.2.3:4567")
         .env("CAUSET_LOG", "trace,marker=off");
-    let help = run(command).await.stdout;
+    let help = run(command).stdout;
     assert!(!help.contains("4567") && !help.contains("marker"), "{help}");
 }
 
-#[actix_rt::test]
-async fn help_names_the_commands_and_what_no_command_means() {
+#[test]
+fn help_names_the_commands_and_what_no_command_means() {
     for arguments in [["--help"], ["-h"]] {
-        let help = run(causet(&arguments)).await;
+        let help = run(causet(&arguments));
         assert_eq!(help.code, Some(0));
         for command in ["replica", "cluster", "health", "forget", "verify"] {
             assert!(
@@ -52,7 +52,7 @@ async fn help_names_the_commands_and_what_no_command_means() {
             );
         }
     }
-    let cluster = run(causet(&["cluster", "--help"])).await.stdout;
+    let cluster = run(causet(&["cluster", "--help"])).stdout;
     for said in [
         "--nodes",
         "[env: CAUSET_NODES",
@@ -65,9 +65,9 @@ async fn help_names_the_commands_and_what_no_command_means() {
     }
 }
 
-#[actix_rt::test]
-async fn the_version_is_that_of_the_package() {
-    let version = run(causet(&["--version"])).await;
+#[test]
+fn the_version_is_that_of_the_package() {
+    let version = run(causet(&["--version"]));
     assert_eq!(version.code, Some(0));
     assert_eq!(
         version.stdout,

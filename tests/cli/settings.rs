@@ -4,10 +4,10 @@ use crate::support::{causet, run};
 
 type Variables = &'static [(&'static str, &'static str)];
 
-async fn refusal(arguments: &[&str], variables: Variables) -> String {
+fn refusal(arguments: &[&str], variables: Variables) -> String {
     let mut command = causet(arguments);
     command.envs(variables.iter().copied());
-    let ended = run(command).await;
+    let ended = run(command);
     let shown = format!("{arguments:?} {variables:?}: {ended:?}");
     assert_eq!(
         (ended.code, ended.stdout.as_str()),
@@ -18,8 +18,9 @@ async fn refusal(arguments: &[&str], variables: Variables) -> String {
     ended.stderr
 }
 
-#[actix_rt::test]
-async fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
+#[test]
+#[expect(clippy::too_many_lines, reason = "a table of cases")]
+fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
     const GOOD: (&str, &str) = ("SOCKET_ADDRESS", "127.0.0.1:9");
     let table: &[(&[&str], Variables, &str)] = &[
         (
@@ -184,18 +185,18 @@ async fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
         ),
     ];
     for (arguments, variables, said) in table {
-        let line = refusal(arguments, variables).await;
+        let line = refusal(arguments, variables);
         assert!(line.starts_with(said), "{line}should start with\n{said}");
     }
 }
 
-#[actix_rt::test]
-async fn bytes_that_are_no_text_are_refused_by_name() {
+#[test]
+fn bytes_that_are_no_text_are_refused_by_name() {
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt;
     let mut command = causet(&[]);
     command.env("SOCKET_ADDRESS", OsStr::from_bytes(b"\xff\xfe:1"));
-    let ended = run(command).await;
+    let ended = run(command);
     assert_eq!(ended.code, Some(2));
     assert!(
         ended

@@ -1,4 +1,4 @@
-//! The crate `causet-client`: tasks write and read at changing nodes, of which one is killed and one is paused for a while.
+//! The crate `causet-client` keeps the guarantees of contract §2 while replicas fail.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread;
@@ -8,127 +8,130 @@ use causet_client::{Error, Session, Version};
 use futures::future::join_all;
 use tokio::runtime::Builder;
 
-use crate::support::waiting::{PATIENCE, until};
-use crate::support::{Cluster, Launch, Replica};
+use crate::support::{Cluster, Replica, TIMEOUT, slots, until};
 
 const TASKS: usize = 4;
 const NODES: usize = 3;
-/// No node.
-const NONE: usize = NODES;
+/// An index that belongs to no node.
+const NO_NODE: usize = NODES;
 
-/// Calls fail after so long: more than all pauses of this test together, also on a slow machine.
+/// The deadline of each call. It exceeds all outages of a test together, even on a slow machine.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// What the test and its tasks tell each other.
+/// The state that a test shares with its tasks.
 #[derive(Debug, Default)]
-struct Stage {
-    /// Nobody writes here: what a node alone has when it fails would be missing.
-    spared: AtomicUsize,
-    over: AtomicBool,
-    /// How many rounds each task has made.
+struct Progress {
+    /// The node that receives no writes because it is about to fail, which could lose them.
+    excluded: AtomicUsize,
+    stop: AtomicBool,
+    /// The number of rounds that each task has finished.
     rounds: [AtomicU64; TASKS],
 }
 
-impl Stage {
-    /// Waits until every task has begun and ended a round.
+impl Progress {
+    /// Waits until every task has started and finished a new round.
     #[track_caller]
     fn await_round(&self) {
         let rounds = || self.rounds.each_ref().map(|it| it.load(Ordering::SeqCst));
-        let before = rounds();
-        until(4 * PATIENCE, "every task has made a whole round", || {
-            let mut pairs = rounds().into_iter().zip(before);
-            pairs.all(|(now, before)| now >= before + 2)
+        let earlier = rounds();
+        until(4 * TIMEOUT, "every task finishes a round", || {
+            let mut pairs = rounds().into_iter().zip(earlier);
+            pairs.all(|(now, earlier)| now >= earlier + 2)
         });
     }
 
-    fn spare(&self, node: usize) {
-        self.spared.store(node, Ordering::SeqCst);
+    fn exclude(&self, node: usize) {
+        self.excluded.store(node, Ordering::SeqCst);
     }
 }
 
-/// A session that asks this node first, and never the one that is spared.
-fn session(nodes: &[String], first: usize, spared: usize) -> Session {
+/// Returns a session that tries node `first` first, and never uses node `excluded`.
+fn session(nodes: &[String], first: usize, excluded: usize) -> Session {
     let order = (0..NODES).map(|n| (first + n) % NODES);
-    let nodes = order.filter(|at| *at != spared).map(|at| &nodes[at]);
-    let session = Session::new(nodes).expect("addresses of nodes");
+    let nodes = order.filter(|at| *at != excluded).map(|at| &nodes[at]);
+    let session = Session::new(nodes).expect("valid addresses");
     session.with_deadline(DEADLINE)
 }
 
-/// Counts up its own key, and looks at all of them at every node.
-async fn task(own: usize, nodes: &[String], stage: &Stage) {
+/// In each round, increments the task's own key and then reads all keys at every node.
+async fn run_task(index: usize, nodes: &[String], progress: &Progress) {
     let readers: Vec<Session> = (0..NODES)
-        .map(|first| session(nodes, first, NONE))
+        .map(|first| session(nodes, first, NO_NODE))
         .collect();
     let mut seen = [0; TASKS];
-    let mut first = own % NODES;
-    while !stage.over.load(Ordering::SeqCst) {
+    let mut first = index % NODES;
+    while !progress.stop.load(Ordering::SeqCst) {
         first = (first + 1) % NODES;
-        // A new one knows of no node that has failed, so that writes are sent to those, too.
-        let mut latest = session(nodes, first, stage.spared.load(Ordering::SeqCst));
+        // A new session does not know which nodes have failed, so it also tries those.
+        let mut latest = session(nodes, first, progress.excluded.load(Ordering::SeqCst));
         latest.restore(&readers[NODES - 1].save()).expect("saved");
-        seen[own] += 1;
-        let put = latest.put(&format!("count/{own}"), &seen[own]).await;
-        put.expect("a write that some node can take");
+        seen[index] += 1;
+        let put = latest.put(&format!("count/{index}"), &seen[index]).await;
+        put.expect("some node accepts the write");
         for reader in &readers {
             reader.merge(&latest);
             for (key, seen) in seen.iter_mut().enumerate() {
                 let entry = reader.get::<u64>(&format!("count/{key}")).await;
-                let entry = entry.expect("a read that some node can answer");
+                let entry = entry.expect("some node serves the read");
                 let value = entry.map_or(0, |entry| entry.value);
-                assert!(value >= *seen, "{own} reads {value} of {key} after {seen}");
+                assert!(
+                    value >= *seen,
+                    "task {index} reads {value} at {key} after {seen}"
+                );
                 *seen = value;
             }
             latest = reader.clone();
         }
-        stage.rounds[own].fetch_add(1, Ordering::SeqCst);
+        progress.rounds[index].fetch_add(1, Ordering::SeqCst);
     }
 }
 
 #[test]
-fn while_one_node_is_killed_and_another_one_paused_no_call_fails_and_none_goes_back_in_time() {
-    let mut cluster = Cluster::of(NODES);
+fn no_call_fails_or_reads_an_older_value_while_one_node_is_killed_and_another_frozen() {
+    slots::HEAVY.take_slot();
+    let mut cluster = Cluster::start(NODES);
     let nodes: Vec<String> = cluster.iter().map(Replica::name).collect();
-    let stage = Stage::default();
-    stage.spare(NONE);
+    let progress = Progress::default();
+    progress.exclude(NO_NODE);
     thread::scope(|scope| {
         let tasks = scope.spawn(|| {
             let runtime = Builder::new_current_thread().enable_all().build();
-            let tasks = (0..TASKS).map(|own| task(own, &nodes, &stage));
+            let tasks = (0..TASKS).map(|index| run_task(index, &nodes, &progress));
             runtime.expect("a runtime").block_on(join_all(tasks));
         });
-        stage.await_round();
+        progress.await_round();
 
-        // What was written there has been read elsewhere after a round.
-        stage.spare(1);
-        stage.await_round();
+        // After one more round, every write to node 1 has been read at the other nodes.
+        progress.exclude(1);
+        progress.await_round();
         cluster[1].kill();
-        stage.spare(2);
-        stage.await_round();
+        progress.exclude(2);
+        progress.await_round();
         cluster[2].freeze();
-        stage.spare(NONE);
-        stage.await_round();
+        progress.exclude(NO_NODE);
+        progress.await_round();
         cluster[2].thaw();
-        stage.await_round();
-        stage.over.store(true, Ordering::SeqCst);
+        progress.await_round();
+        progress.stop.store(true, Ordering::SeqCst);
         tasks.join().expect("no task has failed");
     });
 }
 
-/// Runs this with a session at a replica of its own.
-fn alone(work: impl AsyncFnOnce(Session)) {
-    let replica = Launch::new().start();
+/// Runs `work` with a session on a new replica.
+fn with_session(work: impl AsyncFnOnce(Session)) {
+    let replica = Replica::start();
     let session = Session::new([replica.name()]).expect("an address");
     let runtime = Builder::new_current_thread().enable_all().build();
     let session = session.with_deadline(DEADLINE);
     runtime.expect("a runtime").block_on(work(session));
 }
 
-/// Adds one, however often somebody else is faster.
-async fn count(session: &Session) -> Result<(), Error> {
+/// Increments the counter with a conditional write, and retries after each conflict.
+async fn increment(session: &Session) -> Result<(), Error> {
     loop {
         let entry = session.get::<u64>("visitors").await?;
-        let (count, version) = entry.map_or((0, Version::absent()), |e| (e.value, e.version));
-        let put = session.put("visitors", &(count + 1));
+        let (increment, version) = entry.map_or((0, Version::absent()), |e| (e.value, e.version));
+        let put = session.put("visitors", &(increment + 1));
         match put.if_unchanged(&version).await {
             Err(Error::Changed(_)) => {}
             put => return put.map(drop),
@@ -137,11 +140,11 @@ async fn count(session: &Session) -> Result<(), Error> {
 }
 
 #[test]
-fn a_counter_that_is_compared_counts_every_visitor() {
-    alone(async |session| {
+fn conditional_increments_are_never_lost() {
+    with_session(async |session| {
         let visitors: Vec<Session> = (0..20).map(|_| session.another()).collect();
-        for counted in join_all(visitors.iter().map(count)).await {
-            counted.expect("a visitor");
+        for counted in join_all(visitors.iter().map(increment)).await {
+            counted.expect("an increment");
         }
         let entry = session.get::<usize>("visitors").await.expect("a read");
         assert_eq!(entry.map(|entry| entry.value), Some(visitors.len()));
@@ -149,8 +152,8 @@ fn a_counter_that_is_compared_counts_every_visitor() {
 }
 
 #[test]
-fn a_list_has_every_key_once_whatever_the_size_of_its_pages() {
-    alone(async |session| {
+fn a_list_returns_every_key_once_across_pages() {
+    with_session(async |session| {
         let keys: Vec<String> = (10..40).map(|n| format!("user/{n} ä?&")).collect();
         let puts = keys.iter().map(async |key| session.put(key, key).await);
         for put in join_all(puts).await {

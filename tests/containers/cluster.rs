@@ -1,148 +1,121 @@
-//! Three replicas, or more, in containers on a network of their own.
+//! A cluster of replicas in containers, on a Docker network of its own.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::http::{self, Answer, reading, writing};
-use crate::inside::Inside;
-use crate::time::{now, within};
-use crate::{docker, image};
+use super::tunnel::Tunnel;
+use super::{docker, image};
+use crate::support::waiting::{now, within};
+use crate::support::{Connection, Metadata, Request, Response, requests};
 
-/// Replicas of a cluster, by index.
-pub(crate) const A: usize = 0;
-pub(crate) const B: usize = 1;
-pub(crate) const C: usize = 2;
+// Indices of replicas.
+pub(super) const A: usize = 0;
+pub(super) const B: usize = 1;
+pub(super) const C: usize = 2;
+pub(super) const D: usize = 3;
+pub(super) const E: usize = 4;
 
-/// Contract §3: full views after a start, and catching up after a restart.
-pub(crate) const START_BOUND: Duration = Duration::from_secs(3);
-/// Until all replicas of a cluster that was started at once serve.
+/// Contract §3: the time for views to fill after a start, and to catch up after a restart.
+pub(super) const START_BOUND: Duration = Duration::from_secs(3);
+/// Contract §3: the time for an unreachable replica to leave the views, and for replicas to
+/// converge after a partition heals.
+pub(super) const PARTITION_BOUND: Duration = Duration::from_secs(5);
+/// The time for all replicas of a new cluster to serve requests.
 const SERVING_BOUND: Duration = Duration::from_secs(15);
-/// Contract §3: a dead or cut-off replica leaves the views; a healed cut has converged.
-pub(crate) const CUT_BOUND: Duration = Duration::from_secs(5);
 
-/// A running cluster; its containers and its network are removed when it is dropped.
+/// Contract §2: the error for a request whose dependencies the replica lacks.
+pub(super) const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
+
+/// A running cluster. Dropping it removes its containers and its network.
+///
+/// Every constructor takes a short name for the test, and returns `None` if it must be skipped.
 #[derive(Debug)]
-pub(crate) struct Cluster {
-    /// Of the network; containers add their index.
+pub(super) struct ContainerCluster {
+    /// The network's name. A container's name adds the replica's index.
     name: String,
-    /// How many replicas it has.
     size: usize,
     image: &'static str,
-    /// Third byte of the subnet 10.231.x.0/24.
+    /// The `N` of the subnet `10.231.N.0/24`.
     subnet: u8,
-    /// When the command that started the last replica returned.
-    pub(crate) started: Instant,
-    /// What passes requests on in the containers of those who have been asked.
-    insides: Mutex<HashMap<usize, Inside>>,
-    /// One cluster at a time in one process; between processes the test runner limits it.
-    _turn: MutexGuard<'static, ()>,
+    /// The time at which `docker start` returned.
+    pub(super) started: Instant,
+    /// Open tunnels by replica index. A tunnel is opened by the first request.
+    tunnels: Mutex<HashMap<usize, Tunnel>>,
 }
 
-impl Cluster {
-    /// Starts three replicas at once; `None`, with the reason printed, where there is no Docker.
-    /// Views need not be full yet.
-    pub(crate) fn start(test: &str) -> Option<Self> {
-        Self::start_of(3, test)
+impl ContainerCluster {
+    /// Starts three replicas and waits until all serve requests and have full views.
+    pub(super) fn start(test: &str) -> Option<Self> {
+        Self::start_with(3, None, test)
     }
 
-    fn start_of(size: usize, test: &str) -> Option<Self> {
-        Self::begin(size, None, test)
+    /// Like [`ContainerCluster::start`], with `size` replicas and an optional `SHARD_COUNT`.
+    pub(super) fn start_with(size: usize, shards: Option<usize>, test: &str) -> Option<Self> {
+        let cluster = Self::spawn(size, shards, test)?;
+        cluster.await_full_views(cluster.started, SERVING_BOUND);
+        cluster.await_serving();
+        Some(cluster)
     }
 
-    /// As [`Cluster::ready_of`], the keys divided into so many shards.
-    pub(crate) fn sharded(size: usize, shards: usize, test: &str) -> Option<Self> {
-        Self::begin(size, Some(shards), test).map(Self::now_ready)
-    }
-
-    fn begin(size: usize, shards: Option<usize>, test: &str) -> Option<Self> {
-        static TURN: Mutex<()> = Mutex::new(());
-        let image = image::name()?;
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        let name = format!("causet-test-{test}-{}", std::process::id());
-        let subnet = create_network(&name);
+    /// Starts all replicas at once, without waiting.
+    pub(super) fn spawn(size: usize, shards: Option<usize>, test: &str) -> Option<Self> {
+        let image = image::acquire()?;
+        let name = docker::unique_name(test);
         let mut cluster = Self {
+            subnet: docker::create_network(&name),
             name,
             size,
             image,
-            subnet,
             started: now(),
-            insides: Mutex::default(),
-            _turn: turn,
+            tunnels: Mutex::default(),
         };
         for replica in cluster.all() {
             cluster.create_container(replica, shards);
         }
         let names = cluster.map(Self::container);
         let names = names.iter().map(String::as_str);
-        docker::must(&["start"].into_iter().chain(names).collect::<Vec<_>>());
+        docker::run(&["start"].into_iter().chain(names).collect::<Vec<_>>());
         cluster.started = now();
         Some(cluster)
     }
 
-    /// As [`Cluster::start`], all views are full and all replicas serve.
-    pub(crate) fn ready(test: &str) -> Option<Self> {
-        Self::ready_of(3, test)
-    }
-
-    /// As [`Cluster::ready`], of so many replicas.
-    pub(crate) fn ready_of(size: usize, test: &str) -> Option<Self> {
-        Self::start_of(size, test).map(Self::now_ready)
-    }
-
-    fn now_ready(self) -> Self {
-        self.await_full_views(self.started, SERVING_BOUND);
-        self.await_serving();
-        self
-    }
-
-    /// Starts one more, which was told of all and of no shards; its index.
-    pub(crate) fn add(&mut self) -> usize {
+    /// Starts one more replica, with all addresses in `VIEW` and no `SHARD_COUNT`. Returns its index.
+    pub(super) fn add(&mut self) -> usize {
         let newcomer = self.size;
         self.size += 1;
         self.create_container(newcomer, None);
-        docker::must(&["start", &self.container(newcomer)]);
+        docker::run(&["start", &self.container(newcomer)]);
         newcomer
     }
 
     fn create_container(&self, replica: usize, shards: Option<usize>) {
-        let view = self.map(Self::address).join(",");
-        let shards = shards.map(|shards| format!("SHARD_COUNT={shards}"));
-        let shards: Vec<&str> = shards.iter().flat_map(|set| ["--env", set]).collect();
-        let (container, label) = (self.container(replica), docker::label());
-        let (ip, view) = (self.ip(replica), format!("VIEW={view}"));
-        let address = format!("SOCKET_ADDRESS={}", self.address(replica));
-        let create = ["create", "--name", &container, "--label", &label];
-        let network = ["--network", &self.name, "--ip", &ip];
-        let port = ["--publish", "127.0.0.1::8090"];
-        let settings = ["--env", &address, "--env", &view];
-        docker::must(
-            &[
-                &create[..],
-                &network,
-                &port,
-                &settings,
-                &shards,
-                &[self.image],
-            ]
-            .concat(),
-        );
+        let (container, label, ip) = (self.container(replica), docker::label(), self.ip(replica));
+        let address = format!("--env=SOCKET_ADDRESS={}", self.address(replica));
+        let view = format!("--env=VIEW={}", self.map(Self::address).join(","));
+        let shards = shards.map(|shards| format!("--env=SHARD_COUNT={shards}"));
+        let mut arguments = vec!["create", "--name", &container, "--label", &label];
+        arguments.extend(["--network", &self.name, "--ip", &ip]);
+        arguments.extend(["--publish", "127.0.0.1::8090", &address, &view]);
+        arguments.extend(shards.as_deref());
+        arguments.push(self.image);
+        docker::run(&arguments);
     }
 
-    /// Every replica.
-    pub(crate) fn all(&self) -> std::ops::Range<usize> {
+    /// Returns the indices of all replicas.
+    pub(super) fn all(&self) -> Range<usize> {
         0..self.size
     }
 
-    /// Something of each replica.
-    fn map<T>(&self, of: impl Fn(&Self, usize) -> T) -> Vec<T> {
-        self.all().map(|replica| of(self, replica)).collect()
+    fn map<T>(&self, property: impl Fn(&Self, usize) -> T) -> Vec<T> {
+        self.all().map(|replica| property(self, replica)).collect()
     }
 
-    pub(crate) fn container(&self, replica: usize) -> String {
+    pub(super) fn container(&self, replica: usize) -> String {
         format!("{}-{replica}", self.name)
     }
 
@@ -150,256 +123,215 @@ impl Cluster {
         format!("10.231.{}.{}", self.subnet, replica + 2)
     }
 
-    pub(crate) fn address(&self, replica: usize) -> String {
+    /// Returns the replica's `SOCKET_ADDRESS`.
+    pub(super) fn address(&self, replica: usize) -> String {
         format!("{}:8090", self.ip(replica))
     }
 
-    /// Starts `causet verify` against all replicas, in a container of its own; its name.
-    pub(crate) fn run_verify(&self, arguments: &[&str]) -> String {
-        let (name, label) = (self.visitor(), docker::label());
+    /// Returns the host address at which the replica's port is published.
+    pub(super) fn published(&self, replica: usize) -> SocketAddr {
+        docker::published(&self.container(replica))
+    }
+
+    /// Connects to the replica's published port.
+    pub(super) fn connect(&self, replica: usize) -> Connection {
+        Connection::open(self.published(replica)).expect("the port is published")
+    }
+
+    /// Starts `causet verify` against all replicas, in a new container. Returns the container's name.
+    pub(super) fn spawn_verify(&self, options: &[&str]) -> String {
+        let (name, label) = (self.verify_container(), docker::label());
         let nodes = self.map(Self::address).join(",");
-        let container = ["run", "--detach", "--name", &name, "--label", &label];
-        let command = [
-            "--network",
-            &self.name,
-            self.image,
-            "verify",
-            "--nodes",
-            &nodes,
-        ];
-        docker::must(&[&container, &command, arguments].concat());
+        let mut arguments = vec!["run", "--detach", "--name", &name, "--label", &label];
+        arguments.extend(["--network", &self.name, self.image]);
+        arguments.extend(["verify", "--nodes", &nodes]);
+        arguments.extend(options);
+        docker::run(&arguments);
         name
     }
 
-    fn visitor(&self) -> String {
+    fn verify_container(&self) -> String {
         format!("{}-verify", self.name)
     }
 
-    /// SIGKILL.
-    pub(crate) fn kill(&self, replica: usize) {
-        docker::must(&["kill", &self.container(replica)]);
+    /// Kills the replica with SIGKILL.
+    pub(super) fn kill(&self, replica: usize) {
+        docker::run(&["kill", &self.container(replica)]);
     }
 
     /// Starts a replica that was killed or stopped.
-    pub(crate) fn restart(&self, replica: usize) {
-        self.insides().remove(&replica);
-        docker::must(&["start", &self.container(replica)]);
+    pub(super) fn restart(&self, replica: usize) {
+        self.tunnels().remove(&replica);
+        docker::run(&["start", &self.container(replica)]);
     }
 
-    /// Holds a replica: it keeps its memory and its connections, and does nothing.
-    ///
-    /// By a signal, which always arrives: `docker pause` now and then cannot freeze a busy process.
-    pub(crate) fn pause(&self, replica: usize) {
-        self.signal(replica, "STOP");
+    /// Suspends the replica with SIGSTOP. `docker pause` sometimes fails to freeze a busy process.
+    pub(super) fn freeze(&self, replica: usize) {
+        docker::run(&["kill", "--signal=STOP", &self.container(replica)]);
     }
 
-    /// Lets a replica go on.
-    pub(crate) fn unpause(&self, replica: usize) {
-        self.signal(replica, "CONT");
+    /// Resumes the replica after [`ContainerCluster::freeze`].
+    pub(super) fn thaw(&self, replica: usize) {
+        docker::run(&["kill", "--signal=CONT", &self.container(replica)]);
     }
 
-    fn signal(&self, replica: usize, signal: &str) {
-        docker::must(&["kill", "--signal", signal, &self.container(replica)]);
+    /// Partitions the replica from all others.
+    pub(super) fn disconnect(&self, replica: usize) {
+        let container = self.container(replica);
+        docker::run(&["network", "disconnect", &self.name, &container]);
     }
 
-    /// Cuts a replica off.
-    pub(crate) fn disconnect(&self, replica: usize) {
-        docker::must(&[
-            "network",
-            "disconnect",
-            &self.name,
-            &self.container(replica),
-        ]);
-    }
-
-    /// Ends the cut: the replica has its old address again.
-    pub(crate) fn reconnect(&self, replica: usize) {
+    /// Reconnects the replica at its previous address.
+    pub(super) fn reconnect(&self, replica: usize) {
         let (ip, container) = (self.ip(replica), self.container(replica));
-        docker::must(&["network", "connect", "--ip", &ip, &self.name, &container]);
+        docker::run(&["network", "connect", "--ip", &ip, &self.name, &container]);
     }
 
-    /// Asks a replica, from within its container; `None` where it gave no answer.
-    pub(crate) fn try_ask(
+    /// Sends a request from inside the replica's container. Returns `None` if no response arrives.
+    fn try_request(&self, replica: usize, request: &Request) -> Option<Response> {
+        let open = self.tunnels().remove(&replica);
+        let mut tunnel = open.unwrap_or_else(|| Tunnel::open(&self.container(replica)));
+        let response = tunnel.request(request).ok()?;
+        self.tunnels().insert(replica, tunnel);
+        response
+    }
+
+    fn tunnels(&self) -> MutexGuard<'_, HashMap<usize, Tunnel>> {
+        self.tunnels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sends a request from inside the replica's container. Panics if no response arrives.
+    #[track_caller]
+    pub(super) fn request(&self, replica: usize, request: &Request) -> Response {
+        let response = self.try_request(replica, request);
+        response.unwrap_or_else(|| panic!("no response from replica {replica}: {request:?}"))
+    }
+
+    /// Sends a GET without a body.
+    #[track_caller]
+    pub(super) fn fetch(&self, replica: usize, target: &str) -> Response {
+        self.request(replica, &Request::new("GET", target))
+    }
+
+    #[track_caller]
+    pub(super) fn get(&self, replica: usize, key: &str, metadata: &Metadata) -> Response {
+        self.request(replica, &requests::get(key, metadata))
+    }
+
+    /// Writes `text` as a JSON string.
+    #[track_caller]
+    pub(super) fn put(
         &self,
         replica: usize,
-        method: &str,
-        path: &str,
-        body: &Value,
-    ) -> Option<Answer> {
-        http::parse(&self.exchange(replica, &http::request(method, path, body))?)
+        key: &str,
+        text: &str,
+        metadata: &Metadata,
+    ) -> Response {
+        let value = json!(text).to_string();
+        self.request(replica, &requests::put(key, &value, metadata))
     }
 
-    /// What comes back for these bytes, from within the replica's container.
-    fn exchange(&self, replica: usize, request: &[u8]) -> Option<Vec<u8>> {
-        let held = self.insides().remove(&replica);
-        let mut inside = held.unwrap_or_else(|| Inside::of(&self.container(replica)));
-        let answer = inside.exchange(request)?;
-        self.insides().insert(replica, inside);
-        Some(answer)
+    #[track_caller]
+    pub(super) fn delete(&self, replica: usize, key: &str, metadata: &Metadata) -> Response {
+        self.request(replica, &requests::delete(key, metadata))
     }
 
-    fn insides(&self) -> MutexGuard<'_, HashMap<usize, Inside>> {
-        self.insides.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Sends a PUT or DELETE of the address of `member` to `/view` of `replica`.
+    #[track_caller]
+    pub(super) fn change_view(&self, replica: usize, method: &str, member: usize) -> Response {
+        let address = self.address(member);
+        self.request(replica, &requests::change_view(method, &address))
     }
 
-    /// All that a replica shows at `/metrics`.
-    pub(crate) fn metrics(&self, replica: usize) -> String {
-        let request = http::request("GET", "/metrics", &Value::Null);
-        let answer = self.exchange(replica, &request);
-        let answer = answer.and_then(|bytes| String::from_utf8(bytes).ok());
-        answer.unwrap_or_else(|| panic!("no metrics of replica {replica}"))
-    }
-
-    /// As [`Cluster::try_ask`], of a replica that must answer.
-    pub(crate) fn ask(&self, replica: usize, method: &str, path: &str, body: &Value) -> Answer {
-        self.try_ask(replica, method, path, body)
-            .unwrap_or_else(|| panic!("{method} {path}: no answer by replica {replica}"))
-    }
-
-    pub(crate) fn get(&self, replica: usize, key: &str, metadata: &Value) -> Answer {
-        self.ask(replica, "GET", &format!("/kvs/{key}"), &reading(metadata))
-    }
-
-    pub(crate) fn put(&self, replica: usize, key: &str, value: &str, metadata: &Value) -> Answer {
-        let path = format!("/kvs/{key}");
-        self.ask(replica, "PUT", &path, &writing(value, metadata))
-    }
-
-    pub(crate) fn delete(&self, replica: usize, key: &str, metadata: &Value) -> Answer {
-        self.ask(
-            replica,
-            "DELETE",
-            &format!("/kvs/{key}"),
-            &reading(metadata),
-        )
-    }
-
-    /// PUT or DELETE of a replica's address in the view of another.
-    pub(crate) fn change_view(&self, at: usize, method: &str, whom: usize) -> Answer {
-        let body = json!({ "socket-address": self.address(whom) });
-        self.ask(at, method, "/view", &body)
-    }
-
-    /// Whether the view of `replica` is exactly `members`; the view it has, where it is not.
-    pub(crate) fn view_is(&self, replica: usize, members: &[usize]) -> Result<(), String> {
+    /// Checks that the view of `replica` is exactly `members`.
+    pub(super) fn check_view(&self, replica: usize, members: &[usize]) -> Result<(), String> {
         let expected: Vec<String> = members.iter().map(|&member| self.address(member)).collect();
-        let answer = self.try_ask(replica, "GET", "/view", &Value::Null);
-        match answer {
-            Some(answer) if answer.body == json!({ "view": expected }) => Ok(()),
+        match self.try_request(replica, &Request::new("GET", "/view")) {
+            Some(response) if response.json() == json!({ "view": expected }) => Ok(()),
             other => Err(format!("view of {replica} is {other:?}, not {expected:?}")),
         }
     }
 
-    /// Polls until the views of all `members` are exactly `members`; how long after `start` it was.
-    pub(crate) fn await_views(
+    /// Waits until the view of each member is exactly `members`. Returns the time since `start`.
+    #[track_caller]
+    pub(super) fn await_views(
         &self,
         members: &[usize],
         start: Instant,
         bound: Duration,
     ) -> Duration {
         within(start, bound, || {
-            members
-                .iter()
-                .try_for_each(|&replica| self.view_is(replica, members))
+            let mut replicas = members.iter();
+            replicas.try_for_each(|&replica| self.check_view(replica, members))
         })
     }
 
-    pub(crate) fn await_full_views(&self, start: Instant, bound: Duration) -> Duration {
+    #[track_caller]
+    pub(super) fn await_full_views(&self, start: Instant, bound: Duration) -> Duration {
         self.await_views(&self.all().collect::<Vec<_>>(), start, bound)
     }
 
-    /// Polls until no replica says that it is starting.
     fn await_serving(&self) {
+        let request = requests::get("any", &Metadata::none());
         within(self.started, SERVING_BOUND, || {
-            self.all().try_for_each(|replica| {
-                match self.try_ask(replica, "GET", "/kvs/any", &reading(&Value::Null)) {
-                    Some(answer) if answer.status == 404 => Ok(()),
+            self.all()
+                .try_for_each(|replica| match self.try_request(replica, &request) {
+                    Some(response) if response.status == 404 => Ok(()),
                     other => Err(format!("{replica} does not serve: {other:?}")),
-                }
-            })
+                })
         });
     }
 
-    /// Polls until `replica` answers a GET with exactly `value`; how long after `start` it was.
-    pub(crate) fn await_value(
+    /// Waits until a GET of `key` at `replica` returns `value`. Returns the time since `start`.
+    #[track_caller]
+    pub(super) fn await_value(
         &self,
         replica: usize,
         (key, value): (&str, &str),
-        metadata: &Value,
+        metadata: &Metadata,
         (start, bound): (Instant, Duration),
     ) -> Duration {
         within(start, bound, || {
-            let path = format!("/kvs/{key}");
-            match self.try_ask(replica, "GET", &path, &reading(metadata)) {
-                Some(answer) if answer.status == 200 && answer.value() == Some(&json!(value)) => {
-                    Ok(())
-                }
+            match self.try_request(replica, &requests::get(key, metadata)) {
+                Some(read) if read.status == 200 && read.json()["value"] == value => Ok(()),
                 other => Err(format!("GET {key} at {replica}: {other:?}, not {value}")),
             }
         })
     }
 
-    /// Polls until all replicas store the same, by the hash in their digests.
-    pub(crate) fn await_converged(&self, start: Instant, bound: Duration) -> Duration {
+    /// Waits until the digests of all replicas have the same hash. Returns the time since `start`.
+    #[track_caller]
+    pub(super) fn await_convergence(&self, start: Instant, bound: Duration) -> Duration {
         within(start, bound, || {
             let hashes = self.map(Self::hash);
             let same = hashes[A].is_some() && hashes.iter().all(|hash| *hash == hashes[A]);
             same.then_some(())
-                .ok_or_else(|| format!("the digests are {hashes:?}"))
+                .ok_or_else(|| format!("the hashes are {hashes:?}"))
         })
     }
 
     fn hash(&self, replica: usize) -> Option<Value> {
-        let answer = self.try_ask(replica, "GET", "/internal/v1/digest", &Value::Null)?;
-        answer.body.get("hash").cloned()
-    }
-
-    /// Where the replica's port is published on this machine.
-    pub(crate) fn published(&self, replica: usize) -> String {
-        docker::must(&["port", &self.container(replica), "8090/tcp"])
+        let digest = self.try_request(replica, &Request::new("GET", "/internal/v1/digest"))?;
+        digest.json().get("hash").cloned()
     }
 }
 
-impl Drop for Cluster {
+impl Drop for ContainerCluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            // After the panic's message, which says what is looked for here.
             for replica in self.all() {
                 let logs = docker::logs(&self.container(replica));
                 eprintln!("--- log of replica {replica}\n{logs}");
             }
         }
-        for replica in self.all() {
-            // A container that was never created cannot be removed, which is as well.
-            let _ = docker::run(&["rm", "--force", "--volumes", &self.container(replica)]);
-        }
-        let _ = docker::run(&["rm", "--force", "--volumes", &self.visitor()]);
-        if let Err(failure) = docker::run(&["network", "rm", &self.name]) {
-            println!("{failure}");
-        }
-    }
-}
-
-/// Makes the network on a subnet that nobody has, of 10.231.0.0/16; the third byte of it.
-pub(crate) fn create_network(name: &str) -> u8 {
-    let first = u8::try_from(std::process::id() % 256).unwrap_or(0);
-    for subnet in (0..=255).map(|offset: u8| first.wrapping_add(offset)) {
-        let range = format!(
-            "--subnet={}/24",
-            IpAddr::V4(Ipv4Addr::new(10, 231, subnet, 0))
-        );
-        match docker::run(&[
-            "network",
-            "create",
-            "--label",
-            &docker::label(),
-            &range,
-            name,
-        ]) {
-            Ok(_) => return subnet,
-            Err(failure) if failure.contains("overlaps") => {}
-            Err(failure) => panic!("{failure}"),
+        let mut containers = self.map(Self::container);
+        containers.push(self.verify_container());
+        let mut remove = vec!["rm", "--force", "--volumes"];
+        remove.extend(containers.iter().map(String::as_str));
+        // Some of the containers may never have been created. Docker still removes the others.
+        let _ = docker::try_run(&remove);
+        if let Err(error) = docker::try_run(&["network", "rm", &self.name]) {
+            println!("{error}");
         }
     }
-    panic!("no free subnet in 10.231.0.0/16");
 }

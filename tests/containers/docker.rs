@@ -1,35 +1,44 @@
-//! The docker command line, and the removal of what tests leave behind.
+//! Runs `docker` commands, and removes the objects that killed test runs have left behind.
 
-use std::process::{Command, Output};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 
-/// Label on everything that a test makes; its value is the [`owner`].
+/// The label on every Docker object that a test creates. Its value is `HOST/PID`.
 const LABEL: &str = "causet.test.owner";
 
-/// Whether there is a Docker that answers.
-pub(crate) fn is_available() -> bool {
-    run(&["version", "--format", "{{.Server.Version}}"]).is_ok()
+/// True if Docker is installed and its daemon responds.
+pub(super) fn is_available() -> bool {
+    try_run(&["version", "--format", "{{.Server.Version}}"]).is_ok()
 }
 
-/// `docker` with these arguments, to be run.
-pub(crate) fn command(arguments: &[&str]) -> Command {
+pub(super) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new("docker");
     command.args(arguments);
     command
 }
 
-/// Runs `docker` with these arguments; its standard output, trimmed, or the text of its failure.
-pub(crate) fn run(arguments: &[&str]) -> Result<String, String> {
+/// Runs `docker` and returns its trimmed standard output, or a description of the failure.
+pub(super) fn try_run(arguments: &[&str]) -> Result<String, String> {
+    let failed = |reason: &str| format!("docker {}: {reason}", arguments.join(" "));
     let output = command(arguments).output();
-    finish(arguments, output)
+    let output = output.map_err(|error| failed(&error.to_string()))?;
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    } else {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        Err(failed(&format!("{} {}", output.status, stderr.trim())))
+    }
 }
 
-/// As [`run`], where failure means that the test cannot go on.
-pub(crate) fn must(arguments: &[&str]) -> String {
-    run(arguments).unwrap_or_else(|failure| panic!("{failure}"))
+/// Like [`try_run`], but panics on failure.
+#[track_caller]
+pub(super) fn run(arguments: &[&str]) -> String {
+    try_run(arguments).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// The last lines that a container has logged, on either of its outputs.
-pub(crate) fn logs(container: &str) -> String {
+/// Returns the last 40 lines of a container's standard output and standard error.
+pub(super) fn logs(container: &str) -> String {
     let output = command(&["logs", "--tail", "40", container]).output();
     output.map_or_else(
         |error| error.to_string(),
@@ -37,25 +46,40 @@ pub(crate) fn logs(container: &str) -> String {
     )
 }
 
-fn finish(arguments: &[&str], output: std::io::Result<Output>) -> Result<String, String> {
-    let command = || format!("docker {}", arguments.join(" "));
-    let output = output.map_err(|error| format!("{}: {error}", command()))?;
-    if output.status.success() {
-        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-    } else {
-        let reason = String::from_utf8_lossy(&output.stderr);
-        Err(format!(
-            "{}: {} {}",
-            command(),
-            output.status,
-            reason.trim()
-        ))
-    }
+/// Checks that `docker inspect --format` prints `expected`. The error includes the container's log.
+pub(super) fn check(container: &str, format: &str, expected: &str) -> Result<(), String> {
+    let found = try_run(&["inspect", "--format", format, container])?;
+    let error = || format!("{format} is {found}\n{}", logs(container));
+    (found == expected).then_some(()).ok_or_else(error)
 }
 
-/// Who makes things now: this machine and this process.
-fn owner() -> String {
-    format!("{}/{}", hostname(), std::process::id())
+/// Returns the host address at which the container's port 8090 is published.
+pub(super) fn published(container: &str) -> SocketAddr {
+    run(&["port", container, "8090/tcp"]).parse().unwrap()
+}
+
+/// Returns a name for a test's Docker objects that no concurrent test run uses.
+pub(super) fn unique_name(test: &str) -> String {
+    format!("causet-test-{test}-{}", std::process::id())
+}
+
+/// Returns the `--label` argument that marks an object as owned by this process.
+pub(super) fn label() -> String {
+    format!("{LABEL}={}/{}", hostname(), std::process::id())
+}
+
+/// Creates a network on a free subnet `10.231.N.0/24` and returns `N`.
+pub(super) fn create_network(name: &str) -> u8 {
+    let first = u8::try_from(std::process::id() % 256).unwrap();
+    for subnet in (0..=255).map(|offset: u8| first.wrapping_add(offset)) {
+        let range = format!("--subnet=10.231.{subnet}.0/24");
+        match try_run(&["network", "create", "--label", &label(), &range, name]) {
+            Ok(_) => return subnet,
+            Err(error) if error.contains("overlaps") => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+    panic!("no free subnet in 10.231.0.0/16");
 }
 
 fn hostname() -> String {
@@ -63,33 +87,27 @@ fn hostname() -> String {
     name.map_or_else(|_| "unknown".to_owned(), |name| name.trim().to_owned())
 }
 
-/// The `--label` argument of everything that a test makes.
-pub(crate) fn label() -> String {
-    format!("{LABEL}={}", owner())
+/// Removes the objects whose owner was a test process on this host that no longer exists. Only a
+/// killed test run leaves any.
+pub(super) fn sweep() {
+    remove_orphans(&["ps", "--all"], &["rm", "--force", "--volumes"], "{{.ID}}");
+    remove_orphans(&["network", "ls"], &["network", "rm"], "{{.ID}}");
+    remove_orphans(&["volume", "ls"], &["volume", "rm"], "{{.Name}}");
 }
 
-/// Removes what test processes of this machine that are gone have left: killed ones, that is,
-/// since all others clean up. What belongs to a living process stays.
-pub(crate) fn sweep() {
-    remove_dead(&["ps", "--all"], &["rm", "--force", "--volumes"], "{{.ID}}");
-    remove_dead(&["network", "ls"], &["network", "rm"], "{{.ID}}");
-    remove_dead(&["volume", "ls"], &["volume", "rm"], "{{.Name}}");
-}
-
-fn remove_dead(list: &[&str], remove: &[&str], id: &str) {
+fn remove_orphans(list: &[&str], remove: &[&str], id: &str) {
     let filter = format!("label={LABEL}");
     let format = format!("{id} {{{{.Label \"{LABEL}\"}}}}");
-    let listed = must(&[list, &["--filter", &filter, "--format", &format]].concat());
+    let listed = run(&[list, &["--filter", &filter, "--format", &format]].concat());
     for (id, owner) in listed.lines().filter_map(|line| line.split_once(' ')) {
-        if is_gone(owner) {
-            // Another test's sweep may have been faster.
-            let _ = run(&[remove, &[id]].concat());
+        if has_exited(owner) {
+            // A concurrent test run may have removed the object first.
+            let _ = try_run(&[remove, &[id]].concat());
         }
     }
 }
 
-fn is_gone(owner: &str) -> bool {
-    owner.split_once('/').is_some_and(|(host, pid)| {
-        host == hostname() && !std::path::Path::new("/proc").join(pid).exists()
-    })
+fn has_exited(owner: &str) -> bool {
+    let owner = owner.split_once('/');
+    owner.is_some_and(|(host, pid)| host == hostname() && !Path::new("/proc").join(pid).exists())
 }

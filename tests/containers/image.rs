@@ -1,57 +1,55 @@
-//! Which image the tests run, built at most once per test run.
+//! Chooses the image that the tests run, and builds it at most once per test run.
 
 use std::env;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::Path;
 use std::sync::OnceLock;
 
-use crate::docker;
+use super::docker;
+use crate::support::{slots, tools};
 
 const VARIABLE: &str = "CAUSET_CONTAINER_IMAGE";
-const BUILT: &str = "causet";
+const DEFAULT: &str = "causet";
+const DOCKERFILE: &str = include_str!("../../Dockerfile");
 
-/// The image to run; `None`, with the reason printed, where there is no Docker.
+/// Waits for a slot among the container tests and returns the image's name, or returns `None` if
+/// the test must be skipped.
 ///
 /// # Panics
-/// Where an image was named but Docker does not answer, and where the build fails.
-pub(crate) fn name() -> Option<&'static str> {
-    static IMAGE: OnceLock<Option<String>> = OnceLock::new();
-    IMAGE.get_or_init(find).as_deref()
+/// If the variable names an image but Docker is unavailable, or if the build fails.
+pub(super) fn acquire() -> Option<&'static str> {
+    static IMAGE: OnceLock<Result<Option<String>, String>> = OnceLock::new();
+    let image = IMAGE.get_or_init(prepare).as_ref();
+    let image = image.unwrap_or_else(|error| panic!("{error}")).as_deref();
+    let image = tools::require("Docker and the base images of the Dockerfile", image)?;
+    slots::CONTAINERS.take_slot();
+    Some(image)
 }
 
-fn find() -> Option<String> {
+fn prepare() -> Result<Option<String>, String> {
     let named = env::var(VARIABLE).ok().filter(|name| !name.is_empty());
     if !docker::is_available() {
-        assert!(
-            named.is_none(),
-            "{VARIABLE} is set, but Docker does not answer"
-        );
-        // Past the test harness, which keeps what a passing test prints to itself.
-        let _ = writeln!(
-            io::stderr(),
-            "skipped: there is no Docker here (`docker version` fails)"
-        );
-        return None;
+        return match named {
+            Some(_) => Err(format!("{VARIABLE} is set, but Docker is unavailable")),
+            None => Ok(None),
+        };
     }
     docker::sweep();
-    Some(named.unwrap_or_else(|| {
-        build_once();
-        BUILT.to_owned()
-    }))
+    if named.is_some() {
+        return Ok(named);
+    }
+    if !has_base_images() {
+        return Ok(None);
+    }
+    docker::try_run(&["build", "--tag", DEFAULT, env!("CARGO_MANIFEST_DIR")])?;
+    Ok(Some(DEFAULT.to_owned()))
 }
 
-/// Builds the image, unless another process of the same test run has; others wait meanwhile.
-fn build_once() {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let lock = File::create(directory.join("image.lock")).expect("target/tmp is writable");
-    lock.lock().expect("a file in target/tmp can be locked");
-    let marker = directory.join("image.built");
-    let run = env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
-    if fs::read_to_string(&marker).is_ok_and(|built_by| built_by == run) {
-        return;
-    }
-    println!("building the image {BUILT} ({VARIABLE} names another)");
-    docker::must(&["build", "--tag", BUILT, env!("CARGO_MANIFEST_DIR")]);
-    fs::write(&marker, run).expect("target/tmp is writable");
+/// True if each base image is present or can be pulled. On a machine without access to a registry,
+/// `scripts/base-images.sh` creates them.
+fn has_base_images() -> bool {
+    let lines = DOCKERFILE.lines();
+    let mut images = lines.filter_map(|line| line.strip_prefix("FROM ")?.split(' ').next());
+    images.all(|image| {
+        docker::try_run(&["image", "inspect", image]).is_ok()
+            || docker::try_run(&["pull", "--quiet", image]).is_ok()
+    })
 }

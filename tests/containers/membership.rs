@@ -1,96 +1,77 @@
-//! Leaving on purpose: `docker stop`, and DELETE and PUT `/view`.
+//! A replica leaves on purpose: by `docker stop`, or by `DELETE /view` (contract §2 and §3).
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::cluster::{A, B, C, Cluster, START_BOUND};
-use crate::docker;
-use crate::time::{now, pause, within};
+use super::cluster::{A, B, C, ContainerCluster, START_BOUND};
+use super::docker;
+use crate::support::Metadata;
+use crate::support::waiting::{now, sleep, within};
 
-/// The contract's "at once" for a goodbye: it was said before the process ended, so what is left is
-/// its last hop and the polls themselves. A peer that had to find out alone would take a probe
-/// period and the suspicion, 1.25 s, at the very least.
-const GOODBYE: Duration = Duration::from_secs(1);
+/// The bound for the contract's "at once". A replica announces its departure before it exits, so
+/// only one hop and the polling remain. Failure detection would take at least 1.25 s: a probe
+/// period plus the suspicion timeout.
+const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_stopped_replica_hands_on_its_writes_and_says_goodbye() {
-    let Some(cluster) = Cluster::ready("stop") else {
+fn a_stopped_replica_replicates_its_writes_and_leaves_the_views_at_once() {
+    let Some(cluster) = ContainerCluster::start("stop") else {
         return;
     };
-    let mut known = Value::Null;
+    let mut metadata = Metadata::none();
     for number in 0..20 {
-        known = cluster
-            .put(A, &format!("key-{number}"), "kept", &known)
-            .metadata();
+        let key = format!("key-{number}");
+        metadata = cluster.put(A, &key, "kept", &metadata).metadata();
     }
     let stopping = now();
-    docker::must(&["stop", &cluster.container(A)]);
+    docker::run(&["stop", &cluster.container(A)]);
     let stopped = now();
-    let code = docker::must(&[
-        "inspect",
-        "--format",
-        "{{.State.ExitCode}}",
-        &cluster.container(A),
-    ]);
-    assert_eq!(code, "0", "exit code");
+    docker::check(&cluster.container(A), "{{.State.ExitCode}}", "0").unwrap();
 
-    let gone = cluster.await_views(&[B, C], stopped, GOODBYE);
-    println!(
-        "docker stop took {:?}, gone from the views {gone:?} later",
-        stopped - stopping
-    );
+    let left = cluster.await_views(&[B, C], stopped, DEPARTURE_BOUND);
+    let took = stopped - stopping;
+    println!("docker stop took {took:?}; the replica left the views {left:?} later");
     for replica in [B, C] {
-        assert_eq!(cluster.get(replica, "key-19", &known).status, 200);
+        cluster.get(replica, "key-19", &metadata).expect_status(200);
     }
 
     cluster.restart(A);
     let restarted = now();
     cluster.await_full_views(restarted, START_BOUND);
-    cluster.await_value(A, ("key-0", "kept"), &known, (restarted, START_BOUND));
+    cluster.await_value(A, ("key-0", "kept"), &metadata, (restarted, START_BOUND));
 }
 
 #[test]
-fn a_live_replica_deleted_from_the_view_stays_out_until_a_put_names_it() {
-    let Some(cluster) = Cluster::ready("delete-put") else {
+fn a_running_replica_that_is_deleted_from_the_view_stays_out_until_it_is_added_again() {
+    let Some(cluster) = ContainerCluster::start("delete-put") else {
         return;
     };
-    let deleted = cluster.change_view(A, "DELETE", C);
-    assert_eq!(
-        (deleted.status, deleted.body),
-        (200, json!({ "result": "deleted" }))
-    );
+    let deleted = cluster.change_view(A, "DELETE", C).expect_status(200);
+    assert_eq!(deleted.json(), json!({ "result": "deleted" }));
     cluster.await_views(&[A, B], now(), START_BOUND);
     within(now(), START_BOUND, || {
-        let refused = cluster.get(C, "x", &Value::Null);
-        let is_removed = refused.error() == Some("Replica was removed from the view");
-        let holds = refused.status == 503 && is_removed;
-        holds
-            .then_some(())
-            .ok_or_else(|| format!("the removed replica answers {refused:?}"))
+        let response = cluster.get(C, "x", &Metadata::none());
+        let is_removed = response.status == 503
+            && response.json()["error"] == "Replica was removed from the view";
+        let error = || format!("the removed replica returns {response:?}");
+        is_removed.then_some(()).ok_or_else(error)
     });
-    let missed = cluster.put(B, "x", "missed", &Value::Null).metadata();
+    let missed = cluster.put(B, "x", "missed", &Metadata::none()).metadata();
     let again = cluster.change_view(B, "DELETE", C);
-    assert_eq!(again.status, 404, "{again:?}");
-    assert_eq!(again.error(), Some("View has no such replica"));
+    again.expect_error(404, "View has no such replica");
 
-    // Four probe periods: a live replica that were not held out would be back long before.
-    pause(Duration::from_secs(1));
+    // If probes could bring the replica back, four probe periods would be enough.
+    sleep(Duration::from_secs(1));
     for replica in [A, B] {
-        assert_eq!(cluster.view_is(replica, &[A, B]), Ok(()));
+        cluster.check_view(replica, &[A, B]).unwrap();
     }
 
-    let added = cluster.change_view(B, "PUT", C);
-    assert_eq!(
-        (added.status, added.body),
-        (201, json!({ "result": "added" }))
-    );
-    let put = now();
-    cluster.await_full_views(put, START_BOUND);
-    cluster.await_value(C, ("x", "missed"), &missed, (put, START_BOUND));
-    let again = cluster.change_view(A, "PUT", C);
-    assert_eq!(
-        (again.status, again.body),
-        (200, json!({ "result": "already present" }))
-    );
+    let added = cluster.change_view(B, "PUT", C).expect_status(201);
+    assert_eq!(added.json(), json!({ "result": "added" }));
+    let start = now();
+    cluster.await_full_views(start, START_BOUND);
+    cluster.await_value(C, ("x", "missed"), &missed, (start, START_BOUND));
+    let again = cluster.change_view(A, "PUT", C).expect_status(200);
+    assert_eq!(again.json(), json!({ "result": "already present" }));
 }

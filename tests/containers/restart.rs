@@ -1,17 +1,16 @@
-//! Started, killed, started again: `docker start` and `docker kill`.
+//! Starts, crashes and restarts, by `docker start` and `docker kill` (contract §3).
 
 use std::time::Duration;
 
-use serde_json::Value;
-
-use crate::cluster::{A, B, C, CUT_BOUND, Cluster, START_BOUND};
-use crate::time::{now, pause};
+use super::cluster::{A, B, C, ContainerCluster, PARTITION_BOUND, START_BOUND};
+use crate::support::Metadata;
+use crate::support::waiting::{now, sleep};
 
 const FIVE_SECONDS: Duration = Duration::from_secs(5);
 
 #[test]
-fn views_are_full_soon_after_the_start_and_without_a_killed_replica_soon_after_the_kill() {
-    let Some(cluster) = Cluster::start("kill") else {
+fn views_follow_a_start_a_kill_and_a_restart_within_the_bounds() {
+    let Some(cluster) = ContainerCluster::spawn(3, None, "kill") else {
         return;
     };
     let full = cluster.await_full_views(cluster.started, START_BOUND);
@@ -24,10 +23,10 @@ fn views_are_full_soon_after_the_start_and_without_a_killed_replica_soon_after_t
             .collect();
         cluster.kill(victim);
         let killed = now();
-        let gone = cluster.await_views(&others, killed, CUT_BOUND);
+        let gone = cluster.await_views(&others, killed, PARTITION_BOUND);
         let key = format!("missed-by-{victim}");
         let missed = cluster
-            .put(B, &key, "written meanwhile", &Value::Null)
+            .put(B, &key, "written meanwhile", &Metadata::none())
             .metadata();
 
         cluster.restart(victim);
@@ -38,16 +37,15 @@ fn views_are_full_soon_after_the_start_and_without_a_killed_replica_soon_after_t
         println!("kill of {victim}: gone after {gone:?}");
         println!("restart: in all views after {back:?}, caught up after {caught_up:?}");
     }
-    cluster.await_converged(now(), START_BOUND);
+    cluster.await_convergence(now(), START_BOUND);
 }
 
 #[test]
-fn a_killed_replica_is_out_of_the_views_after_five_seconds_and_restarted_has_everything_after_five()
-{
-    let Some(cluster) = Cluster::ready("kill-sequence") else {
+fn a_killed_replica_leaves_the_views_and_catches_up_after_a_restart_within_five_seconds() {
+    let Some(cluster) = ContainerCluster::start("kill-sequence") else {
         return;
     };
-    let first = cluster.put(C, "first", "one", &Value::Null);
+    let first = cluster.put(C, "first", "one", &Metadata::none());
     assert_eq!(first.status, 201);
     cluster.await_value(
         A,
@@ -56,22 +54,22 @@ fn a_killed_replica_is_out_of_the_views_after_five_seconds_and_restarted_has_eve
         (now(), FIVE_SECONDS),
     );
 
-    // The published interface's own sequence with its own waits.
+    // The contract prescribes this sequence and its waits.
     cluster.kill(C);
-    pause(FIVE_SECONDS);
+    sleep(FIVE_SECONDS);
     let second = cluster.put(A, "second", "two", &first.metadata());
     assert_eq!(second.status, 201, "{second:?}");
-    pause(FIVE_SECONDS);
+    sleep(FIVE_SECONDS);
     for replica in [A, B] {
-        assert_eq!(cluster.view_is(replica, &[A, B]), Ok(()));
+        assert_eq!(cluster.check_view(replica, &[A, B]), Ok(()));
     }
     cluster.restart(C);
-    pause(FIVE_SECONDS);
+    sleep(FIVE_SECONDS);
     for replica in [A, B, C] {
-        assert_eq!(cluster.view_is(replica, &[A, B, C]), Ok(()));
+        assert_eq!(cluster.check_view(replica, &[A, B, C]), Ok(()));
     }
     for (key, value) in [("first", "one"), ("second", "two")] {
-        let read = cluster.get(C, key, &second.metadata());
-        assert_eq!((read.status, read.value()), (200, Some(&value.into())));
+        let read = cluster.get(C, key, &second.metadata()).expect_status(200);
+        assert_eq!(read.json()["value"], value);
     }
 }

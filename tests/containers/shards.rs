@@ -1,167 +1,163 @@
-//! Contract §4 on real containers: six replicas, two shards, clients at all of them.
+//! Sharding on real containers (contract §4).
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::cluster::{A, B, C, CUT_BOUND, Cluster};
-use crate::connection::Connection;
-use crate::http::{Answer, reading};
-use crate::time::{now, pause, within};
+use super::cluster::{A, B, C, ContainerCluster, D, PARTITION_BOUND, UNSATISFIED};
+use crate::support::requests::{get, put};
+use crate::support::waiting::{now, sleep, within};
+use crate::support::{Connection, Metadata, Request, Response};
 
 const REPLICAS: usize = 6;
 const KEYS: usize = 600;
 
-/// A refused request is asked again so often, after 10 ms at first and twice as long each time: 1.27 s in all.
+/// The number of retries of a refused write. The delay starts at 10 ms and doubles: 1.27 s in all.
 const RETRIES: u32 = 7;
 
-/// The fourth replica.
-const D: usize = 3;
-
-/// By then every replica has everything.
-const SPREAD: Duration = Duration::from_secs(5);
+/// The time that the contract allows for a change to reach every replica.
+const REPLICATION_TIME: Duration = Duration::from_secs(5);
 
 #[test]
-fn the_published_sequence_of_two_shards_a_seventh_replica_and_a_reshard_to_three_is_answered_as_published()
- {
-    let Some(mut cluster) = Cluster::sharded(REPLICAS, 2, "shards") else {
+fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_describes() {
+    let Some(mut cluster) = ContainerCluster::start_with(REPLICAS, Some(2), "shards") else {
         return;
     };
-    let mut connections = connections(&cluster);
-    let mut metadata = Value::Null;
+    let mut connections: Vec<Connection> = cluster.all().map(|at| cluster.connect(at)).collect();
+    let mut metadata = Metadata::none();
     for n in 0..KEYS {
-        let body = json!({ "value": n, "causal-metadata": metadata });
-        let answer = patiently(&mut connections[n % REPLICAS], "PUT", n, &body);
-        assert_eq!(answer.status, 201, "key{n}: {answer:?}");
-        metadata = answer.metadata();
+        let request = put(&format!("key{n}"), &n.to_string(), &metadata);
+        let response = send_with_retries(&mut connections[n % REPLICAS], &request);
+        assert_eq!(response.status, 201, "key{n}: {response:?}");
+        metadata = response.metadata();
     }
-    pause(SPREAD);
+    sleep(REPLICATION_TIME);
     read_all(&mut connections, &metadata);
-    let counts: Vec<Vec<u64>> = cluster.all().map(|at| counts(&cluster, at, 2)).collect();
-    assert!(counts.iter().all(|count| *count == counts[0]), "{counts:?}");
-    assert_eq!(counts[0].iter().sum::<u64>(), KEYS as u64);
+    let counts = key_counts(&cluster, A, 2);
+    for at in cluster.all() {
+        assert_eq!(key_counts(&cluster, at, 2), counts, "at {at}");
+    }
+    assert_eq!(counts.iter().sum::<u64>(), KEYS as u64);
 
     let newcomer = cluster.add();
     let started = now();
-    cluster.await_full_views(started, CUT_BOUND);
-    within(started, CUT_BOUND, || {
-        let shard = cluster.ask(newcomer, "GET", "/shard/node-shard-id", &Value::Null);
-        let ids = cluster.ask(newcomer, "GET", "/shard/ids", &Value::Null);
-        let found = ids.body == json!({ "shard-ids": ["s0", "s1"] });
-        let in_none = shard.body == json!({ "node-shard-id": null });
+    cluster.await_full_views(started, PARTITION_BOUND);
+    within(started, PARTITION_BOUND, || {
+        let shard = cluster.fetch(newcomer, "/shard/node-shard-id");
+        let ids = cluster.fetch(newcomer, "/shard/ids");
+        let found = ids.json() == json!({ "shard-ids": ["s0", "s1"] });
+        let in_none = shard.json() == json!({ "node-shard-id": null });
         (found && in_none)
             .then_some(())
             .ok_or_else(|| format!("{shard:?}, {ids:?}"))
     });
-    let mut at_newcomer = vec![Connection::to(&cluster.published(newcomer))];
+    let mut at_newcomer = vec![cluster.connect(newcomer)];
     read_all(&mut at_newcomer, &metadata);
-    assert_eq!(self::counts(&cluster, newcomer, 2), counts[0]);
+    assert_eq!(key_counts(&cluster, newcomer, 2), counts);
 
-    let (asked, shard) = (rand::random_range(0..=REPLICAS), "s1");
+    let (coordinator, shard) = (rand::random_range(0..=REPLICAS), "s1");
     println!(
         "{} is added at {}",
         cluster.address(newcomer),
-        cluster.address(asked)
+        cluster.address(coordinator)
     );
-    let before = members(&cluster, asked, shard);
+    let before = members(&cluster, coordinator, shard);
     let path = format!("/shard/add-member/{shard}");
     let body = json!({ "socket-address": cluster.address(newcomer) });
-    let added = cluster.ask(asked, "PUT", &path, &body);
+    let added = cluster.request(coordinator, &Request::new("PUT", &path).json(&body));
     assert_eq!(added.status, 200, "{added:?}");
-    assert_eq!(added.body, json!({ "result": "node added to shard" }));
-    pause(SPREAD);
-    // The newcomer has the last address of all.
+    assert_eq!(added.json(), json!({ "result": "node added to shard" }));
+    sleep(REPLICATION_TIME);
+    // The newcomer has the highest address, so it is listed last.
     let after = [before, vec![cluster.address(newcomer)]].concat();
     for at in cluster.all() {
         assert_eq!(members(&cluster, at, shard), after, "at {at}");
-        assert_eq!(self::counts(&cluster, at, 2), counts[0], "at {at}");
+        assert_eq!(key_counts(&cluster, at, 2), counts, "at {at}");
     }
-    let own = cluster.ask(newcomer, "GET", "/shard/node-shard-id", &Value::Null);
-    assert_eq!(own.body, json!({ "node-shard-id": shard }));
+    let own = cluster.fetch(newcomer, "/shard/node-shard-id");
+    assert_eq!(own.json(), json!({ "node-shard-id": shard }));
     read_all(&mut at_newcomer, &metadata);
 
     println!(
         "metadata before the reshard: {} bytes",
-        metadata.to_string().len()
+        metadata.text().len()
     );
-    let asked = rand::random_range(0..=REPLICAS);
-    let refused = reshard(&cluster, asked, 10);
+    let coordinator = rand::random_range(0..=REPLICAS);
+    let refused = reshard(&cluster, coordinator, 10);
     let too_few = "Not enough nodes to provide fault tolerance with requested shard count";
-    assert_eq!((refused.status, refused.error()), (400, Some(too_few)));
-    let asked = rand::random_range(0..=REPLICAS);
-    println!("resharded at {}", cluster.address(asked));
-    let resharded = reshard(&cluster, asked, 3);
+    refused.expect_error(400, too_few);
+    let coordinator = rand::random_range(0..=REPLICAS);
+    println!("resharded at {}", cluster.address(coordinator));
+    let resharded = reshard(&cluster, coordinator, 3);
     assert_eq!(resharded.status, 200, "{resharded:?}");
-    assert_eq!(resharded.body, json!({ "result": "resharded" }));
-    let of_shards = expect_shards(&cluster, 3);
+    assert_eq!(resharded.json(), json!({ "result": "resharded" }));
+    let three_shards = expect_shards(&cluster, 3);
     let last = read_everywhere(&cluster, &metadata);
-    println!(
-        "metadata after it: {} bytes",
-        last.metadata().to_string().len()
-    );
-    let resharded = reshard(&cluster, asked, 2);
+    println!("metadata after it: {} bytes", last.metadata().text().len());
+    let resharded = reshard(&cluster, coordinator, 2);
     assert_eq!(resharded.status, 200, "{resharded:?}");
-    assert_ne!(expect_shards(&cluster, 2), of_shards);
+    assert_ne!(expect_shards(&cluster, 2), three_shards);
     let last = read_everywhere(&cluster, &last.metadata());
     println!(
         "metadata after another: {} bytes",
-        last.metadata().to_string().len()
+        last.metadata().text().len()
     );
 }
 
-/// Everybody who keeps a shard after a reshard is up, so it is answered without the one that is cut off.
+/// All owners under the new shard map are reachable, so the reshard succeeds without replica B.
 #[test]
-fn who_is_cut_off_while_keys_are_dealt_anew_hands_over_what_only_it_has_when_it_is_back() {
-    let Some(cluster) = Cluster::sharded(4, 2, "late") else {
+fn a_replica_that_is_partitioned_during_a_reshard_hands_over_its_writes_when_it_returns() {
+    let Some(cluster) = ContainerCluster::start_with(4, Some(2), "late") else {
         return;
     };
     cluster.disconnect(B);
-    cluster.await_views(&[A, C, D], now(), CUT_BOUND);
-    // One of its own shard: for the other one nobody can be asked.
+    cluster.await_views(&[A, C, D], now(), PARTITION_BOUND);
+    // B accepts only keys of its own shard, because it cannot forward the others.
     let alone = (0..16).map(|n| format!("alone{n}")).find_map(|key| {
-        let answer = cluster.put(B, &key, "late", &Value::Null);
-        (answer.status == 201).then(|| (key, answer.metadata()))
+        let response = cluster.put(B, &key, "late", &Metadata::none());
+        (response.status == 201).then(|| (key, response.metadata()))
     });
-    let (key, metadata) = alone.expect("one of so many keys is in its shard");
+    let (key, metadata) = alone.expect("one of 16 keys is in the shard of B");
     let resharded = reshard(&cluster, A, 1);
     assert_eq!(resharded.status, 200, "{resharded:?}");
     let read = cluster.get(C, &key, &metadata);
-    assert!(read.is_unsatisfied(), "{key}: {read:?}");
+    read.expect_error(503, UNSATISFIED);
 
     cluster.reconnect(B);
     for at in cluster.all() {
-        let took = cluster.await_value(at, (&key, "late"), &metadata, (now(), CUT_BOUND));
+        let took = cluster.await_value(at, (&key, "late"), &metadata, (now(), PARTITION_BOUND));
         println!("at {} after {took:?} more", cluster.address(at));
     }
-    within(now(), CUT_BOUND, || {
-        let status = cluster.ask(A, "GET", "/shard/status", &Value::Null);
-        (status.body["settled"] == true)
+    within(now(), PARTITION_BOUND, || {
+        let status = cluster.fetch(A, "/shard/status");
+        (status.json()["settled"] == true)
             .then_some(())
             .ok_or_else(|| format!("{status:?}"))
     });
 }
 
-fn reshard(cluster: &Cluster, at: usize, shards: usize) -> Answer {
+fn reshard(cluster: &ContainerCluster, at: usize, shards: usize) -> Response {
     let body = json!({ "shard-count": shards });
-    cluster.ask(at, "PUT", "/shard/reshard", &body)
+    cluster.request(at, &Request::new("PUT", "/shard/reshard").json(&body))
 }
 
-/// All name the same so many shards, each with two members at least, everybody in one, and count the same keys.
-fn expect_shards(cluster: &Cluster, shards: usize) -> Vec<u64> {
+/// Asserts that all replicas agree on the shards and their key counts, that every replica is in a
+/// shard, and that every shard has at least two members. Returns the key counts.
+fn expect_shards(cluster: &ContainerCluster, shards: usize) -> Vec<u64> {
     let ids: Vec<String> = (0..shards).map(|n| format!("s{n}")).collect();
-    let expected = counts(cluster, 0, shards);
+    let expected = key_counts(cluster, 0, shards);
     assert_eq!(expected.iter().sum::<u64>(), KEYS as u64);
     for at in cluster.all() {
-        let told = cluster.ask(at, "GET", "/shard/ids", &Value::Null);
-        assert_eq!(told.body, json!({ "shard-ids": ids }), "at {at}");
+        let listed = cluster.fetch(at, "/shard/ids");
+        assert_eq!(listed.json(), json!({ "shard-ids": ids }), "at {at}");
         let members =
             || -> Vec<Vec<String>> { ids.iter().map(|id| members(cluster, at, id)).collect() };
-        // A busy machine may let a node be taken for lost for a moment, whatever is done with shards.
-        within(now(), CUT_BOUND, || {
+        // On a busy machine a replica may briefly be suspected, and then is not listed.
+        within(now(), PARTITION_BOUND, || {
             let named = members().concat().len();
             (named == cluster.all().len())
                 .then_some(())
-                .ok_or_else(|| format!("{named} are in shards, as {at} says"))
+                .ok_or_else(|| format!("replica {at} lists {named} members"))
         });
         let members = members();
         assert!(
@@ -169,66 +165,61 @@ fn expect_shards(cluster: &Cluster, shards: usize) -> Vec<u64> {
             "{members:?}"
         );
         assert_eq!(members.concat().len(), cluster.all().len(), "{members:?}");
-        assert_eq!(counts(cluster, at, shards), expected, "at {at}");
+        assert_eq!(key_counts(cluster, at, shards), expected, "at {at}");
     }
     expected
 }
 
-fn members(cluster: &Cluster, at: usize, shard: &str) -> Vec<String> {
-    let answer = cluster.ask(at, "GET", &format!("/shard/members/{shard}"), &Value::Null);
-    serde_json::from_value(answer.body["shard-members"].clone())
-        .unwrap_or_else(|_| panic!("{answer:?}"))
+fn members(cluster: &ContainerCluster, at: usize, shard: &str) -> Vec<String> {
+    let response = cluster.fetch(at, &format!("/shard/members/{shard}"));
+    serde_json::from_value(response.json()["shard-members"].clone())
+        .unwrap_or_else(|_| panic!("{response:?}"))
 }
 
-fn connections(cluster: &Cluster) -> Vec<Connection> {
-    let published = cluster.all().map(|replica| cluster.published(replica));
-    published.map(|address| Connection::to(&address)).collect()
-}
-
-fn patiently(to: &mut Connection, method: &str, key: usize, body: &Value) -> Answer {
-    let path = format!("/kvs/key{key}");
-    let mut wait = Duration::from_millis(10);
+fn send_with_retries(connection: &mut Connection, request: &Request) -> Response {
+    let mut delay = Duration::from_millis(10);
     for _ in 0..RETRIES {
-        let answer = to.ask_at_once(method, &path, body);
-        if answer.status != 503 {
-            return answer;
+        let response = connection.request(request).unwrap();
+        if response.status != 503 {
+            return response;
         }
-        pause(wait);
-        wait *= 2;
+        sleep(delay);
+        delay *= 2;
     }
-    to.ask_at_once(method, &path, body)
+    connection.request(request).unwrap()
 }
 
-/// Every key, each at the next replica, which is another one than it was written at; without a second try.
-fn read_all(connections: &mut [Connection], metadata: &Value) {
+/// Reads each key once, without retries. Given all replicas, it reads each key at the replica after
+/// the one that wrote it.
+fn read_all(connections: &mut [Connection], metadata: &Metadata) {
     for n in 0..KEYS {
         let at = (n + 1) % connections.len();
-        let answer =
-            connections[at].ask_at_once("GET", &format!("/kvs/key{n}"), &reading(metadata));
-        assert_eq!(answer.status, 200, "key{n}: {answer:?}");
-        assert_eq!(answer.value(), Some(&json!(n)), "{answer:?}");
+        let response = connections[at].request(&get(&format!("key{n}"), metadata));
+        let response = response.unwrap();
+        assert_eq!(response.status, 200, "key{n}: {response:?}");
+        assert_eq!(response.json()["value"], n, "{response:?}");
     }
 }
 
-/// Every key at every replica, with no second try, and the last answer.
-fn read_everywhere(cluster: &Cluster, metadata: &Value) -> Answer {
+/// Reads every key at every replica, without retries. Returns the last response.
+fn read_everywhere(cluster: &ContainerCluster, metadata: &Metadata) -> Response {
     let mut last = None;
     for at in cluster.all() {
-        // Not before it is needed: a replica closes one on which it is asked nothing for ten seconds.
-        let mut connection = Connection::to(&cluster.published(at));
+        // Connect only now: a replica closes a connection that is idle for ten seconds.
+        let mut connection = cluster.connect(at);
         read_all(std::slice::from_mut(&mut connection), metadata);
-        last = Some(connection.ask_at_once("GET", "/kvs/key0", &reading(metadata)));
+        last = Some(connection.request(&get("key0", metadata)).unwrap());
     }
-    last.expect("there are replicas")
+    last.expect("the cluster has replicas")
 }
 
-/// How many keys each of so many shards has.
-fn counts(cluster: &Cluster, at: usize, shards: usize) -> Vec<u64> {
+/// Returns the key count of each shard, as replica `at` reports it.
+fn key_counts(cluster: &ContainerCluster, at: usize, shards: usize) -> Vec<u64> {
     let count = |shard| {
         let path = format!("/shard/key-count/s{shard}");
-        let answer = cluster.ask(at, "GET", &path, &Value::Null);
-        let count = answer.body["shard-key-count"].as_u64();
-        count.unwrap_or_else(|| panic!("{answer:?}"))
+        let response = cluster.fetch(at, &path);
+        let count = response.json()["shard-key-count"].as_u64();
+        count.unwrap_or_else(|| panic!("{response:?}"))
     };
     (0..shards).map(count).collect()
 }

@@ -1,122 +1,127 @@
-//! `causet verify`, in a container on the cluster's network, while replicas are killed, paused and cut off.
+//! `causet verify` finds no violation of contract §2 while replicas are killed, frozen and
+//! partitioned. It runs in a container on the cluster's network.
 
 use std::time::Duration;
 
-use serde_json::Value;
+use super::cluster::{A, B, C, ContainerCluster, D, E, PARTITION_BOUND};
+use super::docker;
+use crate::support::waiting::{now, within};
+use crate::support::{Finished, Metadata};
 
-use crate::cluster::{A, B, C, CUT_BOUND, Cluster};
-use crate::docker;
-use crate::said::number_before;
-use crate::time::{now, within};
-
-const D: usize = 3;
-const E: usize = 4;
-
-/// For the clients' start, and for their end with all that is judged then.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The deadline for the clients of `causet verify` to start.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy)]
 enum Fault {
     Kill,
-    Pause,
-    Cut,
+    Freeze,
+    Partition,
 }
 
 impl Fault {
-    fn begin(self, cluster: &Cluster, replica: usize) {
+    fn begin(self, cluster: &ContainerCluster, replica: usize) {
         match self {
             Self::Kill => cluster.kill(replica),
-            Self::Pause => cluster.pause(replica),
-            Self::Cut => cluster.disconnect(replica),
+            Self::Freeze => cluster.freeze(replica),
+            Self::Partition => cluster.disconnect(replica),
         }
     }
 
-    fn end(self, cluster: &Cluster, replica: usize) {
+    fn end(self, cluster: &ContainerCluster, replica: usize) {
         match self {
             Self::Kill => cluster.restart(replica),
-            Self::Pause => cluster.unpause(replica),
-            Self::Cut => cluster.reconnect(replica),
+            Self::Freeze => cluster.thaw(replica),
+            Self::Partition => cluster.reconnect(replica),
         }
     }
 }
 
-use Fault::{Cut, Kill, Pause};
+use Fault::{Freeze, Kill, Partition};
 
 #[test]
-fn clients_of_three_see_no_anomaly_while_each_is_killed_paused_or_cut_off() {
-    let rounds: [&[_]; 3] = [&[(Kill, C)], &[(Pause, B)], &[(Cut, A)]];
-    put_to_the_test(3, "verify", &rounds);
+fn clients_of_three_replicas_see_no_anomaly_while_one_at_a_time_fails() {
+    let rounds: [&[_]; 3] = [&[(Kill, C)], &[(Freeze, B)], &[(Partition, A)]];
+    verify_under_faults(3, "verify", &rounds);
 }
 
 #[test]
-fn clients_of_five_see_no_anomaly_while_two_at_a_time_are_killed_paused_or_cut_off() {
+fn clients_of_five_replicas_see_no_anomaly_while_two_at_a_time_fail() {
     let rounds: [&[_]; 3] = [
-        &[(Kill, E), (Pause, D)],
-        &[(Cut, A), (Kill, C)],
-        &[(Pause, B), (Cut, D)],
+        &[(Kill, E), (Freeze, D)],
+        &[(Partition, A), (Kill, C)],
+        &[(Freeze, B), (Partition, D)],
     ];
-    put_to_the_test(5, "verify-five", &rounds);
+    verify_under_faults(5, "verify-five", &rounds);
 }
 
-/// Lets these faults happen at once, until the others have noticed; ends when all are back and have caught up with
-/// what is written then. Before that clients meet refusals, which is what this is about.
-fn go_through(cluster: &Cluster, faults: &[(Fault, usize)], value: &str) {
+/// Injects the faults together, ends them once the other replicas have noticed, and waits until the
+/// affected replicas have caught up. Clients get refusals in the meantime.
+fn inject(cluster: &ContainerCluster, faults: &[(Fault, usize)], value: &str) {
     for (fault, replica) in faults {
         fault.begin(cluster, *replica);
     }
-    let hit = |replica: &usize| faults.iter().any(|(_, hit)| hit == replica);
-    let others: Vec<usize> = cluster.all().filter(|replica| !hit(replica)).collect();
-    cluster.await_views(&others, now(), CUT_BOUND);
+    let is_affected = |replica: &usize| faults.iter().any(|(_, victim)| victim == replica);
+    let others: Vec<usize> = cluster.all().filter(|it| !is_affected(it)).collect();
+    cluster.await_views(&others, now(), PARTITION_BOUND);
     for (fault, replica) in faults {
         fault.end(cluster, *replica);
     }
     let ended = now();
-    cluster.await_full_views(ended, CUT_BOUND);
-    let written = cluster.put(others[0], "after", value, &Value::Null);
+    cluster.await_full_views(ended, PARTITION_BOUND);
+    let written = cluster.put(others[0], "after", value, &Metadata::none());
     let written = written.metadata();
     for (_, replica) in faults {
-        cluster.await_value(*replica, ("after", value), &written, (ended, CUT_BOUND));
+        cluster.await_value(
+            *replica,
+            ("after", value),
+            &written,
+            (ended, PARTITION_BOUND),
+        );
     }
 }
 
-/// Runs the clients while the rounds of faults go by, and judges what they saw.
-fn put_to_the_test(size: usize, test: &str, rounds: &[&[(Fault, usize)]]) {
-    let Some(cluster) = Cluster::ready_of(size, test) else {
+/// Runs `causet verify` during the rounds of faults, and checks its report.
+fn verify_under_faults(size: usize, test: &str, rounds: &[&[(Fault, usize)]]) {
+    let Some(cluster) = ContainerCluster::start_with(size, None, test) else {
         return;
     };
-    // A replica that is killed takes along what it has not yet handed on. The clients are stopped when all is over,
-    // long before their time; so little time that all they do goes into one history.
-    let run = cluster.run_verify(&["--seconds=60", "--rate=330", "--clients=32", "--allow-lost"]);
-    within(now(), PATIENCE, || {
-        let said = docker::logs(&run);
-        let started = said.contains("the clients are at work; ");
-        started.then_some(()).ok_or(said)
+    // A killed replica loses the writes that it has not replicated, hence `--allow-lost`. The test
+    // stops the clients long before 60 s; the rate keeps all operations within one history.
+    let run = cluster.spawn_verify(&["--seconds=60", "--rate=330", "--clients=32", "--allow-lost"]);
+    within(now(), START_TIMEOUT, || {
+        let log = docker::logs(&run);
+        let started = log.contains("the clients are at work; ");
+        started.then_some(()).ok_or(log)
     });
 
     for (number, faults) in rounds.iter().enumerate() {
-        go_through(&cluster, faults, &format!("round {number}"));
+        inject(&cluster, faults, &format!("round {number}"));
     }
 
-    // Fails if they are done already: then the last faults did not fall into their time.
-    docker::must(&["kill", "--signal=TERM", &run]);
-    let code = docker::must(&["wait", &run]);
-    let said = docker::must(&["logs", &run]);
-    println!("{said}");
-    assert_eq!(code, "0", "{said}");
-    assert!(said.starts_with(&format!("{size} nodes; keys ")), "{said}");
-    for happened in [
+    // This fails if the clients have already finished, and so have missed the last faults.
+    docker::run(&["kill", "--signal=TERM", &run]);
+    let report = Finished {
+        code: docker::run(&["wait", &run]).parse().ok(),
+        stdout: docker::run(&["logs", &run]),
+        stderr: String::new(),
+    };
+    let report = report.expect_code(0);
+    let output = &report.stdout;
+    println!("{output}");
+    assert!(
+        output.starts_with(&format!("{size} nodes; keys ")),
+        "{output}"
+    );
+    for event in [
         "PUTs",
         "DELETEs",
         "reads of a value",
         "refused",
         "after waiting",
     ] {
-        assert!(number_before(happened, &said) > 0, "{happened}: {said}");
+        assert!(report.number_before(event) > 0, "{event}: {output}");
     }
-    let failed = ["not sent for want of a connection", "without an answer"];
-    let failed = failed.map(|how| number_before(how, &said));
-    assert!(
-        failed.iter().sum::<u64>() > 0,
-        "nobody noticed the faults: {said}"
-    );
+    let failures = ["not sent for want of a connection", "without an answer"];
+    let failures: u64 = failures.map(|it| report.number_before(it)).iter().sum();
+    assert!(failures > 0, "no client noticed the faults: {output}");
 }

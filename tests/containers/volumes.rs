@@ -1,22 +1,19 @@
-//! Containers with names and volumes, as Compose and orchestrators have them: removed, and created again with other IP addresses.
+//! Replicas with host names and volumes, as Compose and orchestrators run them. Their containers
+//! are recreated with other IP addresses (contract §1 and §5).
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::cluster::create_network;
-use crate::http::{Answer, reading, writing};
-use crate::service::ask;
-use crate::time::{now, within};
-use crate::{docker, image};
+use super::{docker, image};
+use crate::support::python::{RoamingClients, python};
+use crate::support::requests::{get, put};
+use crate::support::waiting::{now, within};
+use crate::support::{Metadata, Request, Response, http};
 
 const NAMES: [&str; 3] = ["alice", "bob", "carol"];
-/// Containers take their time to start.
-const BOUND: Duration = Duration::from_secs(20);
+/// The deadline for containers to start and find each other.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Three services on a network of their own, each with a volume.
 struct Services {
@@ -27,9 +24,9 @@ struct Services {
 
 impl Services {
     fn start(test: &str) -> Option<Self> {
-        let image = image::name()?;
-        let name = format!("causet-test-{test}-{}", std::process::id());
-        let subnet = create_network(&name);
+        let image = image::acquire()?;
+        let name = docker::unique_name(test);
+        let subnet = docker::create_network(&name);
         let services = Self {
             name,
             subnet,
@@ -37,23 +34,24 @@ impl Services {
         };
         for service in NAMES {
             let volume = services.container(service);
-            docker::must(&["volume", "create", "--label", &docker::label(), &volume]);
+            docker::run(&["volume", "create", "--label", &docker::label(), &volume]);
         }
         Some(services)
     }
 
-    /// Of a service; its volume has the same name.
+    /// Returns the name of a service's container, which is also the name of its volume.
     fn container(&self, service: &str) -> String {
         format!("{}-{service}", self.name)
     }
 
-    /// Creates the container of a service, as `docker compose up` does; its last byte tells IP addresses apart.
-    fn create(&self, service: &str, last: usize) {
+    /// Creates and starts a service's container, as `docker compose up` does. `host` is the last
+    /// byte of its IP address.
+    fn create(&self, service: &str, host: usize) {
         let container = self.container(service);
-        let (label, ip) = (docker::label(), format!("10.231.{}.{last}", self.subnet));
+        let (label, ip) = (docker::label(), format!("10.231.{}.{host}", self.subnet));
         let volume = format!("{container}:/data");
         let address = format!("SOCKET_ADDRESS={service}:8090");
-        docker::must(&[
+        docker::run(&[
             "run",
             "--detach",
             "--read-only",
@@ -82,29 +80,43 @@ impl Services {
     }
 
     fn remove(&self, service: &str) {
-        docker::must(&["rm", "--force", &self.container(service)]);
+        docker::run(&["rm", "--force", &self.container(service)]);
     }
 
-    fn ask(&self, service: &str, method: &str, path: &str, body: &Value) -> Answer {
-        let port = docker::must(&["port", &self.container(service), "8090/tcp"]);
-        ask(&port, method, path, body)
+    /// Sends a request to the published port. Docker accepts connections there before the replica
+    /// does, so an error is normal during a start.
+    fn request(&self, service: &str, request: &Request) -> Result<Response, String> {
+        let address = docker::published(&self.container(service));
+        http::request(address, request).map_err(|error| format!("{service}: {error}"))
     }
 
-    /// Polls until each sees all and answers with this value to whoever has seen it.
-    fn await_all(&self, value: &str, seen: &Value) {
-        let view = json!({ "view": NAMES.map(|name| format!("{name}:8090")) });
-        within(now(), BOUND, || {
+    fn check_ready(&self, service: &str) -> Result<(), String> {
+        let response = self.request(service, &Request::new("GET", "/ready"))?;
+        let ready = response.check_status(200).map(drop);
+        ready.map_err(|response| format!("{service}: {response:?}"))
+    }
+
+    #[track_caller]
+    fn await_ready(&self, services: &[&str]) {
+        within(now(), START_TIMEOUT, || {
+            services.iter().try_for_each(|it| self.check_ready(it))
+        });
+    }
+
+    /// Waits until every service is ready, has a full view, and returns `value` for the key `x`.
+    #[track_caller]
+    fn await_all(&self, value: &str, metadata: &Metadata) {
+        let full_view = json!({ "view": NAMES.map(|name| format!("{name}:8090")) });
+        within(now(), START_TIMEOUT, || {
             NAMES.into_iter().try_for_each(|service| {
-                let log = || docker::logs(&self.container(service));
-                let ready = self.ask(service, "GET", "/ready", &Value::Null);
-                let shown = self.ask(service, "GET", "/view", &Value::Null);
-                let read = self.ask(service, "GET", "/kvs/x", &reading(seen));
-                let is_there = read.status == 200 && read.value() == Some(&json!(value));
-                if ready.status == 200 && shown.body == view && is_there {
-                    Ok(())
-                } else {
-                    Err(format!("{service}: {shown:?} {read:?}\n{}", log()))
+                self.check_ready(service)?;
+                let view = self.request(service, &Request::new("GET", "/view"))?;
+                let read = self.request(service, &get("x", metadata))?;
+                if view.json() == full_view && read.status == 200 && read.json()["value"] == value {
+                    return Ok(());
                 }
+                let log = docker::logs(&self.container(service));
+                Err(format!("{service}: {view:?} {read:?}\n{log}"))
             })
         });
     }
@@ -114,122 +126,68 @@ impl Drop for Services {
     fn drop(&mut self) {
         for service in NAMES {
             let name = self.container(service);
-            let _ = docker::run(&["rm", "--force", &name]);
-            let _ = docker::run(&["volume", "rm", &name]);
+            let _ = docker::try_run(&["rm", "--force", &name]);
+            let _ = docker::try_run(&["volume", "rm", &name]);
         }
-        let _ = docker::run(&["network", "rm", &self.name]);
+        let _ = docker::try_run(&["network", "rm", &self.name]);
     }
 }
 
 #[test]
-fn services_that_are_created_again_with_other_addresses_are_the_same_replicas() {
+fn services_that_are_recreated_with_other_ip_addresses_remain_the_same_replicas() {
     let Some(services) = Services::start("volumes") else {
         return;
     };
-    for (service, last) in NAMES.into_iter().zip(2..) {
-        services.create(service, last);
+    for (service, host) in NAMES.into_iter().zip(2..) {
+        services.create(service, host);
     }
-    let write = |service: &str, value: &str, seen: &Value| {
-        let written = services.ask(service, "PUT", "/kvs/x", &writing(value, seen));
+    let write = |service: &str, value: &str, metadata: &Metadata| {
+        let request = put("x", &json!(value).to_string(), metadata);
+        let written = services.request(service, &request).unwrap();
         assert!([200, 201].contains(&written.status), "{written:?}");
-        written.body["causal-metadata"].clone()
+        written.metadata()
     };
-    within(now(), BOUND, || {
-        let ready = |service: &str| services.ask(service, "GET", "/ready", &Value::Null).status;
-        let ready = NAMES.map(ready);
-        (ready == [200; 3])
-            .then_some(())
-            .ok_or(format!("{ready:?}"))
-    });
-    let mut seen = write("alice", "first", &Value::Null);
-    services.await_all("first", &seen);
+    services.await_ready(&NAMES);
+    let mut metadata = write("alice", "first", &Metadata::none());
+    services.await_all("first", &metadata);
 
-    // One by one, while the others go on.
-    for (service, last) in NAMES.into_iter().zip(12..) {
+    // Recreate one at a time, while the others keep running.
+    for (service, host) in NAMES.into_iter().zip(12..) {
         services.remove(service);
-        services.create(service, last);
-        services.await_all("first", &seen);
+        services.create(service, host);
+        services.await_all("first", &metadata);
     }
-    seen = write("bob", "second", &seen);
+    metadata = write("bob", "second", &metadata);
 
-    // All at once: what was acknowledged is on the volumes.
+    // Recreate all at once: the acknowledged writes must be on the volumes.
     for service in NAMES {
         services.remove(service);
     }
-    for (service, last) in NAMES.into_iter().zip([24, 22, 23]) {
-        services.create(service, last);
+    for (service, host) in NAMES.into_iter().zip([24, 22, 23]) {
+        services.create(service, host);
     }
-    services.await_all("second", &seen);
-}
-
-/// A program in Python whose clients write, and read that at one replica after the other. It ends where a call fails, or anything older is read.
-struct Program {
-    process: Child,
-    rounds: Arc<AtomicUsize>,
-}
-
-impl Program {
-    fn start(services: &Services) -> Self {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python");
-        let mut python = Command::new("python3");
-        python.current_dir(folder).env("PYTHONPATH", "src");
-        python.env("PYTHONDONTWRITEBYTECODE", "1");
-        let nodes = (2..5).map(|last| format!("10.231.{}.{last}:8090", services.subnet));
-        python.arg("tests/roaming.py").args(nodes);
-        python.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut process = python.spawn().expect("there is a python3");
-        let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        let rounds = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&rounds);
-        std::thread::spawn(move || {
-            for _ in lines.map_while(Result::ok) {
-                counted.fetch_add(1, Ordering::Relaxed);
-            }
-        });
-        Self { process, rounds }
-    }
-
-    fn go_on(&mut self) {
-        let before = self.rounds.load(Ordering::Relaxed);
-        within(now(), BOUND, || {
-            let ended = self.process.try_wait().expect("it was started");
-            assert!(ended.is_none(), "a call has failed: see above");
-            let done = self.rounds.load(Ordering::Relaxed) - before;
-            (done > 40).then_some(()).ok_or(format!("{done} rounds"))
-        });
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+    services.await_all("second", &metadata);
 }
 
 #[test]
-fn no_call_of_a_client_fails_while_one_replica_after_the_other_is_restarted() {
+fn no_client_call_fails_during_a_rolling_restart() {
+    let Some(python) = python() else {
+        return;
+    };
     let Some(services) = Services::start("rolling") else {
         return;
     };
-    for (service, last) in NAMES.into_iter().zip(2..) {
-        services.create(service, last);
+    for (service, host) in NAMES.into_iter().zip(2..) {
+        services.create(service, host);
     }
-    let is_ready = |service: &str| {
-        within(now(), BOUND, || {
-            let ready = services.ask(service, "GET", "/ready", &Value::Null);
-            (ready.status == 200)
-                .then_some(())
-                .ok_or(format!("{ready:?}"))
-        });
-    };
-    NAMES.into_iter().for_each(is_ready);
-    let mut program = Program::start(&services);
-    program.go_on();
+    services.await_ready(&NAMES);
+    let nodes = [2, 3, 4].map(|host| format!("10.231.{}.{host}:8090", services.subnet));
+    let mut clients = RoamingClients::start(python, &nodes);
+    clients.await_rounds(10, START_TIMEOUT);
     for service in NAMES {
-        docker::must(&["restart", &services.container(service)]);
-        program.go_on();
-        is_ready(service);
+        docker::run(&["restart", &services.container(service)]);
+        clients.await_rounds(10, START_TIMEOUT);
+        services.await_ready(&[service]);
     }
-    program.go_on();
+    clients.await_rounds(10, START_TIMEOUT);
 }

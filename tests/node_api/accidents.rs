@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::shards::shard_of_node;
+use super::shards::shard_of_node;
 use crate::support::contents::{Contents, assert_lists, assert_serves, await_settled};
 use crate::support::fake_clock::FakeClock;
-use crate::support::folder::Folder;
-use crate::support::waiting::{PATIENCE, now};
-use crate::support::{Cluster, Launch, Replica, Request, V, always, eventually, until};
+use crate::support::files::{TempDir, path_in, temp_dir};
+use crate::support::waiting::now;
+use crate::support::{
+    Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, always, eventually, until,
+};
 
 const HOUR_SECONDS: f64 = 3_600.0;
 const DAY_SECONDS: i64 = 86_400;
@@ -23,14 +25,14 @@ const JUMP: Duration = Duration::from_secs(2);
 
 /// A client that records its acknowledged writes.
 struct Session {
-    metadata: V,
+    metadata: Metadata,
     contents: Contents,
 }
 
 impl Session {
     fn new() -> Self {
         Self {
-            metadata: V::none(),
+            metadata: Metadata::none(),
             contents: Contents::new(),
         }
     }
@@ -71,28 +73,31 @@ fn keys(prefix: &str, numbers: Range<usize>) -> Vec<String> {
 
 /// Sends a PUT that must create `key`, and returns the response's metadata.
 #[track_caller]
-fn create(replica: &Replica, key: &str, body: &Value, metadata: &V) -> V {
+fn create(replica: &Replica, key: &str, body: &Value, metadata: &Metadata) -> Metadata {
     let request = Request::new("PUT", &format!("/kvs/{key}"))
         .header("Causal-Metadata", metadata.text())
         .header("Prefer", "wait=15")
         .body(body.to_string());
-    replica.ask(&request).expect_result(201, "created").v()
+    replica
+        .request(&request)
+        .expect_result(201, "created")
+        .metadata()
 }
 
 /// A node whose data directory is the volume with this number.
-fn on_volume(folder: &Folder, node: usize) -> Launch {
-    Launch::new().settings(&[("data-dir", &volume(folder, node))])
+fn on_volume(folder: &TempDir, node: usize) -> ReplicaBuilder {
+    Replica::builder().settings(&[("data-dir", &volume(folder, node))])
 }
 
-fn volume(folder: &Folder, node: usize) -> String {
-    folder.text(&format!("volume-{node}"))
+fn volume(folder: &TempDir, node: usize) -> String {
+    path_in(folder, &format!("volume-{node}"))
 }
 
 /// Starts a cluster and waits until all its nodes have met.
-fn start(launches: impl IntoIterator<Item = Launch>) -> Cluster {
-    let cluster = Cluster::launch(launches.into_iter().collect());
-    cluster.await_whole();
-    cluster.await_links(PATIENCE);
+fn start(launches: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
+    let cluster = Cluster::spawn(launches.into_iter().collect());
+    cluster.await_ready();
+    cluster.await_links(TIMEOUT);
     cluster
 }
 
@@ -100,7 +105,7 @@ fn start(launches: impl IntoIterator<Item = Launch>) -> Cluster {
 /// kept for them.
 #[track_caller]
 fn await_forgotten(nodes: &[&Replica], count: u32) {
-    eventually(4 * PATIENCE, "the absent members are forgotten", || {
+    eventually(4 * TIMEOUT, "the absent members are forgotten", || {
         let sum = |word: &str| -> f64 {
             let samples = nodes.iter().map(|node| node.metrics().sum(&[word]));
             samples.sum()
@@ -114,19 +119,19 @@ fn await_forgotten(nodes: &[&Replica], count: u32) {
 
 #[test]
 fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
-    let folder = Folder::new();
+    let folder = temp_dir();
     let mut cluster = start((0..3).map(|node| on_volume(&folder, node)));
     let mut before = Session::new();
     for (node, numbers) in [0..34, 34..67, 67..100].into_iter().enumerate() {
         before.create_all(&cluster[node], "before", numbers);
     }
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
     cluster.stop_all();
 
     for node in 0..3 {
-        cluster[node].restart_with(&[("data-dir", &folder.text(&format!("empty-{node}")))]);
+        cluster[node].restart_with(&[("data-dir", &path_in(&folder, &format!("empty-{node}")))]);
     }
-    cluster.await_whole();
+    cluster.await_ready();
     let mut meanwhile = Session::new();
     meanwhile.create_all(&cluster[0], "meanwhile", 0..10);
     cluster.await_watermarks();
@@ -134,12 +139,12 @@ fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
     for node in 0..3 {
         cluster[node].stop();
         cluster[node].restart_with(&[("data-dir", &volume(&folder, node))]);
-        cluster.await_whole();
+        cluster.await_ready();
         // A rolling restart moves on once the restarted node has caught up.
-        eventually(PATIENCE, "the restarted node has the newest key", || {
+        eventually(TIMEOUT, "the restarted node has the newest key", || {
             cluster[node]
                 .get("meanwhile-9", &meanwhile.metadata)
-                .having(200)
+                .check_status(200)
         });
     }
     before.contents.extend(meanwhile.contents);
@@ -151,14 +156,14 @@ fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
     for node in 0..3 {
         cluster[node].restart();
         cluster[node].await_ready();
-        assert_lists(&cluster[node], &before.contents, &V::none());
+        assert_lists(&cluster[node], &before.contents, &Metadata::none());
         cluster[node].stop();
     }
 }
 
 #[test]
 fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
-    let folder = Folder::new();
+    let folder = temp_dir();
     let founder = on_volume(&folder, 0);
     let founder_address = founder.address().to_string();
     let mut replicas = vec![founder.view(&founder_address).start()];
@@ -169,14 +174,14 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
         replicas.push(on_volume(&folder, node).view(view.join(",")).start());
     }
     let mut cluster = Cluster::from(replicas);
-    cluster.await_whole();
+    cluster.await_ready();
     for node in 0..3 {
         session.create_all(&cluster[node], &format!("through-{node}"), 0..20);
     }
     await_settled(&cluster, &session.contents);
     cluster.stop_all();
 
-    cluster[0].restart_with(&[("data-dir", &folder.text("new-disk"))]);
+    cluster[0].restart_with(&[("data-dir", &path_in(&folder, "new-disk"))]);
     cluster[0].await_ready();
     let mut meanwhile = Session::new();
     meanwhile.create_all(&cluster[0], "meanwhile", 0..5);
@@ -192,14 +197,20 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
 
 #[test]
 fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
-    let folder = Folder::new();
+    let folder = temp_dir();
     let settings = [("shard-count", "3"), ("tombstones-max", "100")];
     let mut cluster = start((0..6).map(|node| on_volume(&folder, node).settings(&settings)));
     let mut session = Session::new();
     session.create_all(&cluster[0], "key", 0..300);
     // About 150 of these keys fall into each of the other two shards.
     let mut expiring = keys("expiring", 0..450);
-    expiring.retain(|key| cluster[0].get(key, &V::none()).expect(404).json()["shard-id"] != "s2");
+    expiring.retain(|key| {
+        cluster[0]
+            .get(key, &Metadata::none())
+            .expect_status(404)
+            .json()["shard-id"]
+            != "s2"
+    });
     cluster.await_watermarks();
 
     let (owners, others): (Vec<usize>, Vec<usize>) =
@@ -213,7 +224,7 @@ fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
             running[0],
             key,
             &json!({"value": 1, "ttl": 0.1}),
-            &V::none(),
+            &Metadata::none(),
         );
     }
     await_forgotten(&running, 2);
@@ -230,29 +241,32 @@ fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
 fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_deleted() {
     use crate::support::contents::assert_absent;
 
-    let (cluster, wire) = Cluster::on_a_wire_with(3, &[("forget-after-ms", "2000")]);
+    let (cluster, proxy) = Cluster::with_proxy_and_settings(3, &[("forget-after-ms", "2000")]);
     let mut majority = Session::new();
     majority.create_all(&cluster[0], "shared", 0..20);
     majority.create_all(&cluster[2], "shared", 20..40);
     cluster.await_watermarks();
 
-    wire.isolate(&cluster[2]);
+    proxy.isolate(&cluster[2]);
     let mut minority = Session::new();
     minority.create_all(&cluster[2], "partitioned", 0..400);
     // Each side of the partition wrote half of these keys.
     let deleted = keys("shared", 10..30);
     for key in &deleted {
-        majority.metadata = cluster[0].delete(key, &majority.metadata).expect(200).v();
+        majority.metadata = cluster[0]
+            .delete(key, &majority.metadata)
+            .expect_status(200)
+            .metadata();
         majority.contents.remove(key);
     }
     majority.create_all(&cluster[1], "majority", 0..10);
     await_forgotten(&[&cluster[0], &cluster[1]], 1);
     assert_lists(&cluster[0], &majority.contents, &majority.metadata);
-    wire.mend();
+    proxy.heal();
 
     majority.contents.append(&mut minority.contents);
     await_settled(&cluster, &majority.contents);
-    let metadata = majority.metadata.with(&minority.metadata);
+    let metadata = majority.metadata.merged_with(&minority.metadata);
     for replica in cluster.iter() {
         assert_serves(replica, &majority.contents, &metadata);
         assert_absent(replica, &deleted, &metadata);
@@ -261,7 +275,11 @@ fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_del
 
 /// Three replicas, the last of which follows `clock`, and 30 keys with an hour to live.
 fn start_with_expiring_keys(clock: &FakeClock) -> (Cluster, Session) {
-    let cluster = start([Launch::new(), Launch::new(), clock.attach(Launch::new())]);
+    let cluster = start([
+        Replica::builder(),
+        Replica::builder(),
+        clock.attach(Replica::builder()),
+    ]);
     let mut session = Session::new();
     for (n, key) in keys("hour", 0..30).iter().enumerate() {
         session.create(&cluster[n % 3], key, Some(HOUR_SECONDS));
@@ -280,9 +298,7 @@ fn hold_then_correct(clock: &FakeClock, cluster: &Cluster, session: &Session) {
         let response = cluster[node].fetch("/health");
         response.header("date").expect("a Date header")[..3].to_owned()
     };
-    until(PATIENCE, "the clock has jumped", || {
-        weekday(2) != weekday(0)
-    });
+    until(TIMEOUT, "the clock has jumped", || weekday(2) != weekday(0));
     always(now(), JUMP, || {
         for node in [0, 1] {
             assert_lists(&cluster[node], &session.contents, &session.metadata);
@@ -296,11 +312,12 @@ fn hold_then_correct(clock: &FakeClock, cluster: &Cluster, session: &Session) {
 fn assert_new_keys_expire(cluster: &Cluster) {
     let body = json!({"value": 1, "ttl": 0.5});
     let short = keys("short", 0..3);
-    let written = [0, 1, 2].map(|node| create(&cluster[node], &short[node], &body, &V::none()));
+    let written =
+        [0, 1, 2].map(|node| create(&cluster[node], &short[node], &body, &Metadata::none()));
     for replica in cluster.iter() {
         for (key, metadata) in short.iter().zip(&written) {
-            eventually(PATIENCE, "a key with a short TTL expires", || {
-                replica.get_waiting(key, metadata).having(404)
+            eventually(TIMEOUT, "a key with a short TTL expires", || {
+                replica.get_waiting(key, metadata).check_status(404)
             });
         }
     }
@@ -316,7 +333,7 @@ fn a_write_at_a_replica_whose_clock_is_a_day_ahead_expires_no_key_early() {
     clock.set_offset(DAY_SECONDS);
     // Without `Prefer: wait`, since a node may take the jump for a pause and refuse such a write.
     let written = cluster[2].put("during", "1", &session.metadata);
-    session.metadata = written.expect_result(201, "created").v();
+    session.metadata = written.expect_result(201, "created").metadata();
     session.contents.insert("during".to_owned(), json!(1));
     hold_then_correct(&clock, &cluster, &session);
 

@@ -2,33 +2,32 @@
 
 use serde_json::{Value, json};
 
-use crate::membership::bodies_without_an_address;
-use crate::shards::{chain, key_count, members, shard_of_node, sharded};
-use crate::support::replica::get;
-use crate::support::waiting::PATIENCE;
-use crate::support::{Answer, Cluster, Launch, Replica, Request, V, eventually, until};
+use super::membership::bodies_without_an_address;
+use super::shards::{chain, key_count, members, shard_of_node, sharded};
+use crate::support::requests::get;
+use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, until};
 
 const ADDED: &str = "node added to shard";
 
-fn add(asked: &Replica, shard: &str, node: &str) -> Answer {
+fn add(asked: &Replica, shard: &str, node: &str) -> Response {
     let body = json!({ "socket-address": node }).to_string();
     let path = format!("/shard/add-member/{shard}");
-    asked.ask(&Request::new("PUT", &path).body(body))
+    asked.request(&Request::new("PUT", &path).body(body))
 }
 
 /// A node that was told of no shards, in no shard, and in the views of all.
 fn newcomer_to(cluster: &Cluster) -> Replica {
-    let newcomer = Launch::new().view(cluster.names().join(",")).start();
+    let newcomer = Replica::builder().view(cluster.names().join(",")).start();
     let seen = |replica: &Replica| replica.view().contains(&newcomer.name());
-    until(PATIENCE, "all see it", || cluster.iter().all(seen));
-    until(PATIENCE, "it has found the shards", || {
+    until(TIMEOUT, "all see it", || cluster.iter().all(seen));
+    until(TIMEOUT, "it has found the shards", || {
         shard_of_node(&newcomer) == Value::Null
     });
     newcomer
 }
 
 fn is_member(asked: &Replica, shard: &str, node: &Replica) -> bool {
-    let told = members(asked, shard).expect(200).json();
+    let told = members(asked, shard).expect_status(200).json();
     let told = told["shard-members"].as_array().unwrap().clone();
     told.contains(&json!(node.name()))
 }
@@ -42,8 +41,8 @@ fn of_shard(cluster: &Cluster, shard: &str) -> Vec<usize> {
 /// Waits until the members of one shard have the same.
 #[track_caller]
 fn await_the_same(members: &[&Replica]) {
-    eventually(PATIENCE, "all of the shard have the same", || {
-        let states: Vec<_> = members.iter().map(|member| member.state()).collect();
+    eventually(TIMEOUT, "all of the shard have the same", || {
+        let states: Vec<_> = members.iter().map(|member| member.data_summary()).collect();
         if states.iter().all(|state| *state == states[0]) {
             Ok(())
         } else {
@@ -77,7 +76,7 @@ fn a_node_is_added_to_a_shard_by_any_node_and_has_all_of_it() {
     }
     for n in 0..40 {
         let get = get(&format!("key{n}"), &v).header("Prefer", "wait=15");
-        let answer = cluster[s0[1]].ask(&get).expect_result(200, "found");
+        let answer = cluster[s0[1]].request(&get).expect_result(200, "found");
         assert_eq!(answer.json()["value"], n, "the newcomer has it, too");
     }
 }
@@ -89,10 +88,10 @@ fn writes_go_to_an_added_member_and_those_it_takes_to_the_others() {
     let newcomer = newcomer_to(&cluster);
     add(&newcomer, "s0", &newcomer.name()).expect_result(200, ADDED);
     for n in 0..20 {
-        let put = crate::support::replica::put(&format!("later{n}"), &n.to_string(), &v);
+        let put = crate::support::requests::put(&format!("later{n}"), &n.to_string(), &v);
         let put = put.header("Prefer", "wait=15");
         let at = if n % 2 == 0 { &newcomer } else { &cluster[0] };
-        v = at.ask(&put).expect_result(201, "created").v();
+        v = at.request(&put).expect_result(201, "created").metadata();
     }
     let s0 = of_shard(&cluster, "s0");
     await_the_same(&[&cluster[s0[0]], &cluster[s0[1]], &newcomer]);
@@ -102,13 +101,13 @@ fn writes_go_to_an_added_member_and_those_it_takes_to_the_others() {
 fn no_request_fails_because_a_node_was_just_added() {
     let cluster = sharded(4, 2);
     chain(&cluster, 20);
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
     let newcomer = newcomer_to(&cluster);
     add(&cluster[1], "s0", &newcomer.name()).expect_result(200, ADDED);
     for n in 0..20 {
         let key = format!("key{n}");
         for replica in [&newcomer, &cluster[n % 4]] {
-            let found = replica.get(&key, &V::none());
+            let found = replica.get(&key, &Metadata::none());
             assert_eq!(found.expect_result(200, "found").json()["value"], n);
         }
         let counted = key_count(&newcomer, "s0") + key_count(&newcomer, "s1");
@@ -150,7 +149,7 @@ fn nobody_is_added_to_a_shard_that_there_is_not() {
 #[test]
 fn a_node_that_is_not_in_the_view_is_not_added() {
     let cluster = sharded(4, 2);
-    let stranger = Launch::new().address().to_string();
+    let stranger = Replica::builder().address().to_string();
     let refused = add(&cluster[0], "s0", &stranger);
     refused.expect_error(404, "View has no such replica");
     assert!(!members(&cluster[0], "s0").text().contains(&stranger));
@@ -158,20 +157,20 @@ fn a_node_that_is_not_in_the_view_is_not_added() {
 
 #[test]
 fn a_bad_or_missing_address_is_not_added() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for body in bodies_without_an_address() {
         let request = Request::new("PUT", "/shard/add-member/s0").body(body);
-        let refused = replica.ask(&request);
+        let refused = replica.request(&request);
         refused.expect_error(400, "socket-address is missing or malformed");
     }
 }
 
 #[test]
 fn without_shards_everybody_is_a_member_already() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::start(2);
     for replica in cluster.iter() {
         add(replica, "s0", &cluster[1].name()).expect_result(200, ADDED);
-        let told = members(replica, "s0").expect(200).json();
+        let told = members(replica, "s0").expect_status(200).json();
         assert_eq!(told, json!({"shard-members": cluster.names()}));
     }
     add(&cluster[0], "s1", &cluster[1].name()).expect_error(404, "No such shard");
@@ -202,23 +201,23 @@ fn who_falls_silent_meanwhile_is_not_waited_for() {
     add(&cluster[0], "s1", &newcomer.name()).expect_result(200, ADDED);
     assert!(!cluster[0].view().contains(&cluster[4].name()));
     cluster[4].thaw();
-    until(PATIENCE, "it hears of the map when it is back", || {
+    until(TIMEOUT, "it hears of the map when it is back", || {
         is_member(&cluster[4], "s1", &newcomer)
     });
 }
 
 #[test]
 fn other_methods_of_what_changes_shards_are_refused_with_put() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for path in ["/shard/add-member/s0", "/shard/reshard"] {
         for method in ["GET", "DELETE", "POST"] {
-            let answer = replica.ask(&Request::new(method, path).body("{}"));
+            let answer = replica.request(&Request::new(method, path).body("{}"));
             let answer = answer.expect_error(405, "Method not allowed");
             assert_eq!(answer.header("allow"), Some("PUT"));
         }
     }
     for path in ["/shard/add-member", "/shard/reshard/s0"] {
-        let answer = replica.ask(&Request::new("PUT", path).body("{}"));
+        let answer = replica.request(&Request::new("PUT", path).body("{}"));
         answer.expect_error(404, "No such route");
     }
 }

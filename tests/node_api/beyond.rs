@@ -2,26 +2,28 @@
 
 use std::net::UdpSocket;
 
-use crate::support::exposition::Exposition;
-use crate::support::waiting::PATIENCE;
-use crate::support::{Cluster, Launch, Request, V, until};
+use crate::support::metrics::Metrics;
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, until};
 
 #[test]
 fn a_living_process_is_healthy_and_a_serving_one_ready() {
-    let replica = Launch::new().start();
-    replica.fetch("/health").expect(200);
-    replica.fetch("/ready").expect(200);
+    let replica = Replica::start();
+    replica.fetch("/health").expect_status(200);
+    replica.fetch("/ready").expect_status(200);
 }
 
 #[test]
 fn metrics_are_prometheus_text_with_a_family_for_each_thing_of_interest() {
-    let cluster = Cluster::of(2);
-    let v = cluster[0].put("k", "1", &V::none()).expect(201).v();
-    cluster[1].get_waiting("k", &v).expect(200);
-    let answer = cluster[0].fetch("/metrics").expect(200);
+    let cluster = Cluster::start(2);
+    let v = cluster[0]
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    cluster[1].get_waiting("k", &v).expect_status(200);
+    let answer = cluster[0].fetch("/metrics").expect_status(200);
     let kind = answer.header("content-type").unwrap_or_default();
     assert!(kind.starts_with("text/plain"), "{kind}");
-    let metrics = Exposition::parse(answer.text());
+    let metrics = Metrics::parse(answer.text());
     let words = [
         "request",
         "write",
@@ -47,12 +49,12 @@ fn metrics_are_prometheus_text_with_a_family_for_each_thing_of_interest() {
 
 #[test]
 fn requests_are_counted_by_route_and_status_with_a_histogram_of_latency() {
-    let replica = Launch::new().start();
-    let count = |metrics: &Exposition, status: &str| metrics.sum(&["request", "kvs", status]);
+    let replica = Replica::start();
+    let count = |metrics: &Metrics, status: &str| metrics.sum(&["request", "kvs", status]);
     let before = replica.metrics();
-    replica.put("k", "1", &V::none()).expect(201);
-    replica.get("absent", &V::none()).expect(404);
-    until(PATIENCE, "both are counted", || {
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.get("absent", &Metadata::none()).expect_status(404);
+    until(TIMEOUT, "both are counted", || {
         let after = replica.metrics();
         let more = |status: &str| count(&after, status) > count(&before, status);
         more("\"201\"") && more("\"404\"")
@@ -68,16 +70,18 @@ fn requests_are_counted_by_route_and_status_with_a_histogram_of_latency() {
 
 #[test]
 fn the_metrics_say_which_version_runs() {
-    let metrics = Launch::new().start().metrics();
+    let metrics = Replica::start().metrics();
     let version = concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"");
     assert!(metrics.sum(&["causet_build_info", version]) > 0.5);
 }
 
 #[test]
 fn gauges_show_keys_tombstones_and_members() {
-    let mut cluster = Cluster::of(2);
+    let mut cluster = Cluster::start(2);
     for key in ["a", "b", "c"] {
-        cluster[0].put(key, "1", &V::none()).expect(201);
+        cluster[0]
+            .put(key, "1", &Metadata::none())
+            .expect_status(201);
     }
     for replica in cluster.iter() {
         replica.await_gauge("causet_keys", 3);
@@ -85,7 +89,7 @@ fn gauges_show_keys_tombstones_and_members() {
     }
     cluster[1].kill();
     // Its trace is kept for as long as somebody lacks it.
-    cluster[0].delete("b", &V::none()).expect(200);
+    cluster[0].delete("b", &Metadata::none()).expect_status(200);
     cluster[0].await_gauge("causet_keys", 2);
     cluster[0].await_gauge("causet_tombstones", 1);
     cluster[0].await_gauge("causet_members_up", 1);
@@ -93,15 +97,15 @@ fn gauges_show_keys_tombstones_and_members() {
 
 #[test]
 fn the_digest_is_equal_on_all_replicas_once_it_is_quiet() {
-    let cluster = Cluster::of(3);
+    let cluster = Cluster::start(3);
     for round in 0..60 {
         let key = format!("k{}", round % 20);
-        cluster[round % 3].put(&key, &round.to_string(), &V::none());
+        cluster[round % 3].put(&key, &round.to_string(), &Metadata::none());
         if round % 7 == 0 {
-            cluster[(round + 1) % 3].delete(&key, &V::none());
+            cluster[(round + 1) % 3].delete(&key, &Metadata::none());
         }
     }
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
     let digest = cluster[0].digest();
     assert!(
         digest["clock"]
@@ -118,20 +122,20 @@ fn the_digest_is_equal_on_all_replicas_once_it_is_quiet() {
 
 #[test]
 fn the_digest_tells_different_data_apart() {
-    let (one, other) = (Launch::new().start(), Launch::new().start());
-    one.put("k", "1", &V::none()).expect(201);
-    other.put("k", "2", &V::none()).expect(201);
+    let (one, other) = (Replica::start(), Replica::start());
+    one.put("k", "1", &Metadata::none()).expect_status(201);
+    other.put("k", "2", &Metadata::none()).expect_status(201);
     assert_ne!(one.digest()["hash"], other.digest()["hash"]);
     let before = one.digest();
-    one.put("k", "3", &V::none()).expect(200);
+    one.put("k", "3", &Metadata::none()).expect_status(200);
     assert_ne!(one.digest()["hash"], before["hash"]);
 }
 
 #[test]
 fn peer_messages_that_cannot_be_understood_change_nothing() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
-    let before = (replica.state(), replica.view());
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    let before = (replica.data_summary(), replica.view());
     for call in ["heartbeat", "push", "join"] {
         for body in [
             &b""[..],
@@ -141,16 +145,16 @@ fn peer_messages_that_cannot_be_understood_change_nothing() {
             b"not a message",
         ] {
             let request = Request::new("POST", &format!("/internal/v1/{call}")).body(body);
-            let answer = replica.ask(&request);
+            let answer = replica.request(&request);
             assert!((400..600).contains(&answer.status), "{call}: {answer:?}");
         }
     }
-    assert_eq!((replica.state(), replica.view()), before);
+    assert_eq!((replica.data_summary(), replica.view()), before);
 }
 
 #[test]
 fn datagrams_that_cannot_be_understood_change_nothing() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     for length in [0, 1, 7, 200, 1_400, 60_000] {
         for byte in [0, 1, 0x7f, 0xff] {
@@ -160,7 +164,7 @@ fn datagrams_that_cannot_be_understood_change_nothing() {
         }
     }
     replica
-        .put("k", "1", &V::none())
+        .put("k", "1", &Metadata::none())
         .expect_result(201, "created");
     assert_eq!(replica.view(), [replica.name()]);
 }

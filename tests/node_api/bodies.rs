@@ -1,6 +1,6 @@
 //! §2: bodies that are not what they should be.
 
-use crate::support::{Launch, Replica, Request, V};
+use crate::support::{Metadata, Replica, Request};
 
 const NO_OBJECT: &str = "Request body is not a JSON object";
 const NO_VALUE: &str = "PUT request does not specify a value";
@@ -32,43 +32,43 @@ const NO_OBJECTS: &[&[u8]] = &[
 
 #[test]
 fn a_put_with_a_body_that_is_no_object_does_not_specify_a_value() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for body in NO_OBJECTS {
-        let answer = replica.ask(&Request::new("PUT", "/kvs/k").body(*body));
+        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(*body));
         let answer = answer.expect_error(400, NO_VALUE);
         assert!(answer.member("detail").is_some(), "{answer:?}");
     }
-    replica.get("k", &V::none()).expect(404);
+    replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
 fn a_put_without_body_does_not_specify_a_value() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let none = Request::new("PUT", "/kvs/k");
-    replica.ask(&none).expect_error(400, NO_VALUE);
+    replica.request(&none).expect_error(400, NO_VALUE);
     let empty = Request::new("PUT", "/kvs/k").body("");
-    replica.ask(&empty).expect_error(400, NO_VALUE);
+    replica.request(&empty).expect_error(400, NO_VALUE);
 }
 
 #[test]
 fn a_put_without_a_value_member_says_so() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for body in [
         "{}",
         r#"{"causal-metadata":null}"#,
         r#"{"Value":1}"#,
         r#"{"values":1,"val":2}"#,
     ] {
-        let answer = replica.ask(&Request::new("PUT", "/kvs/k").body(body));
+        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
         answer.expect_error(400, NO_VALUE);
     }
 }
 
 #[test]
 fn the_detail_tells_a_missing_value_from_a_body_that_is_no_object() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let detail = |body: &str| {
-        let answer = replica.ask(&Request::new("PUT", "/kvs/k").body(body));
+        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
         answer.expect_error(400, NO_VALUE).member("detail").unwrap()
     };
     assert_ne!(detail("[]"), detail("{}"));
@@ -77,52 +77,58 @@ fn the_detail_tells_a_missing_value_from_a_body_that_is_no_object() {
 
 #[test]
 fn a_get_or_delete_with_a_body_that_is_no_object_is_refused() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     for body in NO_OBJECTS {
         for method in ["GET", "DELETE"] {
-            let answer = replica.ask(&Request::new(method, "/kvs/k").body(*body));
+            let answer = replica.request(&Request::new(method, "/kvs/k").body(*body));
             answer.expect_error(400, NO_OBJECT);
         }
     }
-    replica.get("k", &V::none()).expect(200);
+    replica.get("k", &Metadata::none()).expect_status(200);
 }
 
 #[test]
 fn white_space_around_a_body_does_not_matter() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let put = Request::new("PUT", "/kvs/k").body(" \r\n\t{ \"value\" :\t1 } \n");
-    replica.ask(&put).expect_result(201, "created");
+    replica.request(&put).expect_result(201, "created");
     let get = Request::new("GET", "/kvs/k").body("\n{ }\n");
-    replica.ask(&get).expect_result(200, "found");
+    replica.request(&get).expect_result(200, "found");
 }
 
 #[test]
 fn member_names_are_compared_after_unescaping() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "0", &V::none()).expect(201).v();
-    let unmet = v.of_a_later_write();
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "0", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let unmet = v.with_future_write();
     let put = Request::new("PUT", "/kvs/k").body(r#"{"v\u0061lue":1}"#);
-    replica.ask(&put).expect_result(200, "replaced");
+    replica.request(&put).expect_result(200, "replaced");
     let body = format!(r#"{{"causal\u002dmetadata":{}}}"#, unmet.text());
     replica
-        .ask(&Request::new("GET", "/kvs/k").body(body))
-        .expect(503);
+        .request(&Request::new("GET", "/kvs/k").body(body))
+        .expect_status(503);
 }
 
 #[test]
 fn a_body_with_a_member_twice_is_answered_in_json_and_harms_nothing() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for body in [
         r#"{"value":1,"value":2}"#,
         r#"{"value":1,"causal-metadata":null,"causal-metadata":7}"#,
     ] {
-        let answer = replica.ask(&Request::new("PUT", "/kvs/k").body(body));
+        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
         assert!([200, 201, 400].contains(&answer.status), "{answer:?}");
         answer.json();
     }
-    replica.put("k", "3", &V::none());
-    assert_eq!(replica.get("k", &V::none()).member("value").unwrap(), "3");
+    replica.put("k", "3", &Metadata::none());
+    assert_eq!(
+        replica.get("k", &Metadata::none()).member("value").unwrap(),
+        "3"
+    );
 }
 
 /// A request of every kind that takes a body, with one that would be done, and the error of the contract for one that cannot be read.
@@ -147,18 +153,20 @@ fn requests(replica: &Replica) -> [(&'static str, &'static str, String, &'static
 
 #[test]
 fn a_byte_order_mark_before_a_body_does_not_matter() {
-    let (plain, marked) = (Launch::new().start(), Launch::new().start());
+    let (plain, marked) = (Replica::start(), Replica::start());
     let without = requests(&plain).map(|(method, path, body, _)| {
-        let answer = plain.ask(&Request::new(method, path).body(body));
+        let answer = plain.request(&Request::new(method, path).body(body));
         (answer.status, answer.member("result"))
     });
     let with = requests(&marked).map(|(method, path, body, _)| {
-        let answer = marked.ask(&Request::new(method, path).body(format!("\u{feff}{body}")));
+        let answer = marked.request(&Request::new(method, path).body(format!("\u{feff}{body}")));
         (answer.status, answer.member("result"))
     });
     assert_eq!(with, without);
     let alone = Request::new("GET", "/kvs/k").body("\u{feff}\r\n");
-    marked.ask(&alone).expect_error(404, "Key does not exist");
+    marked
+        .request(&alone)
+        .expect_error(404, "Key does not exist");
 }
 
 /// The text in UTF-16 and UTF-32, in both orders of bytes, without and with a mark in front.
@@ -177,10 +185,10 @@ fn wide(text: &str) -> Vec<(&'static str, Vec<u8>)> {
 
 #[test]
 fn a_body_in_utf_16_or_utf_32_is_refused_with_the_advice_to_send_utf_8() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for (method, path, body, error) in requests(&replica) {
         for (encoding, body) in wide(&body) {
-            let answer = replica.ask(&Request::new(method, path).body(body));
+            let answer = replica.request(&Request::new(method, path).body(body));
             let answer = answer.expect_error(400, error);
             let detail = answer.member("detail").unwrap();
             assert!(
@@ -189,12 +197,12 @@ fn a_body_in_utf_16_or_utf_32_is_refused_with_the_advice_to_send_utf_8() {
             );
         }
     }
-    replica.get("k", &V::none()).expect(404);
+    replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
 fn a_body_that_cannot_be_read_is_explained_on_every_route() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for (method, path, _, error) in requests(&replica) {
         for (body, cause) in [
             ("{'value':1}", "double quotes"),
@@ -212,23 +220,23 @@ fn a_body_that_cannot_be_read_is_explained_on_every_route() {
             ("{\"value\":\"a\"", "EOF"),
             ("[]", "expected a JSON object"),
         ] {
-            let answer = replica.ask(&Request::new(method, path).body(body));
+            let answer = replica.request(&Request::new(method, path).body(body));
             let answer = answer.expect_error(400, error);
             let detail = answer.member("detail").unwrap_or_default();
             assert!(detail.contains(cause), "{body}: {detail}");
         }
         let latin = Request::new(method, path).body(*b"{\"value\":\"caf\xe9\",}");
-        let answer = replica.ask(&latin).expect_error(400, error);
+        let answer = replica.request(&latin).expect_error(400, error);
         assert!(answer.member("detail").unwrap().contains("not UTF-8"));
     }
 }
 
 #[test]
 fn what_was_read_and_is_no_address_or_count_is_refused_without_a_detail() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for (method, path, _, error) in &requests(&replica)[3..] {
         for body in ["", "{}", r#"{"socket-address":7,"shard-count":"x"}"#] {
-            let answer = replica.ask(&Request::new(method, path).body(body));
+            let answer = replica.request(&Request::new(method, path).body(body));
             assert_eq!(answer.status, 400);
             assert_eq!(answer.text(), format!(r#"{{"error":"{error}"}}"#));
         }
@@ -237,7 +245,7 @@ fn what_was_read_and_is_no_address_or_count_is_refused_without_a_detail() {
 
 #[test]
 fn a_compressed_body_is_refused_by_the_name_of_its_encoding() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let encodings = [
         "gzip",
         "deflate",
@@ -250,23 +258,23 @@ fn a_compressed_body_is_refused_by_the_name_of_its_encoding() {
     for (method, path, body, _) in requests(&replica) {
         for encoding in encodings {
             let request = Request::new(method, path).header("Content-Encoding", encoding);
-            let answer = replica.ask(&request.body(body.clone()));
+            let answer = replica.request(&request.body(body.clone()));
             let answer = answer.expect_error(415, "Content-Encoding is not supported");
             assert!(answer.member("detail").unwrap().contains(encoding));
             assert_eq!(answer.header("accept-encoding"), Some("identity"));
         }
     }
-    replica.get("k", &V::none()).expect(404);
+    replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
 fn a_body_that_is_not_compressed_may_say_so() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for encoding in ["identity", "", "Identity", "identity, identity", "UTF-8"] {
         let put = Request::new("PUT", "/kvs/k").header("Content-Encoding", encoding);
-        let status = replica.ask(&put.body(r#"{"value":1}"#)).status;
+        let status = replica.request(&put.body(r#"{"value":1}"#)).status;
         assert!([200, 201].contains(&status), "{encoding}");
     }
     let nothing = Request::new("GET", "/kvs/k").header("Content-Encoding", "gzip");
-    replica.ask(&nothing).expect_result(200, "found");
+    replica.request(&nothing).expect_result(200, "found");
 }

@@ -1,12 +1,13 @@
-//! §2 and §5 as HTTP libraries, browsers, caches and monitors use them: real ones where they are small, else their bytes.
+//! §2 and §5 as HTTP libraries, browsers, caches and monitors use them: real ones where they are
+//! small, else their bytes.
 
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use crate::shards::{holder, what_nobody_has};
-use crate::support::replica::{delete, get, put};
-use crate::support::waiting::PATIENCE;
-use crate::support::{Answer, Launch, Request, V, until};
+use super::shards::{holder, what_nobody_has};
+use crate::support::requests::{delete, get, put};
+use crate::support::{
+    Metadata, Process, Replica, ReplicaBuilder, Request, Response, TIMEOUT, run, tools, until,
+};
 
 /// As `curl --http2` and Java's `HttpClient` send every request.
 fn with_upgrade(request: Request) -> Request {
@@ -18,44 +19,25 @@ fn with_upgrade(request: Request) -> Request {
 
 #[test]
 fn an_offer_to_change_the_protocol_is_declined_and_the_connection_said_to_end() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let mut connection = replica.connect();
-    let answer = connection.ask(&with_upgrade(put("k", "1", &V::none())));
+    let answer = connection.request(&with_upgrade(put("k", "1", &Metadata::none())));
     let answer = answer.unwrap().expect_result(201, "created");
     assert_eq!(answer.header("connection"), Some("close"));
-    assert!(connection.ends());
-}
-
-/// The first of these programs that takes these arguments. CI has one; elsewhere a test is skipped without.
-fn installed(programs: &[&'static str], arguments: &[&str]) -> Option<&'static str> {
-    let works = |program: &&&str| {
-        let output = Command::new(program).args(arguments).output();
-        output.is_ok_and(|output| output.status.success())
-    };
-    let found = programs.iter().find(works).copied();
-    if found.is_none() {
-        let missing = format!("{programs:?} with {arguments:?}");
-        assert!(std::env::var_os("CI").is_none(), "CI lacks {missing}");
-        // Past the test harness, which keeps what a passing test prints to itself.
-        let _ = writeln!(std::io::stderr(), "skipped: nothing here runs {missing}");
-    }
-    found
+    assert!(connection.gets_closed());
 }
 
 #[test]
 fn curl_with_http2_is_told_of_each_connection_that_ends() {
-    let Some(curl) = installed(&["curl"], &["--version"]) else {
+    let Some(mut curl) = tools::require_program("curl", &["--http2", "--version"]) else {
         return;
     };
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let urls = format!("http://{}/kvs/k[1-300]", replica.client_address());
-    let output = Command::new(curl)
-        .args(["--silent", "--http2", "--request", "PUT"])
+    curl.args(["--silent", "--http2", "--request", "PUT"])
         .args(["--data", r#"{"value":1}"#, "--output", "/dev/null"])
-        .args(["--write-out", "%{http_code} %header{connection}\n", &urls])
-        .stderr(Stdio::inherit())
-        .output();
-    let statuses = String::from_utf8(output.unwrap().stdout).unwrap();
+        .args(["--write-out", "%{http_code} %header{connection}\n", &urls]);
+    let statuses = run(curl).stdout;
     assert_eq!(statuses, "201 close\n".repeat(300));
 }
 
@@ -68,32 +50,32 @@ print(urllib3.PoolManager().request("PUT", url, body=body, headers={"Prefer": "w
 
 #[test]
 fn urllib3_does_not_repeat_a_write_that_may_have_been_done() {
-    let pythons = ["python3", "/usr/bin/python3"];
-    let Some(python) = installed(&pythons, &["-c", "import urllib3"]) else {
+    let has_urllib3 = |python: &&str| tools::succeeds(python, &["-c", "import urllib3"]);
+    let python = ["python3", "/usr/bin/python3"]
+        .into_iter()
+        .find(has_urllib3);
+    let Some(mut python) = tools::require("Python with urllib3", python.map(Command::new)) else {
         return;
     };
     let (cluster, key, v) = what_nobody_has(&[]);
     let url = format!("http://{}/kvs/{key}", cluster[0].client_address());
-    let client = Command::new(python)
-        .args(["-c", URLLIB3, &url, v.text()])
-        .stdout(Stdio::piped())
-        .spawn();
+    python.args(["-c", URLLIB3, &url, v.text()]);
+    let client = Process::spawn(python);
     holder(&cluster, &[1, 2, 3]);
     cluster[0].terminate();
     // Repeated, it would find nobody there.
-    let output = client.unwrap().wait_with_output().unwrap();
-    assert_eq!(output.stdout, b"503\n");
+    assert_eq!(client.finish().stdout, "503\n");
 }
 
 #[test]
 fn no_cache_may_keep_an_answer() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let requests = [
-        put("k", "1", &V::none()),
-        get("k", &V::none()),
-        get("absent", &V::none()),
-        get("k", &V::unmet()),
-        delete("k", &V::none()),
+        put("k", "1", &Metadata::none()),
+        get("k", &Metadata::none()),
+        get("absent", &Metadata::none()),
+        get("k", &Metadata::unsatisfiable()),
+        delete("k", &Metadata::none()),
         Request::new("GET", "/view"),
         Request::new("GET", "/ready"),
         Request::new("GET", "/shard/ids"),
@@ -101,7 +83,7 @@ fn no_cache_may_keep_an_answer() {
         Request::new("GET", "/shard/status"),
     ];
     for request in requests {
-        let answer = replica.ask(&request);
+        let answer = replica.request(&request);
         assert_eq!(
             answer.header("cache-control"),
             Some("no-store"),
@@ -112,8 +94,8 @@ fn no_cache_may_keep_an_answer() {
 
 #[test]
 fn head_is_answered_as_get_is_but_without_a_body() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     let v = r#"{"stamp":[1,0]}"#;
     let mut connection = replica.connect();
     for target in [
@@ -128,9 +110,9 @@ fn head_is_answered_as_get_is_but_without_a_body() {
         "/nowhere",
     ] {
         let ask = |method| Request::new(method, target).header("Causal-Metadata", v);
-        let full = replica.ask(&ask("GET"));
+        let full = replica.request(&ask("GET"));
         connection.send(&ask("HEAD").bytes()).unwrap();
-        let head = connection.head().unwrap();
+        let head = connection.read_head().unwrap();
         assert_eq!(head.status, full.status, "{target}");
         for name in ["content-type", "content-length", "causal-metadata"] {
             assert_eq!(head.header(name), full.header(name), "{name} of {target}");
@@ -139,43 +121,51 @@ fn head_is_answered_as_get_is_but_without_a_body() {
     connection
         .send(&Request::new("HEAD", "/metrics").bytes())
         .unwrap();
-    connection.head().unwrap().expect(200);
+    connection.read_head().unwrap().expect_status(200);
     // What a body would have left behind would be taken for this answer.
-    connection.ask(&get("k", &V::none())).unwrap().expect(200);
+    connection
+        .request(&get("k", &Metadata::none()))
+        .unwrap()
+        .expect_status(200);
 }
 
 #[test]
 fn a_body_that_no_header_announces_is_refused_and_nothing_done() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     for method in ["GET", "DELETE"] {
         let mut bytes = Request::new(method, "/kvs/k").bytes();
         bytes.extend_from_slice(br#"{"causal-metadata":null}"#);
         let mut connection = replica.connect();
         connection.send(&bytes).unwrap();
-        let answer = connection.answer().unwrap();
+        let answer = connection.read_response().unwrap();
         answer.expect_error(400, "Request body has no Content-Length");
-        assert!(connection.ends());
+        assert!(connection.gets_closed());
     }
-    replica.get("k", &V::none()).expect_result(200, "found");
+    replica
+        .get("k", &Metadata::none())
+        .expect_result(200, "found");
 }
 
 #[test]
 fn a_client_that_does_not_finish_a_later_head_is_cut_off() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let mut connection = replica.connect();
-    connection.ask(&get("k", &V::none())).unwrap().expect(404);
+    connection
+        .request(&get("k", &Metadata::none()))
+        .unwrap()
+        .expect_status(404);
     connection.send(b"GET /kvs/k HTTP/1.1\r\nHost: ").unwrap();
-    let answer = connection.answer().unwrap();
+    let answer = connection.read_response().unwrap();
     answer.expect_error(408, "Request head did not arrive in time");
-    assert!(connection.ends());
+    assert!(connection.gets_closed());
 }
 
 #[test]
 fn a_client_that_writes_on_after_a_refusal_is_cut_off() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "100000")])
         .start();
     let mut connection = replica.connect();
@@ -192,7 +182,7 @@ fn a_client_that_writes_on_after_a_refusal_is_cut_off() {
 
 #[test]
 fn a_client_that_falls_silent_after_a_refusal_is_cut_off() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000"), ("client-timeout-ms", "500")])
         .start();
     let mut connection = replica.connect();
@@ -201,10 +191,10 @@ fn a_client_that_falls_silent_after_a_refusal_is_cut_off() {
     connection
         .send(format!("{head}{chunk}").as_bytes())
         .unwrap();
-    let answer = connection.answer().unwrap();
+    let answer = connection.read_response().unwrap();
     answer.expect_error(413, "Value is too large");
-    until(PATIENCE, "the connection ends", || connection.has_input());
-    assert!(connection.ends());
+    until(TIMEOUT, "the connection ends", || connection.has_input());
+    assert!(connection.gets_closed());
 }
 
 /// What a browser asks before it lets a script of a page from `origin` write.
@@ -219,21 +209,24 @@ fn preflight(origin: &str) -> Request {
 fn scripts_of_pages_from_allowed_origins_write_and_see_the_metadata() {
     let page = "https://example.org";
     for allowed in ["http://other.example, HTTPS://example.org/", "*"] {
-        let replica = Launch::new().settings(&[("allowed-origins", allowed)]);
+        let replica = Replica::builder().settings(&[("allowed-origins", allowed)]);
         let replica = replica.start();
         let mut browser = replica.connect();
-        let answer = browser.ask(&preflight(page)).unwrap().expect(200);
-        let lets = |answer: &Answer| {
+        let answer = browser
+            .request(&preflight(page))
+            .unwrap()
+            .expect_status(200);
+        let lets = |answer: &Response| {
             let origin = answer.header("access-control-allow-origin");
             origin.is_some_and(|origin| [page, "*"].contains(&origin))
         };
         assert!(lets(&answer), "{answer:?}");
         let methods = answer.header("access-control-allow-methods").unwrap();
         assert!(methods.contains("PUT"), "{methods}");
-        let put = put("k", "1", &V::none())
+        let put = put("k", "1", &Metadata::none())
             .header("Origin", page)
             .header("Causal-Metadata", "null");
-        let answer = browser.ask(&put).unwrap().expect_result(201, "created");
+        let answer = browser.request(&put).unwrap().expect_result(201, "created");
         assert!(lets(&answer), "{answer:?}");
         let exposed = answer.header("access-control-expose-headers").unwrap();
         assert!(exposed.contains("causal-metadata"), "{exposed}");
@@ -243,13 +236,13 @@ fn scripts_of_pages_from_allowed_origins_write_and_see_the_metadata() {
 #[test]
 fn scripts_of_other_pages_are_not_let_in() {
     let replicas = [
-        Launch::new(),
-        Launch::new().settings(&[("allowed-origins", "https://example.org")]),
+        Replica::builder(),
+        Replica::builder().settings(&[("allowed-origins", "https://example.org")]),
     ];
-    for replica in replicas.map(Launch::start) {
+    for replica in replicas.map(ReplicaBuilder::start) {
         let page = "https://example.com";
-        let asked = replica.ask(&preflight(page));
-        let read = replica.ask(&get("k", &V::none()).header("Origin", page));
+        let asked = replica.request(&preflight(page));
+        let read = replica.request(&get("k", &Metadata::none()).header("Origin", page));
         for answer in [asked, read] {
             assert!((400..500).contains(&answer.status), "{answer:?}");
             assert_eq!(answer.header("access-control-allow-origin"), None);

@@ -4,10 +4,10 @@ use std::sync::Barrier;
 
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Cluster, Launch, Replica, Request, V};
+use crate::support::{Cluster, Metadata, Replica, Request, Response};
 
 /// PUT of a value, or DELETE without one, if the key is as it was `read`.
-fn change(replica: &Replica, key: &str, value: Option<u64>, read: &V) -> Answer {
+fn change(replica: &Replica, key: &str, value: Option<u64>, read: &Metadata) -> Response {
     let mut body = json!({"causal-metadata": null});
     body["if-unchanged"] = serde_json::from_str(read.text()).unwrap();
     let method = value.map_or("DELETE", |value| {
@@ -15,28 +15,31 @@ fn change(replica: &Replica, key: &str, value: Option<u64>, read: &V) -> Answer 
         "PUT"
     });
     let request = Request::new(method, &format!("/kvs/{key}"));
-    replica.ask(&request.body(body.to_string()).header("Prefer", "wait=15"))
+    replica.request(&request.body(body.to_string()).header("Prefer", "wait=15"))
 }
 
 #[test]
 fn a_write_is_done_only_if_the_key_is_as_its_client_has_read_it() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::start(2);
     let (one, other) = (&cluster[0], &cluster[1]);
-    let made = change(one, "k", Some(1), &V::none())
+    let made = change(one, "k", Some(1), &Metadata::none())
         .expect_result(201, "created")
-        .v();
-    let refused = change(one, "k", Some(2), &V::none()).expect_error(409, "Key has changed");
+        .metadata();
+    let refused = change(one, "k", Some(2), &Metadata::none()).expect_error(409, "Key has changed");
     assert_eq!(refused.json()["value"], json!(1));
     // What the refusal brings will do for the next attempt, and so will a GET's, also elsewhere.
-    let replaced = change(other, "k", Some(2), &refused.v())
+    let replaced = change(other, "k", Some(2), &refused.metadata())
         .expect_result(200, "replaced")
-        .v();
+        .metadata();
     change(other, "k", Some(3), &made).expect_error(409, "Key has changed");
-    let read = one.get_waiting("k", &replaced).expect(200).v();
+    let read = one
+        .get_waiting("k", &replaced)
+        .expect_status(200)
+        .metadata();
     change(one, "k", None, &made).expect_error(409, "Key has changed");
     let deleted = change(one, "k", None, &read)
         .expect_result(200, "deleted")
-        .v();
+        .metadata();
     let gone = change(one, "k", Some(4), &read)
         .expect_error(409, "Key has changed")
         .json();
@@ -46,14 +49,17 @@ fn a_write_is_done_only_if_the_key_is_as_its_client_has_read_it() {
 
 #[test]
 fn metadata_of_another_key_is_not_taken_for_that_of_this_one() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
-    let v = replica.put("other", "1", &v).expect(201).v();
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let v = replica.put("other", "1", &v).expect_status(201).metadata();
     change(&replica, "k", Some(2), &v).expect_error(409, "Key has changed");
-    let listed = replica.fetch("/kvs").expect(200).v();
+    let listed = replica.fetch("/kvs").expect_status(200).metadata();
     change(&replica, "k", Some(2), &listed).expect_error(409, "Key has changed");
     let body = r#"{"value":1,"if-unchanged":7}"#;
-    let answer = replica.ask(&Request::new("PUT", "/kvs/k").body(body));
+    let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
     let answer = answer.expect_error(400, "if-unchanged is malformed");
     assert_ne!(answer.json()["detail"], Value::Null);
 }
@@ -62,19 +68,19 @@ fn metadata_of_another_key_is_not_taken_for_that_of_this_one() {
 fn of_many_who_count_at_one_replica_none_is_lost() {
     const CLIENTS: u64 = 8;
     const EACH: u64 = 25;
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let count = || {
-        let mut read = replica.get("n", &V::none());
+        let mut read = replica.get("n", &Metadata::none());
         for _ in 0..EACH {
             loop {
                 let number = read.json()["value"].as_u64().unwrap_or(0);
-                read = change(&replica, "n", Some(number + 1), &read.v());
+                read = change(&replica, "n", Some(number + 1), &read.metadata());
                 if read.status != 409 {
                     assert!([200, 201].contains(&read.status), "{read:?}");
                     break;
                 }
             }
-            read = replica.get("n", &read.v());
+            read = replica.get("n", &read.metadata());
         }
     };
     std::thread::scope(|scope| {
@@ -82,7 +88,10 @@ fn of_many_who_count_at_one_replica_none_is_lost() {
             scope.spawn(count);
         }
     });
-    let end = replica.get("n", &V::none()).expect(200).json();
+    let end = replica
+        .get("n", &Metadata::none())
+        .expect_status(200)
+        .json();
     assert_eq!(end["value"], json!(CLIENTS * EACH));
 }
 
@@ -93,7 +102,7 @@ fn racing_creates_through_one_node_have_one_winner_in_either_shard() {
     let start = Barrier::new(CLIENTS);
     let race = |key: &str| {
         start.wait();
-        change(&cluster[0], key, Some(1), &V::none()).status
+        change(&cluster[0], key, Some(1), &Metadata::none()).status
     };
     for key in (0..400).map(|n| format!("race-{n}")) {
         let mut statuses = std::thread::scope(|scope| {

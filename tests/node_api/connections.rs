@@ -1,115 +1,138 @@
 //! §2 on the wire: connections that carry many requests, chunks, half requests and no requests.
 
-use crate::support::replica::{delete, get, put};
-use crate::support::{Launch, Request, V};
+use crate::support::requests::{delete, get, put};
+use crate::support::{Metadata, Replica, Request};
 
 #[test]
 fn a_connection_lives_on_after_a_get_with_a_body() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let mut connection = replica.connect();
     for value in ["1", "2", "3", "4", "5"] {
-        let v = connection.ask(&put("k", value, &V::none())).unwrap().v();
-        let found = connection.ask(&get("k", &v)).unwrap().expect(200);
+        let v = connection
+            .request(&put("k", value, &Metadata::none()))
+            .unwrap()
+            .metadata();
+        let found = connection
+            .request(&get("k", &v))
+            .unwrap()
+            .expect_status(200);
         assert_eq!(found.member("value").unwrap(), value);
         connection
-            .ask(&Request::new("GET", "/view"))
+            .request(&Request::new("GET", "/view"))
             .unwrap()
-            .expect(200);
+            .expect_status(200);
     }
     connection
-        .ask(&delete("k", &V::none()))
+        .request(&delete("k", &Metadata::none()))
         .unwrap()
-        .expect(200);
-    connection.ask(&get("k", &V::none())).unwrap().expect(404);
+        .expect_status(200);
+    connection
+        .request(&get("k", &Metadata::none()))
+        .unwrap()
+        .expect_status(404);
 }
 
 #[test]
 fn a_connection_lives_on_after_errors() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let mut connection = replica.connect();
     let bad = Request::new("GET", "/kvs/k").body("not json");
-    let unmet = get("k", &V::unmet());
+    let unmet = get("k", &Metadata::unsatisfiable());
     for _ in 0..3 {
-        connection.ask(&bad).unwrap().expect(400);
-        connection.ask(&unmet).unwrap().expect(503);
+        connection.request(&bad).unwrap().expect_status(400);
+        connection.request(&unmet).unwrap().expect_status(503);
         let nowhere = Request::new("PUT", "/kvs/a/b").body(r#"{"value":1}"#);
-        connection.ask(&nowhere).unwrap().expect(404);
+        connection.request(&nowhere).unwrap().expect_status(404);
         let brew = Request::new("POST", "/kvs/k").body(r#"{"value":1}"#);
-        connection.ask(&brew).unwrap().expect(405);
-        connection.ask(&get("k", &V::none())).unwrap().expect(404);
+        connection.request(&brew).unwrap().expect_status(405);
+        connection
+            .request(&get("k", &Metadata::none()))
+            .unwrap()
+            .expect_status(404);
     }
 }
 
 #[test]
 fn requests_sent_at_once_are_answered_in_order() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let requests = [
-        put("k", "1", &V::none()),
-        get("k", &V::none()),
-        put("k", "2", &V::none()),
-        get("k", &V::none()),
-        delete("k", &V::none()),
-        get("k", &V::none()),
+        put("k", "1", &Metadata::none()),
+        get("k", &Metadata::none()),
+        put("k", "2", &Metadata::none()),
+        get("k", &Metadata::none()),
+        delete("k", &Metadata::none()),
+        get("k", &Metadata::none()),
     ];
     let bytes: Vec<u8> = requests.iter().flat_map(Request::bytes).collect();
     let mut connection = replica.connect();
     connection.send(&bytes).unwrap();
     for status in [201, 200, 200, 200, 200, 404] {
-        connection.answer().unwrap().expect(status);
+        connection.read_response().unwrap().expect_status(status);
     }
 }
 
 #[test]
 fn bodies_may_come_in_chunks() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let put = Request::new("PUT", "/kvs/k").chunks(&[b"{\"val", b"ue\":\"\xc3", b"\xa9\"", b"}"]);
     let mut connection = replica.connect();
     let v = connection
-        .ask(&put)
+        .request(&put)
         .unwrap()
         .expect_result(201, "created")
-        .v();
+        .metadata();
     let body = format!("{{\"causal-metadata\":{}}}", v.text());
     let (head, tail) = body.as_bytes().split_at(9);
     let get = Request::new("GET", "/kvs/k").chunks(&[head, tail]);
-    let found = connection.ask(&get).unwrap().expect_result(200, "found");
+    let found = connection
+        .request(&get)
+        .unwrap()
+        .expect_result(200, "found");
     assert_eq!(found.member("value").unwrap(), "\"é\"");
 }
 
 #[test]
 fn a_body_may_come_in_two_parts() {
-    let replica = Launch::new().start();
-    let bytes = put("k", "\"in two parts\"", &V::none()).bytes();
+    let replica = Replica::start();
+    let bytes = put("k", "\"in two parts\"", &Metadata::none()).bytes();
     let (first, second) = bytes.split_at(bytes.len() - 20);
     let mut connection = replica.connect();
     connection.send(first).unwrap();
     // Somebody else is served in between.
-    replica.put("other", "1", &V::none()).expect(201);
-    replica.get("k", &V::none()).expect(404);
+    replica
+        .put("other", "1", &Metadata::none())
+        .expect_status(201);
+    replica.get("k", &Metadata::none()).expect_status(404);
     connection.send(second).unwrap();
-    connection.answer().unwrap().expect_result(201, "created");
+    connection
+        .read_response()
+        .unwrap()
+        .expect_result(201, "created");
 }
 
 #[test]
 fn a_client_that_expects_100_continue_is_served() {
-    let replica = Launch::new().start();
-    let request = put("k", "1", &V::none()).header("Expect", "100-continue");
-    replica.ask(&request).expect_result(201, "created");
+    let replica = Replica::start();
+    let request = put("k", "1", &Metadata::none()).header("Expect", "100-continue");
+    replica.request(&request).expect_result(201, "created");
 }
 
 #[test]
 fn an_old_client_that_closes_after_every_request_is_served() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     let mut connection = replica.connect();
     connection.send(b"GET /kvs/k HTTP/1.0\r\n\r\n").unwrap();
-    connection.answer().unwrap().expect_result(200, "found");
-    assert!(connection.ends());
+    connection
+        .read_response()
+        .unwrap()
+        .expect_result(200, "found");
+    assert!(connection.gets_closed());
 }
 
 #[test]
 fn what_is_no_http_ends_its_connection_and_harms_nobody() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let garbage: &[&[u8]] = &[
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n",
         b"nonsense\r\n\r\n",
@@ -121,33 +144,33 @@ fn what_is_no_http_ends_its_connection_and_harms_nobody() {
     for bytes in garbage {
         let mut connection = replica.connect();
         connection.send(bytes).unwrap();
-        match connection.answer() {
+        match connection.read_response() {
             Ok(answer) => assert!((400..500).contains(&answer.status), "{answer:?}"),
-            Err(_) => assert!(connection.ends()),
+            Err(_) => assert!(connection.gets_closed()),
         }
     }
     replica
-        .put("k", "1", &V::none())
+        .put("k", "1", &Metadata::none())
         .expect_result(201, "created");
 }
 
 #[test]
 fn a_head_without_end_is_refused() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let mut connection = replica.connect();
     // The server may close before all of it is sent: then it has refused it.
     let _ = connection.send(b"GET /kvs/k HTTP/1.1\r\n");
     let line = format!("X-Filler: {}\r\n", "x".repeat(1_000)).into_bytes();
     while connection.send(&line).is_ok() && !connection.has_input() {}
-    if let Ok(answer) = connection.answer() {
+    if let Ok(answer) = connection.read_response() {
         assert!((400..500).contains(&answer.status), "{answer:?}");
     }
-    replica.fetch("/health").expect(200);
+    replica.fetch("/health").expect_status(200);
 }
 
 #[test]
 fn every_error_once_the_head_has_parsed_is_json() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
     let large = "x".repeat(2_000);
@@ -170,7 +193,7 @@ fn every_error_once_the_head_has_parsed_is_json() {
         Request::new("GET", "/shard/nothing"),
     ];
     for request in requests {
-        let answer = replica.ask(&request);
+        let answer = replica.request(&request);
         assert!(
             (400..600).contains(&answer.status),
             "{request:?}: {answer:?}"

@@ -4,14 +4,14 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::replica::{delete, get, put};
-use crate::support::waiting::{always, now};
-use crate::support::{Answer, Cluster, Launch, Replica, Request, V};
+use crate::support::requests::{delete, get, put};
+use crate::support::waiting::now;
+use crate::support::{Cluster, Metadata, Replica, Request, Response, always};
 
 const UNMET: &str = "Causal dependencies not satisfied; try again later";
 
-fn unmet() -> V {
-    V::unmet()
+fn unsatisfiable() -> Metadata {
+    Metadata::unsatisfiable()
 }
 
 /// Asks in the background; the connection is read with [`Connection::answer`](crate::support::Connection::answer).
@@ -24,30 +24,43 @@ fn parked(replica: &Replica, request: Request, wait: &str) -> crate::support::Co
 
 #[test]
 fn a_parked_get_is_released_by_the_write_at_another_replica() {
-    let cluster = Cluster::of(2);
-    let v = cluster[0].put("k", "1", &V::none()).expect(201).v();
-    let later = v.of_a_later_write();
+    let cluster = Cluster::start(2);
+    let v = cluster[0]
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let later = v.with_future_write();
     let mut waiting = parked(&cluster[1], get("k", &later), "wait=20");
     cluster[1].await_gauge("causet_parked_requests", 1);
-    let seen = V::stamped(later.timestamp());
-    cluster[0].put("k", "2", &seen).expect(200);
-    let found = waiting.answer().unwrap().expect_result(200, "found");
+    let seen = Metadata::with_timestamp(later.timestamp());
+    cluster[0].put("k", "2", &seen).expect_status(200);
+    let found = waiting.read_response().unwrap().expect_result(200, "found");
     assert_eq!(found.member("value").unwrap(), "2");
     cluster[1].await_gauge("causet_parked_requests", 0);
 }
 
 #[test]
 fn parked_puts_and_deletes_are_released_too() {
-    let cluster = Cluster::of(2);
-    let v = cluster[0].put("k", "1", &V::none()).expect(201).v();
-    let later = v.of_a_later_write();
+    let cluster = Cluster::start(2);
+    let v = cluster[0]
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let later = v.with_future_write();
     let mut deleting = parked(&cluster[1], delete("k", &later), "wait=20");
     let mut putting = parked(&cluster[1], put("new", "3", &later), "wait=20");
     cluster[1].await_gauge("causet_parked_requests", 2);
-    let seen = V::stamped(later.timestamp());
-    cluster[0].put("k", "2", &seen).expect(200);
-    let deleted = deleting.answer().unwrap().expect_result(200, "deleted").v();
-    putting.answer().unwrap().expect_result(201, "created");
+    let seen = Metadata::with_timestamp(later.timestamp());
+    cluster[0].put("k", "2", &seen).expect_status(200);
+    let deleted = deleting
+        .read_response()
+        .unwrap()
+        .expect_result(200, "deleted")
+        .metadata();
+    putting
+        .read_response()
+        .unwrap()
+        .expect_result(201, "created");
     assert!(deleted.covers(&later), "{deleted:?}");
     cluster[0]
         .get_waiting("k", &deleted)
@@ -56,30 +69,36 @@ fn parked_puts_and_deletes_are_released_too() {
 
 #[test]
 fn a_parked_request_is_released_by_a_write_at_its_own_replica() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
-    let later = v.of_a_later_write();
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let later = v.with_future_write();
     let mut waiting = parked(&replica, get("k", &later), "wait=20");
     replica.await_gauge("causet_parked_requests", 1);
-    let seen = V::stamped(later.timestamp());
-    replica.put("k", "2", &seen).expect(200);
-    let found = waiting.answer().unwrap().expect_result(200, "found");
+    let seen = Metadata::with_timestamp(later.timestamp());
+    replica.put("k", "2", &seen).expect_status(200);
+    let found = waiting.read_response().unwrap().expect_result(200, "found");
     assert_eq!(found.member("value").unwrap(), "2");
 }
 
 #[test]
 fn a_request_that_waits_and_has_no_value_holds_nobody_up() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
-    let later = v.of_a_later_write();
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let later = v.with_future_write();
     let body = format!(r#"{{"causal-metadata":{}}}"#, later.text());
     let request = Request::new("PUT", "/kvs/new").body(body);
     let mut waiting = parked(&replica, request, "wait=20");
     replica.await_gauge("causet_parked_requests", 1);
-    replica.get("k", &v).expect(200);
-    let seen = V::stamped(later.timestamp());
-    replica.put("k", "2", &seen).expect(200);
-    let refused = waiting.answer().unwrap();
+    replica.get("k", &v).expect_status(200);
+    let seen = Metadata::with_timestamp(later.timestamp());
+    replica.put("k", "2", &seen).expect_status(200);
+    let refused = waiting.read_response().unwrap();
     refused.expect_error(400, "PUT request does not specify a value");
 }
 
@@ -94,17 +113,17 @@ fn assert_waited(took: Duration, wanted_ms: u64) {
 }
 
 /// An answer and how long it took.
-fn timed(replica: &Replica, prefer: &[&str]) -> (Answer, Duration) {
+fn timed(replica: &Replica, prefer: &[&str]) -> (Response, Duration) {
     let start: Instant = now();
     let add = |request: Request, value: &&str| request.header("Prefer", value);
-    let request = prefer.iter().fold(get("k", &unmet()), add);
-    let answer = replica.ask(&request);
+    let request = prefer.iter().fold(get("k", &unsatisfiable()), add);
+    let answer = replica.request(&request);
     (answer, start.elapsed())
 }
 
 #[test]
 fn a_parked_request_ends_with_503_when_its_time_is_over() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let (answer, took) = timed(&replica, &["wait=1"]);
     let answer = answer.expect_error(503, UNMET);
     assert!(answer.header("retry-after").is_some(), "{answer:?}");
@@ -114,7 +133,7 @@ fn a_parked_request_ends_with_503_when_its_time_is_over() {
 
 #[test]
 fn the_wait_is_found_among_other_preferences() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let spellings: &[&[&str]] = &[
         &["respond-async, wait=1"],
         &["wait=1, handling=lenient"],
@@ -131,7 +150,9 @@ fn the_wait_is_found_among_other_preferences() {
 
 #[test]
 fn the_server_caps_the_wait() {
-    let replica = Launch::new().settings(&[("wait-max-ms", "700")]).start();
+    let replica = Replica::builder()
+        .settings(&[("wait-max-ms", "700")])
+        .start();
     let (answer, took) = timed(&replica, &["wait=25"]);
     answer.expect_error(503, UNMET);
     assert_waited(took, 700);
@@ -140,7 +161,7 @@ fn the_server_caps_the_wait() {
 
 #[test]
 fn the_default_cap_is_twenty_seconds() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let (answer, took) = timed(&replica, &["wait=3600"]);
     answer.expect_error(503, UNMET);
     assert_waited(took, 20_000);
@@ -148,7 +169,7 @@ fn the_default_cap_is_twenty_seconds() {
 
 #[test]
 fn a_malformed_preference_is_ignored() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for prefer in [
         "wait",
         "wait=",
@@ -168,18 +189,18 @@ fn a_malformed_preference_is_ignored() {
 
 #[test]
 fn without_a_preference_the_answer_is_immediate() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     // Many in a row: any wait at all would add up.
     let start = now();
     for _ in 0..100 {
-        replica.get("k", &unmet()).expect_error(503, UNMET);
+        replica.get("k", &unsatisfiable()).expect_error(503, UNMET);
     }
     assert!(start.elapsed() < Duration::from_secs(15));
 }
 
 #[test]
 fn a_setting_makes_waiting_the_default() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("wait-default-ms", "1000")])
         .start();
     let (answer, took) = timed(&replica, &[]);
@@ -189,30 +210,33 @@ fn a_setting_makes_waiting_the_default() {
 
 #[test]
 fn satisfied_requests_do_not_wait() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
     let start = now();
-    let found = replica.ask(&get("k", &v).header("Prefer", "wait=20"));
+    let found = replica.request(&get("k", &v).header("Prefer", "wait=20"));
     found.expect_result(200, "found");
     assert!(start.elapsed() < Duration::from_secs(15));
 }
 
 #[test]
 fn a_write_that_has_lain_in_a_frozen_replica_for_longer_than_its_client_waits_is_not_done() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     replica.freeze();
     let frozen = now();
     let write = |key: &str, wait: &str| {
         let mut connection = replica.connect();
-        let put = put(key, "1", &V::none()).header("Prefer", wait);
+        let put = put(key, "1", &Metadata::none()).header("Prefer", wait);
         connection.send(&put.bytes()).unwrap();
         connection
     };
     let [mut short, mut long] = [write("short", "wait=1"), write("long", "wait=15")];
     always(frozen, Duration::from_millis(1_800), || ());
     replica.thaw();
-    let refused = short.answer().unwrap();
+    let refused = short.read_response().unwrap();
     refused.expect_error(503, "Replica was paused; try again later");
-    long.answer().unwrap().expect(201);
-    replica.get("short", &V::none()).expect(404);
+    long.read_response().unwrap().expect_status(201);
+    replica.get("short", &Metadata::none()).expect_status(404);
 }

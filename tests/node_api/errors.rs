@@ -1,7 +1,7 @@
 //! §2: errors by route, method and state, and which of several errors is answered.
 
-use crate::support::replica::{delete, get};
-use crate::support::{Answer, Launch, Replica, Request, V};
+use crate::support::requests::{delete, get};
+use crate::support::{Metadata, Replica, Request, Response};
 
 const NO_VALUE: &str = "PUT request does not specify a value";
 const NO_OBJECT: &str = "Request body is not a JSON object";
@@ -14,49 +14,57 @@ fn long_key() -> String {
     "k".repeat(51)
 }
 
-fn unmet() -> V {
-    V::unmet()
+fn unsatisfiable() -> Metadata {
+    Metadata::unsatisfiable()
 }
 
-fn put_without_value(replica: &Replica, key: &str, v: &V) -> Answer {
+fn put_without_value(replica: &Replica, key: &str, v: &Metadata) -> Response {
     let body = format!(r#"{{"causal-metadata":{}}}"#, v.text());
-    replica.ask(&Request::new("PUT", &format!("/kvs/{key}")).body(body))
+    replica.request(&Request::new("PUT", &format!("/kvs/{key}")).body(body))
 }
 
 #[test]
 fn an_absent_key_does_not_exist() {
-    let replica = Launch::new().start();
-    replica.get("absent", &V::none()).expect_error(404, ABSENT);
+    let replica = Replica::start();
     replica
-        .delete("absent", &V::none())
+        .get("absent", &Metadata::none())
+        .expect_error(404, ABSENT);
+    replica
+        .delete("absent", &Metadata::none())
         .expect_error(404, ABSENT);
 }
 
 #[test]
 fn a_404_brings_metadata_that_covers_the_delete_it_reports() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
-    let deleted = replica.delete("k", &V::none()).expect(200).v();
-    for request in [get("k", &V::none()), delete("k", &V::none())] {
-        let answer = replica.ask(&request).expect_error(404, ABSENT);
-        assert!(answer.v().covers(&deleted), "{answer:?} {deleted:?}");
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    let deleted = replica
+        .delete("k", &Metadata::none())
+        .expect_status(200)
+        .metadata();
+    for request in [get("k", &Metadata::none()), delete("k", &Metadata::none())] {
+        let answer = replica.request(&request).expect_error(404, ABSENT);
+        assert!(answer.metadata().covers(&deleted), "{answer:?} {deleted:?}");
     }
 }
 
 #[test]
 fn a_404_of_a_key_that_never_was_gives_the_metadata_back() {
-    let replica = Launch::new().start();
-    let v = replica.put("other", "1", &V::none()).expect(201).v();
+    let replica = Replica::start();
+    let v = replica
+        .put("other", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
     let answer = replica.get("absent", &v).expect_error(404, ABSENT);
     assert!(
-        answer.v().covers(&v) && v.covers(&answer.v()),
+        answer.metadata().covers(&v) && v.covers(&answer.metadata()),
         "{answer:?} {v:?}"
     );
 }
 
 #[test]
 fn paths_that_are_no_keys_have_no_route() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for path in [
         "/kvs/", "/kvs", "/kvs/a/b", "/kvs/a/", "/kvs//", "/", "/nothing", "/views", "/Kvs/a",
     ] {
@@ -64,23 +72,23 @@ fn paths_that_are_no_keys_have_no_route() {
         let methods = ["GET", "PUT", "DELETE"].into_iter();
         for method in methods.filter(|method| !is_list(method)) {
             let request = Request::new(method, path).body(r#"{"value":1}"#);
-            replica.ask(&request).expect_error(404, "No such route");
+            replica.request(&request).expect_error(404, "No such route");
         }
     }
 }
 
 #[test]
 fn other_methods_are_refused_with_those_allowed() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for method in ["POST", "PATCH", "OPTIONS", "BREW"] {
-        let answer = replica.ask(&Request::new(method, "/kvs/k").body(r#"{"value":1}"#));
-        assert_methods(&answer.expect(405), &["DELETE", "GET", "PUT"]);
+        let answer = replica.request(&Request::new(method, "/kvs/k").body(r#"{"value":1}"#));
+        assert_methods(&answer.expect_status(405), &["DELETE", "GET", "PUT"]);
     }
-    replica.get("k", &V::none()).expect(404);
+    replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[track_caller]
-fn assert_methods(answer: &Answer, allowed: &[&str]) {
+fn assert_methods(answer: &Response, allowed: &[&str]) {
     let header = answer.header("allow").expect("Allow");
     let methods: Vec<&str> = header.split(',').map(str::trim).collect();
     for method in allowed {
@@ -92,22 +100,22 @@ fn assert_methods(answer: &Answer, allowed: &[&str]) {
 
 #[test]
 fn the_other_routes_refuse_other_methods_too() {
-    let replica = Launch::new().start();
-    let view = replica.ask(&Request::new("POST", "/view").body("{}"));
-    assert_methods(&view.expect(405), &["DELETE", "GET", "PUT"]);
+    let replica = Replica::start();
+    let view = replica.request(&Request::new("POST", "/view").body("{}"));
+    assert_methods(&view.expect_status(405), &["DELETE", "GET", "PUT"]);
     for path in ["/health", "/ready", "/metrics"] {
-        let answer = replica.ask(&Request::new("PUT", path).body("{}"));
-        assert_methods(&answer.expect(405), &["GET"]);
+        let answer = replica.request(&Request::new("PUT", path).body("{}"));
+        assert_methods(&answer.expect_status(405), &["GET"]);
     }
 }
 
 #[test]
 fn a_body_that_is_no_object_comes_before_everything_else() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let key = long_key();
     let ask = |method: &str| {
         let request = Request::new(method, &format!("/kvs/{key}"));
-        replica.ask(&request.header("Causal-Metadata", "7").body("[]"))
+        replica.request(&request.header("Causal-Metadata", "7").body("[]"))
     };
     ask("PUT").expect_error(400, NO_VALUE);
     ask("GET").expect_error(400, NO_OBJECT);
@@ -116,8 +124,8 @@ fn a_body_that_is_no_object_comes_before_everything_else() {
 
 #[test]
 fn malformed_metadata_comes_before_a_missing_value_a_long_key_and_an_absent_one() {
-    let replica = Launch::new().start();
-    let bad = V::raw("7");
+    let replica = Replica::start();
+    let bad = Metadata::raw("7");
     for key in ["k", &long_key()] {
         put_without_value(&replica, key, &bad).expect_error(400, MALFORMED);
         replica.put(key, "1", &bad).expect_error(400, MALFORMED);
@@ -128,39 +136,50 @@ fn malformed_metadata_comes_before_a_missing_value_a_long_key_and_an_absent_one(
 
 #[test]
 fn unmet_dependencies_come_before_a_missing_value_a_long_key_and_an_absent_one() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for key in ["k", &long_key()] {
-        put_without_value(&replica, key, &unmet()).expect_error(503, UNMET);
-        replica.put(key, "1", &unmet()).expect_error(503, UNMET);
-        replica.get(key, &unmet()).expect_error(503, UNMET);
-        replica.delete(key, &unmet()).expect_error(503, UNMET);
+        put_without_value(&replica, key, &unsatisfiable()).expect_error(503, UNMET);
+        replica
+            .put(key, "1", &unsatisfiable())
+            .expect_error(503, UNMET);
+        replica.get(key, &unsatisfiable()).expect_error(503, UNMET);
+        replica
+            .delete(key, &unsatisfiable())
+            .expect_error(503, UNMET);
     }
 }
 
 #[test]
 fn a_missing_value_comes_before_a_long_key() {
-    let replica = Launch::new().start();
-    put_without_value(&replica, &long_key(), &V::none()).expect_error(400, NO_VALUE);
+    let replica = Replica::start();
+    put_without_value(&replica, &long_key(), &Metadata::none()).expect_error(400, NO_VALUE);
 }
 
 #[test]
 fn a_long_key_comes_before_an_absent_one() {
-    let replica = Launch::new().start();
-    replica.get(&long_key(), &V::none()).expect_error(400, LONG);
+    let replica = Replica::start();
     replica
-        .delete(&long_key(), &V::none())
+        .get(&long_key(), &Metadata::none())
+        .expect_error(400, LONG);
+    replica
+        .delete(&long_key(), &Metadata::none())
         .expect_error(400, LONG);
 }
 
 #[test]
 fn a_refused_write_changes_nothing() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
-    let before = replica.state();
-    replica.put("k", "2", &unmet()).expect(503);
-    replica.put("k", "2", &V::raw("7")).expect(400);
-    put_without_value(&replica, "k", &v).expect(400);
-    replica.delete("k", &unmet()).expect(503);
-    replica.delete("absent", &v).expect(404);
-    assert_eq!(replica.state(), before);
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let before = replica.data_summary();
+    replica.put("k", "2", &unsatisfiable()).expect_status(503);
+    replica
+        .put("k", "2", &Metadata::raw("7"))
+        .expect_status(400);
+    put_without_value(&replica, "k", &v).expect_status(400);
+    replica.delete("k", &unsatisfiable()).expect_status(503);
+    replica.delete("absent", &v).expect_status(404);
+    assert_eq!(replica.data_summary(), before);
 }

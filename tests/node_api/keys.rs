@@ -1,16 +1,16 @@
 //! §2: what a key is.
 
-use crate::support::{Cluster, Launch, V};
+use crate::support::{Cluster, Metadata, Replica};
 
 #[test]
 fn a_key_of_fifty_characters_is_fine_and_one_of_fifty_one_is_too_long() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for character in ["k", "%C3%A9", "%F0%9F%98%80", "%2F", "%00"] {
         let fine = character.repeat(50);
         let v = replica
-            .put(&fine, "1", &V::none())
+            .put(&fine, "1", &Metadata::none())
             .expect_result(201, "created")
-            .v();
+            .metadata();
         replica.get(&fine, &v).expect_result(200, "found");
         let long = character.repeat(51);
         replica
@@ -25,10 +25,10 @@ fn a_key_of_fifty_characters_is_fine_and_one_of_fifty_one_is_too_long() {
 
 #[test]
 fn a_very_long_key_is_too_long() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let long = "k".repeat(5_000);
     replica
-        .put(&long, "1", &V::none())
+        .put(&long, "1", &Metadata::none())
         .expect_error(400, "Key is too long");
 }
 
@@ -67,20 +67,20 @@ fn keys_that_differ_after_decoding_are_different_keys() {
         "~",
         "%7F",
     ];
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for (i, key) in keys.iter().enumerate() {
-        let put = replica.put(key, &i.to_string(), &V::none());
+        let put = replica.put(key, &i.to_string(), &Metadata::none());
         assert_eq!(put.status, 201, "{key}: {put:?}");
     }
     for (i, key) in keys.iter().enumerate() {
-        let found = replica.get(key, &V::none()).expect(200);
+        let found = replica.get(key, &Metadata::none()).expect_status(200);
         assert_eq!(found.member("value").unwrap(), i.to_string(), "{key}");
     }
 }
 
 #[test]
 fn spellings_that_decode_to_the_same_text_are_the_same_key() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for (one, other) in [
         ("a", "%61"),
         ("%2f", "%2F"),
@@ -89,19 +89,19 @@ fn spellings_that_decode_to_the_same_text_are_the_same_key() {
         ("%2b", "+"),
     ] {
         let v = replica
-            .put(one, &format!("{one:?}"), &V::none())
-            .expect(201)
-            .v();
+            .put(one, &format!("{one:?}"), &Metadata::none())
+            .expect_status(201)
+            .metadata();
         let found = replica.get(other, &v).expect_result(200, "found");
         assert_eq!(found.member("value").unwrap(), format!("{one:?}"));
         replica.delete(other, &v).expect_result(200, "deleted");
-        replica.get(one, &V::none()).expect(404);
+        replica.get(one, &Metadata::none()).expect_status(404);
     }
 }
 
 #[test]
 fn a_key_that_is_not_utf_8_is_refused() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for key in [
         "%FF",
         "a%80",
@@ -112,20 +112,26 @@ fn a_key_that_is_not_utf_8_is_refused() {
         "%C0%AF",
     ] {
         let error = "Key is not valid UTF-8";
-        replica.put(key, "1", &V::none()).expect_error(400, error);
-        replica.get(key, &V::none()).expect_error(400, error);
-        replica.delete(key, &V::none()).expect_error(400, error);
+        replica
+            .put(key, "1", &Metadata::none())
+            .expect_error(400, error);
+        replica.get(key, &Metadata::none()).expect_error(400, error);
+        replica
+            .delete(key, &Metadata::none())
+            .expect_error(400, error);
     }
 }
 
 #[test]
 fn strange_keys_reach_the_other_replicas_as_they_are() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::start(2);
     for key in ["a%2Fb", "%00", "%252F", "%F0%9F%98%80", "%20", "%22%5C"] {
         let put = cluster[0]
-            .put(key, &format!("{key:?}"), &V::none())
-            .expect(201);
-        let found = cluster[1].get_waiting(key, &put.v()).expect(200);
+            .put(key, &format!("{key:?}"), &Metadata::none())
+            .expect_status(201);
+        let found = cluster[1]
+            .get_waiting(key, &put.metadata())
+            .expect_status(200);
         assert_eq!(found.member("value").unwrap(), format!("{key:?}"));
     }
 }

@@ -4,9 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use socket2::{Domain, Socket, Type};
 
-use crate::support::replica::{get, put};
-use crate::support::waiting::PATIENCE;
-use crate::support::{Connection, Launch, Replica, Request, V, until};
+use crate::support::requests::{get, put};
+use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, until};
 
 const TOO_LARGE: &str = "Value is too large";
 
@@ -18,14 +17,14 @@ fn put_of(bytes: usize) -> String {
 
 #[test]
 fn a_body_of_the_limit_is_fine_and_one_byte_more_is_too_large() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
     let fine = Request::new("PUT", "/kvs/k").body(put_of(1_000));
-    replica.ask(&fine).expect_result(201, "created");
+    replica.request(&fine).expect_result(201, "created");
     let large = Request::new("PUT", "/kvs/k").body(put_of(1_001));
-    replica.ask(&large).expect_error(413, TOO_LARGE);
-    let found = replica.get("k", &V::none()).expect(200);
+    replica.request(&large).expect_error(413, TOO_LARGE);
+    let found = replica.get("k", &Metadata::none()).expect_status(200);
     assert_eq!(
         found.member("value").unwrap().len(),
         1_000 - r#"{"value":}"#.len()
@@ -34,42 +33,42 @@ fn a_body_of_the_limit_is_fine_and_one_byte_more_is_too_large() {
 
 #[test]
 fn a_body_in_chunks_beyond_the_limit_is_too_large() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
     let fine = Request::new("PUT", "/kvs/k").chunks(&[put_of(1_000).as_bytes()]);
-    replica.ask(&fine).expect_result(201, "created");
+    replica.request(&fine).expect_result(201, "created");
     let body = put_of(1_001);
     let (head, tail) = body.as_bytes().split_at(500);
     let large = Request::new("PUT", "/kvs/k").chunks(&[head, tail]);
-    replica.ask(&large).expect_error(413, TOO_LARGE);
+    replica.request(&large).expect_error(413, TOO_LARGE);
 }
 
 #[test]
 fn a_get_or_delete_with_a_body_beyond_the_limit_is_too_large() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
     for method in ["GET", "DELETE"] {
         let request = Request::new(method, "/kvs/k").body(put_of(1_001));
-        replica.ask(&request).expect_error(413, TOO_LARGE);
+        replica.request(&request).expect_error(413, TOO_LARGE);
     }
 }
 
 #[test]
 fn the_default_limit_of_a_body_is_eight_mebibytes() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let fine = Request::new("PUT", "/kvs/k").body(put_of(8 << 20));
-    replica.ask(&fine).expect_result(201, "created");
+    replica.request(&fine).expect_result(201, "created");
     let large = Request::new("PUT", "/kvs/k").body(put_of((8 << 20) + 1));
-    replica.ask(&large).expect_error(413, TOO_LARGE);
-    let found = replica.get("k", &V::none()).expect(200);
+    replica.request(&large).expect_error(413, TOO_LARGE);
+    let found = replica.get("k", &Metadata::none()).expect_status(200);
     assert!(found.body.len() > (8 << 20) - 100);
 }
 
 #[test]
 fn a_body_far_beyond_the_limit_is_answered_before_all_of_it_has_come() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
     for frame in ["Content-Length: 99999999999", "Transfer-Encoding: chunked"] {
@@ -79,21 +78,24 @@ fn a_body_far_beyond_the_limit_is_answered_before_all_of_it_has_come() {
         // It reads as a chunk of 1022 bytes, and as part of a plain body just as well.
         let chunk = format!("3fe\r\n{}\r\n", "x".repeat(0x3fe));
         while !connection.has_input() && connection.send(chunk.as_bytes()).is_ok() {}
-        let answer = connection.answer().unwrap();
+        let answer = connection.read_response().unwrap();
         answer.expect_error(413, TOO_LARGE);
     }
 }
 
 #[test]
 fn a_declared_length_over_the_limit_is_answered_without_the_body() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000"), ("client-timeout-ms", "600000")])
         .start();
     let mut connection = replica.connect();
     connection
         .send(b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nContent-Length: 1001\r\n\r\n{")
         .unwrap();
-    connection.answer().unwrap().expect_error(413, TOO_LARGE);
+    connection
+        .read_response()
+        .unwrap()
+        .expect_error(413, TOO_LARGE);
 }
 
 const KIB: usize = 1 << 10;
@@ -104,7 +106,7 @@ fn fill(replica: &Replica) -> Vec<String> {
     let mut keys = Vec::new();
     loop {
         let key = format!("k{}", keys.len());
-        match replica.put(&key, &value, &V::none()) {
+        match replica.put(&key, &value, &Metadata::none()) {
             answer if answer.status == 201 => keys.push(key),
             answer => {
                 answer.expect_error(507, "Store is full");
@@ -117,50 +119,52 @@ fn fill(replica: &Replica) -> Vec<String> {
 
 #[test]
 fn a_full_store_refuses_puts_and_still_reads_and_deletes() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("store-max-bytes", "65536"), ("body-max-bytes", "8192")])
         .start();
     let keys = fill(&replica);
     assert!(keys.len() >= 8, "full after {} values of 4 KiB", keys.len());
     for key in &keys {
-        replica.get(key, &V::none()).expect_result(200, "found");
+        replica
+            .get(key, &Metadata::none())
+            .expect_result(200, "found");
     }
     for key in &keys {
         replica
-            .delete(key, &V::none())
+            .delete(key, &Metadata::none())
             .expect_result(200, "deleted");
     }
     replica
-        .get(&keys[0], &V::none())
+        .get(&keys[0], &Metadata::none())
         .expect_error(404, "Key does not exist");
     replica
-        .put("small", "1", &V::none())
+        .put("small", "1", &Metadata::none())
         .expect_result(201, "created");
 }
 
 #[test]
 fn beyond_the_limit_of_parked_requests_the_answer_is_503_at_once() {
-    let replica = Launch::new().settings(&[("parked-max", "1")]).start();
-    let unmet = V::unmet();
+    let replica = Replica::builder().settings(&[("parked-max", "1")]).start();
+    let unmet = Metadata::unsatisfiable();
     let request = get("k", &unmet).header("Prefer", "wait=20");
     let mut first = replica.connect();
     first.send(&request.bytes()).unwrap();
     replica.await_gauge("causet_parked_requests", 1);
     let mut second = replica.connect();
     second.send(&request.bytes()).unwrap();
-    let answer = second.answer().unwrap().expect(503);
+    let answer = second.read_response().unwrap().expect_status(503);
     assert!(answer.json()["error"].is_string(), "{answer:?}");
     assert!(!first.has_input(), "the first one still waits");
-    replica.put("k", "1", &V::none()).expect(201);
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
 }
 
 #[test]
 fn bodies_of_requests_that_wait_count_until_their_clients_are_gone() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000"), ("bodies-max-bytes", "1000")])
         .start();
     let large = Request::new("PUT", "/kvs/k").body(put_of(600));
-    let unmet = V::unmet();
+    let unmet = Metadata::unsatisfiable();
     let parked = Request::new("PUT", "/kvs/p")
         .body(put_of(600))
         .header("Causal-Metadata", unmet.text())
@@ -170,88 +174,94 @@ fn bodies_of_requests_that_wait_count_until_their_clients_are_gone() {
     // Asked before, the other request could hold what this one needs.
     replica.await_gauge("causet_parked_requests", 1);
     replica
-        .ask(&large)
+        .request(&large)
         .expect_error(503, "Overloaded; try again later");
     drop(waiting);
-    until(PATIENCE, "what its client held is free", || {
-        [200, 201].contains(&replica.ask(&large).status)
+    until(TIMEOUT, "what its client held is free", || {
+        [200, 201].contains(&replica.request(&large).status)
     });
 }
 
 #[test]
 fn a_client_that_does_not_finish_its_head_is_cut_off() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let mut connection = replica.connect();
     connection.send(b"GET /kvs/k HTTP/1.1\r\nHost: ").unwrap();
-    if let Ok(answer) = connection.answer() {
-        answer.expect(408);
+    if let Ok(answer) = connection.read_response() {
+        answer.expect_status(408);
     }
-    assert!(connection.ends());
+    assert!(connection.gets_closed());
 }
 
 #[test]
 fn a_client_that_does_not_finish_its_body_is_cut_off() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
-    let bytes = put("k", "1", &V::none()).bytes();
+    let bytes = put("k", "1", &Metadata::none()).bytes();
     let mut connection = replica.connect();
     connection.send(&bytes[..bytes.len() - 5]).unwrap();
-    if let Ok(answer) = connection.answer() {
-        answer.expect(408);
+    if let Ok(answer) = connection.read_response() {
+        answer.expect_status(408);
     }
-    assert!(connection.ends());
-    replica.get("k", &V::none()).expect(404);
+    assert!(connection.gets_closed());
+    replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
 fn a_client_that_drips_its_body_is_cut_off() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let mut connection = replica.connect();
     let head = b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nContent-Length: 1000000\r\n\r\n";
     connection.send(head).unwrap();
-    until(PATIENCE, "the replica has had enough", || {
+    until(TIMEOUT, "the replica has had enough", || {
         connection.send(b" ").is_err() || connection.has_input()
     });
-    if let Ok(answer) = connection.answer() {
-        answer.expect(408);
+    if let Ok(answer) = connection.read_response() {
+        answer.expect_status(408);
     }
 }
 
 #[test]
 fn more_connections_than_allowed_wait_and_are_served_later() {
-    let replica = Launch::new().settings(&[("connections-max", "16")]).start();
+    let replica = Replica::builder()
+        .settings(&[("connections-max", "16")])
+        .start();
     let open: Vec<_> = (0..40)
         .map(|i| {
             let mut connection = replica.connect();
-            let request = put(&format!("k{i}"), "1", &V::none()).header("Connection", "close");
+            let request =
+                put(&format!("k{i}"), "1", &Metadata::none()).header("Connection", "close");
             connection.send(&request.bytes()).unwrap();
             connection
         })
         .collect();
     for mut connection in open {
-        connection.answer().unwrap().expect_result(201, "created");
+        connection
+            .read_response()
+            .unwrap()
+            .expect_result(201, "created");
     }
 }
 
 #[test]
 fn overload_is_answered_as_such_and_passes() {
-    let replica = Launch::new().settings(&[("mailbox-max", "1")]).start();
+    let replica = Replica::builder().settings(&[("mailbox-max", "1")]).start();
     let refused = AtomicBool::new(false);
     let write = |client: usize| {
         for i in 0..20 {
-            let answer = replica.put(&format!("k{client}-{i}"), "1", &V::none());
+            let answer = replica.put(&format!("k{client}-{i}"), "1", &Metadata::none());
             if ![200, 201].contains(&answer.status) {
                 answer.expect_error(503, "Overloaded; try again later");
                 refused.store(true, Ordering::Relaxed);
             }
         }
     };
-    until(PATIENCE, "some are refused", || {
+    until(TIMEOUT, "some are refused", || {
         std::thread::scope(|scope| {
             for client in 0..32 {
                 scope.spawn(move || write(client));
@@ -260,23 +270,25 @@ fn overload_is_answered_as_such_and_passes() {
         refused.load(Ordering::Relaxed)
     });
     replica
-        .put("after", "1", &V::none())
+        .put("after", "1", &Metadata::none())
         .expect_result(201, "created");
 }
 
 #[test]
 fn a_client_that_reads_nothing_of_its_answer_is_cut_off() {
-    let replica = Launch::new()
+    let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let large = format!("\"{}\"", "x".repeat(8_000_000));
-    replica.put("k", &large, &V::none()).expect(201);
+    replica
+        .put("k", &large, &Metadata::none())
+        .expect_status(201);
     let client = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     // Too small for the answer, so that the rest of it stays with the replica.
     client.set_recv_buffer_size(4_096).unwrap();
     client.connect(&replica.address().into()).unwrap();
-    client.send(&get("k", &V::none()).bytes()).unwrap();
-    until(PATIENCE, "the replica has had enough", || {
+    client.send(&get("k", &Metadata::none()).bytes()).unwrap();
+    until(TIMEOUT, "the replica has had enough", || {
         client.send(b" ").is_err()
     });
 }
@@ -284,18 +296,18 @@ fn a_client_that_reads_nothing_of_its_answer_is_cut_off() {
 #[cfg(target_os = "linux")]
 #[test]
 fn clients_that_read_a_large_value_share_its_memory() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let large = Request::new("PUT", "/kvs/k").body(put_of(8 << 20));
-    replica.ask(&large).expect_result(201, "created");
+    replica.request(&large).expect_result(201, "created");
     let before = replica.memory();
     let mut readers: Vec<_> = (0..40)
         .map(|_| {
             let mut reader = replica.connect();
-            reader.send(&get("k", &V::none()).bytes()).unwrap();
+            reader.send(&get("k", &Metadata::none()).bytes()).unwrap();
             reader
         })
         .collect();
-    until(PATIENCE, "all are being answered", || {
+    until(TIMEOUT, "all are being answered", || {
         readers.iter_mut().all(Connection::has_input)
     });
     let more = replica.memory().saturating_sub(before);

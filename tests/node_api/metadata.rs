@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::support::metadata::{STRANGER, UNSHARDED, timestamp_in};
-use crate::support::replica::{get, put};
-use crate::support::{Cluster, Launch, Replica, Request, V};
+use crate::support::metadata::{UNKNOWN_WRITER, UNSHARDED, timestamp_in};
+use crate::support::requests::{get, put};
+use crate::support::{Cluster, Metadata, Replica, Request};
 
 const MALFORMED: &str = "causal-metadata is malformed";
 
@@ -24,39 +24,39 @@ const NONE: &[&str] = &[
 
 #[test]
 fn all_spellings_of_no_dependencies_are_taken_by_get_and_delete() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for body in NONE {
         replica
-            .put("k", "1", &V::none())
+            .put("k", "1", &Metadata::none())
             .expect_result(201, "created");
         let get = Request::new("GET", "/kvs/k").body(*body);
-        replica.ask(&get).expect_result(200, "found");
+        replica.request(&get).expect_result(200, "found");
         let delete = Request::new("DELETE", "/kvs/k").body(*body);
-        replica.ask(&delete).expect_result(200, "deleted");
+        replica.request(&delete).expect_result(200, "deleted");
     }
 }
 
 #[test]
 fn all_spellings_of_no_dependencies_are_taken_by_put() {
-    let replica = Launch::new().start();
-    replica.put("k", "0", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "0", &Metadata::none()).expect_status(201);
     for body in &NONE[2..] {
         let body = body.replacen('{', r#"{"value":1,"#, 1);
         let put = Request::new("PUT", "/kvs/k").body(body);
-        replica.ask(&put).expect_result(200, "replaced");
+        replica.request(&put).expect_result(200, "replaced");
     }
     let without = Request::new("PUT", "/kvs/k").body(r#"{"value":1}"#);
-    replica.ask(&without).expect_result(200, "replaced");
+    replica.request(&without).expect_result(200, "replaced");
 }
 
 #[test]
 fn a_get_and_a_delete_without_any_body_have_no_dependencies() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     let found = replica.fetch("/kvs/k").expect_result(200, "found");
-    found.v();
+    found.metadata();
     let delete = Request::new("DELETE", "/kvs/k");
-    replica.ask(&delete).expect_result(200, "deleted");
+    replica.request(&delete).expect_result(200, "deleted");
 }
 
 /// Shapes that no replica ever sent.
@@ -131,11 +131,11 @@ fn malformed_shapes() -> Vec<String> {
 
 #[test]
 fn malformed_metadata_is_refused_whatever_its_shape() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     let mut taken = Vec::new();
     for shape in malformed_shapes() {
-        let v = V::raw(shape);
+        let v = Metadata::raw(shape);
         for answer in [
             replica.get("k", &v),
             replica.put("k", "2", &v),
@@ -148,12 +148,15 @@ fn malformed_metadata_is_refused_whatever_its_shape() {
         }
     }
     assert!(taken.is_empty(), "not refused as malformed: {taken:#?}");
-    assert_eq!(replica.get("k", &V::none()).member("value").unwrap(), "1");
+    assert_eq!(
+        replica.get("k", &Metadata::none()).member("value").unwrap(),
+        "1"
+    );
 }
 
-fn with_header(replica: &Replica, method: &str, key: &str, v: &str) -> crate::support::Answer {
+fn with_header(replica: &Replica, method: &str, key: &str, v: &str) -> crate::support::Response {
     let request = Request::new(method, &format!("/kvs/{key}")).header("Causal-Metadata", v);
-    replica.ask(&match method {
+    replica.request(&match method {
         "PUT" => request.body(r#"{"value":1}"#),
         _ => request,
     })
@@ -161,7 +164,7 @@ fn with_header(replica: &Replica, method: &str, key: &str, v: &str) -> crate::su
 
 #[test]
 fn metadata_may_come_in_a_header_and_comes_back_in_it_and_in_the_body() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let mut v = "null".to_owned();
     for (method, status) in [
         ("PUT", 201),
@@ -171,22 +174,28 @@ fn metadata_may_come_in_a_header_and_comes_back_in_it_and_in_the_body() {
         ("GET", 404),
         ("DELETE", 404),
     ] {
-        let answer = with_header(&replica, method, "k", &v).expect(status);
+        let answer = with_header(&replica, method, "k", &v).expect_status(status);
         let header = answer
             .header("causal-metadata")
             .expect("the header in the answer");
         let json: serde_json::Value = serde_json::from_str(header).unwrap();
         assert_eq!(json, answer.json()["causal-metadata"]);
-        assert!(V::raw(header).covers(&answer.v()) && answer.v().covers(&V::raw(header)));
+        assert!(
+            Metadata::raw(header).covers(&answer.metadata())
+                && answer.metadata().covers(&Metadata::raw(header))
+        );
         v = header.to_owned();
     }
 }
 
 #[test]
 fn dependencies_in_a_header_count_as_those_in_a_body() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
-    let unmet = v.of_a_later_write();
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let unmet = v.with_future_write();
     for method in ["GET", "PUT", "DELETE"] {
         with_header(&replica, method, "k", unmet.text())
             .expect_error(503, "Causal dependencies not satisfied; try again later");
@@ -195,8 +204,8 @@ fn dependencies_in_a_header_count_as_those_in_a_body() {
 
 #[test]
 fn a_header_may_say_no_dependencies_in_every_spelling() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     for none in ["null", "\"null\"", "{}", "\"\"", ""] {
         with_header(&replica, "GET", "k", none).expect_result(200, "found");
     }
@@ -204,7 +213,7 @@ fn a_header_may_say_no_dependencies_in_every_spelling() {
 
 #[test]
 fn a_malformed_header_is_refused() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for bad in ["7", "{", "nonsense", "[7]", "{} {}", "null, 7", "{},{"] {
         with_header(&replica, "GET", "k", bad).expect_error(400, MALFORMED);
         with_header(&replica, "PUT", "k", bad).expect_error(400, MALFORMED);
@@ -212,11 +221,14 @@ fn a_malformed_header_is_refused() {
     let bytes = b"GET /kvs/k HTTP/1.1\r\nHost: r\r\nCausal-Metadata: \xff\xfe\r\n\r\n";
     let mut connection = replica.connect();
     connection.send(bytes).unwrap();
-    connection.answer().unwrap().expect_error(400, MALFORMED);
+    connection
+        .read_response()
+        .unwrap()
+        .expect_error(400, MALFORMED);
 }
 
 /// Metadata of about this many bytes, all of it about another shard.
-fn foreign(bytes: usize) -> V {
+fn foreign(bytes: usize) -> Metadata {
     let timestamp = timestamp_in(0);
     let entry = |i: usize| {
         (
@@ -226,12 +238,12 @@ fn foreign(bytes: usize) -> V {
     };
     let entries: Vec<_> = (0..).map(entry).take(bytes / 48).collect();
     let entries: Vec<_> = entries.iter().map(|(o, n)| (o.as_str(), *n)).collect();
-    V::in_shard(OTHER_SHARD, &entries)
+    Metadata::in_shard(OTHER_SHARD, &entries)
 }
 
 #[test]
 fn metadata_beyond_eight_kibibytes_comes_in_the_body_alone() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for (bytes, in_header) in [
         (1_000, true),
         (7_000, true),
@@ -241,8 +253,8 @@ fn metadata_beyond_eight_kibibytes_comes_in_the_body_alone() {
         let v = foreign(bytes);
         let answer = with_header(&replica, "PUT", "k", v.text());
         assert!([200, 201].contains(&answer.status), "{bytes}: {answer:?}");
-        assert!(answer.v().covers(&v), "{bytes}: something was lost");
-        let within = answer.v().text().len() <= HEADER_MAX;
+        assert!(answer.metadata().covers(&v), "{bytes}: something was lost");
+        let within = answer.metadata().text().len() <= HEADER_MAX;
         assert_eq!(within, in_header, "the test's own sizes are right");
         assert_eq!(
             answer.header("causal-metadata").is_some(),
@@ -257,22 +269,26 @@ const OTHER_SHARD: &str = "4/5";
 
 #[test]
 fn groups_of_other_shards_pass_through_unchanged() {
-    let replica = Launch::new().start();
-    let own = replica.put("k", "1", &V::none()).expect(201).v();
-    let other = V::in_shard(
+    let replica = Replica::start();
+    let own = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let other = Metadata::in_shard(
         OTHER_SHARD,
         &[
             ("127.0.0.9:1@1f", timestamp_in(0)),
             ("127.0.0.8:1@2", timestamp_in(1)),
         ],
     );
-    let v = own.with(&other);
-    let theirs = |answer: crate::support::Answer| answer.v().clocks().get(OTHER_SHARD).cloned();
+    let v = own.merged_with(&other);
+    let theirs =
+        |answer: crate::support::Response| answer.metadata().clocks().get(OTHER_SHARD).cloned();
     let sent = other.clocks().get(OTHER_SHARD).cloned();
-    assert_eq!(theirs(replica.get("k", &v).expect(200)), sent);
-    assert_eq!(theirs(replica.put("k", "2", &v).expect(200)), sent);
-    assert_eq!(theirs(replica.get("absent", &v).expect(404)), sent);
-    assert_eq!(theirs(replica.delete("k", &v).expect(200)), sent);
+    assert_eq!(theirs(replica.get("k", &v).expect_status(200)), sent);
+    assert_eq!(theirs(replica.put("k", "2", &v).expect_status(200)), sent);
+    assert_eq!(theirs(replica.get("absent", &v).expect_status(404)), sent);
+    assert_eq!(theirs(replica.delete("k", &v).expect_status(200)), sent);
 }
 
 /// The same JSON with the members of every object in the opposite order and white space between.
@@ -294,14 +310,14 @@ fn written_otherwise(json: &serde_json::Value) -> String {
 
 #[test]
 fn metadata_that_a_client_has_parsed_and_written_again_is_the_same() {
-    let cluster = Cluster::of(3);
-    let mut v = V::none();
+    let cluster = Cluster::start(3);
+    let mut v = Metadata::none();
     for (i, replica) in cluster.iter().enumerate() {
         let put = put("k", &i.to_string(), &v).header("Prefer", "wait=15");
-        v = replica.ask(&put).v();
+        v = replica.request(&put).metadata();
     }
     assert_eq!(v.clocks()[UNSHARDED].len(), 3, "{v:?}");
-    let v = v.with(&V::in_shard(
+    let v = v.merged_with(&Metadata::in_shard(
         OTHER_SHARD,
         &[
             ("127.0.0.9:9@1", timestamp_in(0)),
@@ -309,14 +325,14 @@ fn metadata_that_a_client_has_parsed_and_written_again_is_the_same() {
         ],
     ));
     let json = serde_json::from_str(v.text()).unwrap();
-    let again = V::raw(written_otherwise(&json));
+    let again = Metadata::raw(written_otherwise(&json));
     assert_ne!(again.text(), v.text());
     for replica in cluster.iter() {
         let found = replica.get_waiting("k", &again).expect_result(200, "found");
-        assert!(found.v().covers(&v), "{found:?}");
+        assert!(found.metadata().covers(&v), "{found:?}");
         replica
-            .get_waiting("k", &V::raw(json.to_string()))
-            .expect(200);
+            .get_waiting("k", &Metadata::raw(json.to_string()))
+            .expect_status(200);
     }
 }
 
@@ -324,7 +340,7 @@ fn metadata_that_a_client_has_parsed_and_written_again_is_the_same() {
 type Spelling = fn(u64) -> String;
 
 /// The text of metadata with each of its numbers written in another way.
-fn with_numbers(v: &V, spelling: Spelling) -> V {
+fn with_numbers(v: &Metadata, spelling: Spelling) -> Metadata {
     let number = |(writer, timestamp)| format!("{writer:?}:{}", spelling(timestamp));
     let clock = |(shard, clock): (String, std::collections::BTreeMap<String, u64>)| {
         let entries: Vec<_> = clock.into_iter().map(number).collect();
@@ -332,7 +348,7 @@ fn with_numbers(v: &V, spelling: Spelling) -> V {
     };
     let clocks: Vec<_> = v.clocks().into_iter().map(clock).collect();
     let (timestamp, base) = (spelling(v.timestamp()), spelling(v.base()));
-    V::raw(format!(
+    Metadata::raw(format!(
         r#"{{"stamp":{timestamp},"base":{base},"clocks":{{{}}}}}"#,
         clocks.join(",")
     ))
@@ -340,9 +356,12 @@ fn with_numbers(v: &V, spelling: Spelling) -> V {
 
 #[test]
 fn numbers_in_metadata_may_be_written_as_doubles_or_as_texts() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
-    let unmet = v.of_a_later_write();
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let unmet = v.with_future_write();
     let spellings: [Spelling; 5] = [
         |number| format!("{number}.0"),
         |number| format!("{number}.000000"),
@@ -353,70 +372,79 @@ fn numbers_in_metadata_may_be_written_as_doubles_or_as_texts() {
     for spelling in spellings {
         let again = with_numbers(&v, spelling);
         let found = replica.get("k", &again).expect_result(200, "found");
-        assert!(found.v().covers(&v), "{again:?} {found:?}");
+        assert!(found.metadata().covers(&v), "{again:?} {found:?}");
         replica
             .get("k", &with_numbers(&unmet, spelling))
-            .expect(503);
+            .expect_status(503);
     }
 }
 
 #[test]
 fn an_empty_object_in_metadata_may_come_back_as_an_array_or_null() {
-    let replica = Launch::new().start();
-    let stamped = V::stamped(timestamp_in(0));
-    let v = replica.get("k", &stamped).expect(404).v();
+    let replica = Replica::start();
+    let stamped = Metadata::with_timestamp(timestamp_in(0));
+    let v = replica.get("k", &stamped).expect_status(404).metadata();
     assert!(v.text().ends_with(r#""clocks":{}}"#), "{v:?}");
     for nothing in ["[]", "[ ]", "null", r#"{"0/1":[]}"#, r#"{"0/1":null}"#] {
         let again = v.text().replace("{}", nothing);
-        let answered = replica.get("k", &V::raw(again)).expect(404).v();
+        let answered = replica
+            .get("k", &Metadata::raw(again))
+            .expect_status(404)
+            .metadata();
         assert_eq!(answered, v, "{nothing}");
     }
     for nothing in ["[]", "[ ]", r#"{"stamp":null,"clocks":null}"#] {
-        let answer = replica.get("k", &V::raw(nothing));
+        let answer = replica.get("k", &Metadata::raw(nothing));
         answer.expect_error(404, "Key does not exist");
     }
 }
 
 #[test]
 fn names_in_metadata_may_be_escaped() {
-    let replica = Launch::new().start();
-    let v = replica.put("k", "1", &V::none()).expect(201).v();
-    let escaped = |v: &V| {
+    let replica = Replica::start();
+    let v = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let escaped = |v: &Metadata| {
         let text = v.text().replace('/', r"\/").replace('@', r"\u0040");
-        V::raw(text.replace("stamp", r"st\u0061mp"))
+        Metadata::raw(text.replace("stamp", r"st\u0061mp"))
     };
     let found = replica.get("k", &escaped(&v)).expect_result(200, "found");
-    assert!(found.v().covers(&v), "{found:?}");
+    assert!(found.metadata().covers(&v), "{found:?}");
     replica
-        .get("k", &escaped(&v.of_a_later_write()))
-        .expect(503);
+        .get("k", &escaped(&v.with_future_write()))
+        .expect_status(503);
 }
 
 #[test]
 fn a_write_whose_metadata_is_too_far_ahead_in_time_is_refused() {
-    let replica = Launch::new().start();
-    replica.put("k", "1", &V::none()).expect(201);
+    let replica = Replica::start();
+    replica.put("k", "1", &Metadata::none()).expect_status(201);
     let hour = u64::try_from(Duration::from_secs(3_600).as_millis()).unwrap();
-    let v = V::stamped(timestamp_in(hour));
+    let v = Metadata::with_timestamp(timestamp_in(hour));
     for answer in [replica.put("k", "2", &v), replica.delete("k", &v)] {
-        let error = answer.expect(503).member("error").unwrap();
+        let error = answer.expect_status(503).member("error").unwrap();
         assert!(
             error.starts_with("\"Clock skew: the metadata's stamp"),
             "{error}"
         );
     }
     replica.get("k", &v).expect_result(200, "found");
-    assert_eq!(replica.get("k", &V::none()).member("value").unwrap(), "1");
+    assert_eq!(
+        replica.get("k", &Metadata::none()).member("value").unwrap(),
+        "1"
+    );
 }
 
 /// What nobody can have written yet is not waited for.
 #[test]
 fn a_dependency_that_is_too_far_ahead_in_time_is_refused_as_such() {
-    let replica = Launch::new().start();
-    let v = V::in_shard(UNSHARDED, &[(STRANGER, timestamp_in(3_600_000))]);
+    let replica = Replica::start();
+    let v = Metadata::in_shard(UNSHARDED, &[(UNKNOWN_WRITER, timestamp_in(3_600_000))]);
     let patient = put("k", "1", &v).header("Prefer", "wait=20");
-    for answer in [replica.get("k", &v), replica.ask(&patient)] {
-        let error = answer.expect(503).member("error").unwrap();
+    for answer in [replica.get("k", &v), replica.request(&patient)] {
+        let error = answer.expect_status(503).member("error").unwrap();
         assert!(error.starts_with("\"Clock skew"), "{error}");
     }
 }
@@ -424,53 +452,62 @@ fn a_dependency_that_is_too_far_ahead_in_time_is_refused_as_such() {
 /// A client cannot hold up others, nor itself for ever, by what it has made up.
 #[test]
 fn a_dependency_that_was_made_up_is_waited_for_until_all_are_past_it() {
-    let cluster = Cluster::of(2);
-    let v = V::in_shard(UNSHARDED, &[(STRANGER, timestamp_in(0))]);
-    let written = cluster[0].ask(&put("k", "1", &v).header("Prefer", "wait=15"));
+    let cluster = Cluster::start(2);
+    let v = Metadata::in_shard(UNSHARDED, &[(UNKNOWN_WRITER, timestamp_in(0))]);
+    let written = cluster[0].request(&put("k", "1", &v).header("Prefer", "wait=15"));
     written.expect_result(201, "created");
-    let found = cluster[1].ask(&get("k", &v).header("Prefer", "wait=15"));
+    let found = cluster[1].request(&get("k", &v).header("Prefer", "wait=15"));
     assert!(found.status == 200 || found.status == 404, "{found:?}");
 }
 
 /// Its names were of another kind.
 #[test]
 fn metadata_of_an_earlier_version_is_answered() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let ms = timestamp_in(0) >> 10;
     let v = format!(r#"{{"stamp":[{ms},3],"clocks":{{"0/s0":{{"127.0.0.1:9@1f":7}}}}}}"#);
-    let put = put("k", "1", &V::raw(v)).header("Prefer", "wait=15");
-    replica.ask(&put).expect_result(201, "created");
+    let put = put("k", "1", &Metadata::raw(v)).header("Prefer", "wait=15");
+    replica.request(&put).expect_result(201, "created");
 }
 
 #[test]
 fn a_write_is_stamped_above_what_its_metadata_saw() {
-    let replica = Launch::new().start();
-    let v = V::stamped(timestamp_in(30_000));
-    let written = replica.put("k", "1", &v).expect(201).v();
+    let replica = Replica::start();
+    let v = Metadata::with_timestamp(timestamp_in(30_000));
+    let written = replica.put("k", "1", &v).expect_status(201).metadata();
     assert!(written.timestamp() > v.timestamp(), "{written:?} {v:?}");
-    let next = replica.put("k", "2", &V::none()).expect(200).v();
+    let next = replica
+        .put("k", "2", &Metadata::none())
+        .expect_status(200)
+        .metadata();
     assert!(
         next.timestamp() > written.timestamp(),
         "{next:?} {written:?}"
     );
-    assert_eq!(replica.get("k", &V::none()).member("value").unwrap(), "2");
+    assert_eq!(
+        replica.get("k", &Metadata::none()).member("value").unwrap(),
+        "2"
+    );
 }
 
 #[test]
 fn dependencies_in_a_second_header_count_as_those_in_the_first() {
-    let replica = Launch::new().start();
-    let v = V::unmet();
+    let replica = Replica::start();
+    let v = Metadata::unsatisfiable();
     let request = Request::new("GET", "/kvs/k")
         .header("Causal-Metadata", "null")
         .header("Causal-Metadata", v.text());
-    replica.ask(&request).expect(503);
+    replica.request(&request).expect_status(503);
 }
 
 #[test]
 fn header_lines_that_a_proxy_has_joined_count_as_several() {
-    let replica = Launch::new().start();
-    let own = replica.put("k", "1", &V::none()).expect(201).v();
-    let other = V::in_shard(
+    let replica = Replica::start();
+    let own = replica
+        .put("k", "1", &Metadata::none())
+        .expect_status(201)
+        .metadata();
+    let other = Metadata::in_shard(
         OTHER_SHARD,
         &[
             ("[::1]:9@1f", timestamp_in(0)),
@@ -480,13 +517,13 @@ fn header_lines_that_a_proxy_has_joined_count_as_several() {
     let joined = format!("{}, {}", own.text(), other.text());
     let found = with_header(&replica, "GET", "k", &joined).expect_result(200, "found");
     assert!(
-        found.v().covers(&own) && found.v().covers(&other),
+        found.metadata().covers(&own) && found.metadata().covers(&other),
         "{found:?}"
     );
-    let unmet = own.of_a_later_write();
+    let unmet = own.with_future_write();
     for line in ["null, V", "V,null", ", ,V ,", "{},V", "V, V"] {
         let line = line.replace('V', unmet.text());
-        with_header(&replica, "GET", "k", &line).expect(503);
+        with_header(&replica, "GET", "k", &line).expect_status(503);
     }
     with_header(&replica, "GET", "k", " , ,").expect_result(200, "found");
 }
@@ -508,11 +545,11 @@ fn a_member_that_is_nearly_called_causal_metadata_is_named_in_the_log_once_a_min
         "causal-metdata",
         "caussal-metadata",
     ] {
-        let replica = Launch::new().start();
+        let replica = Replica::start();
         let body = format!(r#"{{"value":1,"id":7,"{name}":{{"stamp":1}}}}"#);
         for status in [201, 200] {
             let put = Request::new("PUT", "/kvs/k").body(body.clone());
-            replica.ask(&put).expect(status);
+            replica.request(&put).expect_status(status);
         }
         let said = slips(&replica);
         assert_eq!(said.len(), 1, "{said:?}");
@@ -524,15 +561,15 @@ fn a_member_that_is_nearly_called_causal_metadata_is_named_in_the_log_once_a_min
 
 #[test]
 fn who_sends_metadata_may_have_members_of_any_name_besides() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let body = r#"{"casual-metadata":1,"causal-metadata":null}"#;
     let get = Request::new("GET", "/kvs/k");
-    replica.ask(&get.clone().body(body)).expect(404);
+    replica.request(&get.clone().body(body)).expect_status(404);
     let get = get.header("Causal-Metadata", "null");
     replica
-        .ask(&get.body(r#"{"casual-metadata":1}"#))
-        .expect(404);
+        .request(&get.body(r#"{"casual-metadata":1}"#))
+        .expect_status(404);
     let other = Request::new("GET", "/kvs/k").body(r#"{"metadata":1,"cause":2,"":3}"#);
-    replica.ask(&other).expect(404);
+    replica.request(&other).expect_status(404);
     assert_eq!(slips(&replica), [""; 0]);
 }

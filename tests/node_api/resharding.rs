@@ -4,19 +4,18 @@ use std::thread;
 
 use serde_json::json;
 
-use crate::shards::{shard_of_node, sharded};
-use crate::support::waiting::PATIENCE;
-use crate::support::{Answer, Cluster, Launch, Replica, Request, eventually};
+use super::shards::{shard_of_node, sharded};
+use crate::support::{Cluster, Replica, Request, Response, TIMEOUT, eventually};
 
 const TOO_FEW: &str = "Not enough nodes to provide fault tolerance with requested shard count";
 
-fn reshard(asked: &Replica, body: &str) -> Answer {
-    asked.ask(&Request::new("PUT", "/shard/reshard").body(body))
+fn reshard(asked: &Replica, body: &str) -> Response {
+    asked.request(&Request::new("PUT", "/shard/reshard").body(body))
 }
 
 #[test]
 fn a_shard_count_that_is_no_whole_number_from_one_on_is_refused() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let mut bodies: Vec<String> = ["", "{}", "null", "[2]", "2", "not json"]
         .map(str::to_owned)
         .into();
@@ -50,13 +49,13 @@ fn a_shard_count_that_leaves_a_shard_with_one_node_is_refused() {
     }
     let ids = cluster[0].fetch("/shard/ids").json();
     assert_eq!(ids, json!({"shard-ids": ["s0", "s1"]}));
-    let alone = Launch::new().start();
+    let alone = Replica::start();
     reshard(&alone, r#"{"shard-count":1}"#).expect_error(400, TOO_FEW);
 }
 
 #[test]
 fn when_a_reshard_is_answered_every_node_goes_by_the_new_shards() {
-    for cluster in [Cluster::of(4), sharded(5, 1)] {
+    for cluster in [Cluster::start(4), sharded(5, 1)] {
         let answer = reshard(&cluster[1], r#"{"shard-count":2}"#);
         answer.expect_result(200, "resharded");
         for replica in cluster.iter() {
@@ -86,7 +85,7 @@ fn of_two_reshards_at_once_to_different_numbers_one_may_be_told_that_the_other_h
             asked.map(|(shards, answer)| (shards, answer.join().unwrap()))
         })
     };
-    let (holds, refused) = eventually(PATIENCE, "they get in each other's way", || {
+    let (holds, refused) = eventually(TIMEOUT, "they get in each other's way", || {
         let [one, other] = at_once();
         match (one.1.status, other.1.status) {
             (200, 503) => Ok((one.0, other.1)),
@@ -113,10 +112,10 @@ fn a_client_whose_reshard_is_not_over_is_answered_before_a_stop() {
     let request = reshard.header("Expect", "100-continue").bytes();
     let (head, body) = request.split_at(request.len() - body.len());
     client.send(head).unwrap();
-    client.head().unwrap().expect(100);
+    client.read_head().unwrap().expect_status(100);
     client.send(body).unwrap();
     cluster[0].terminate();
-    let answer = client.answer().unwrap();
+    let answer = client.read_response().unwrap();
     answer.expect_error(503, "Replica is shutting down");
-    assert_eq!(cluster[0].await_exit(PATIENCE).code(), Some(0));
+    assert_eq!(cluster[0].await_exit(TIMEOUT).code(), Some(0));
 }

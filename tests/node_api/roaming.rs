@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::replica::{get, put};
-use crate::support::waiting::{PATIENCE, now};
-use crate::support::{Answer, Cluster, Replica, Request, V, always};
+use crate::support::requests::{get, put};
+use crate::support::waiting::now;
+use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, always};
 
 const KEYS: u64 = 5;
 const CLIENTS: usize = 4;
@@ -38,7 +38,7 @@ struct Client<'a> {
     ports: &'a [std::net::SocketAddr],
     dice: Dice,
     writes: u64,
-    v: V,
+    v: Metadata,
     known: Knowledge,
     reads: u64,
     refused_in_a_row: u32,
@@ -51,7 +51,7 @@ impl<'a> Client<'a> {
             ports,
             dice: Dice(u64::try_from(number).unwrap() + 1),
             writes: 0,
-            v: V::none(),
+            v: Metadata::none(),
             known: Knowledge::new(),
             reads: 0,
             refused_in_a_row: 0,
@@ -69,16 +69,18 @@ impl<'a> Client<'a> {
         };
         self.refused_in_a_row = if served { 0 } else { self.refused_in_a_row + 1 };
         if self.refused_in_a_row > 10 {
-            (self.v, self.known) = (V::none(), Knowledge::new());
+            (self.v, self.known) = (Metadata::none(), Knowledge::new());
         }
     }
 
     /// `None` where nobody serves: down, starting, or without what this client depends on.
-    fn ask(&mut self, request: Request) -> Option<Answer> {
+    fn request(&mut self, request: Request) -> Option<Response> {
         let replicas = u64::try_from(self.ports.len()).unwrap();
         let chosen = usize::try_from(self.dice.below(replicas)).unwrap();
         let mut connection = crate::support::Connection::open(self.ports[chosen]).ok()?;
-        let answer = connection.ask(&request.header("Prefer", "wait=1")).ok()?;
+        let answer = connection
+            .request(&request.header("Prefer", "wait=1"))
+            .ok()?;
         if answer.status == 503 {
             return None;
         }
@@ -93,11 +95,11 @@ impl<'a> Client<'a> {
         // A write whose answer is lost may have been made: its number is never used again.
         self.writes += 1;
         let value = json!({"by": self.name, "number": self.writes, "known": self.known});
-        let Some(answer) = self.ask(put(key, &value.to_string(), &self.v)) else {
+        let Some(answer) = self.request(put(key, &value.to_string(), &self.v)) else {
             return false;
         };
         assert!([200, 201].contains(&answer.status), "{answer:?}");
-        self.v = answer.v();
+        self.v = answer.metadata();
         let writers = self.known.entry(key.to_owned()).or_default();
         // What it knew of the key is overwritten: of others' writes it can be shown later ones only.
         writers.insert(self.name.clone(), self.writes);
@@ -105,7 +107,7 @@ impl<'a> Client<'a> {
     }
 
     fn read(&mut self, key: &str) -> bool {
-        let Some(answer) = self.ask(get(key, &self.v)) else {
+        let Some(answer) = self.request(get(key, &self.v)) else {
             return false;
         };
         let known = self.known.get(key).cloned().unwrap_or_default();
@@ -113,9 +115,9 @@ impl<'a> Client<'a> {
             assert!(known.is_empty(), "{key} is not there, known: {known:?}");
             return true;
         }
-        let json = answer.expect(200).json();
+        let json = answer.expect_status(200).json();
         self.learn(key, &json["value"], &known);
-        self.v = V::raw(json["causal-metadata"].to_string());
+        self.v = Metadata::raw(json["causal-metadata"].to_string());
         self.reads += 1;
         true
     }
@@ -176,15 +178,15 @@ fn let_them_roam(ms: u64) {
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::start(3);
     let reads = roam(&mut cluster, |_| let_them_roam(2_000));
     assert!(reads > 100, "only {reads} reads");
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on_while_replicas_crash() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::start(3);
     let reads = roam(&mut cluster, |cluster| {
         for crashed in [2, 1, 0, 2, 1] {
             let_them_roam(300);
@@ -196,13 +198,13 @@ fn roaming_clients_never_miss_what_they_depend_on_while_replicas_crash() {
         let_them_roam(500);
     });
     assert!(reads > 100, "only {reads} reads");
-    cluster.await_whole();
-    cluster.await_agreement(PATIENCE);
+    cluster.await_ready();
+    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on_while_replicas_freeze() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::start(3);
     let reads = roam(&mut cluster, |cluster| {
         for (frozen, ms) in [(0, 300), (1, 900), (2, 1_500), (0, 3_000)] {
             let_them_roam(300);
@@ -213,21 +215,21 @@ fn roaming_clients_never_miss_what_they_depend_on_while_replicas_freeze() {
         let_them_roam(500);
     });
     assert!(reads > 100, "only {reads} reads");
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn roaming_clients_never_miss_what_they_depend_on_while_the_wire_is_cut() {
-    let (mut cluster, wire) = Cluster::on_a_wire(3);
+    let (mut cluster, proxy) = Cluster::with_proxy(3);
     let reads = roam(&mut cluster, |_| {
         for ms in [200, 700, 1_200, 100] {
             let_them_roam(300);
-            wire.cut();
+            proxy.partition();
             let_them_roam(ms);
-            wire.mend();
+            proxy.heal();
         }
         let_them_roam(3_000);
     });
     assert!(reads > 100, "only {reads} reads");
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
 }

@@ -7,9 +7,8 @@ use std::fs;
 use std::path::Path;
 
 use crate::support::contents::{Contents, assert_absent, assert_serves, await_settled};
-use crate::support::folder::Folder;
-use crate::support::waiting::PATIENCE;
-use crate::support::{Cluster, Launch, V, ports};
+use crate::support::files::{TempDir, path_in, temp_dir};
+use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, TIMEOUT, ports};
 
 const FIRST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
 
@@ -39,21 +38,21 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Starts the first `count` replicas of a fixture at new addresses, on copies of their directories.
-fn start(fixture: &str, folder: &Folder, count: usize) -> Cluster {
+fn start(fixture: &str, folder: &TempDir, count: usize) -> Cluster {
     let launch = |n: usize| {
         let name = format!("replica-{n}");
-        copy(&Path::new(fixture).join(&name), &folder.path(&name));
-        Launch::new().settings(&[("data-dir", &folder.text(&name))])
+        copy(&Path::new(fixture).join(&name), &folder.path().join(&name));
+        Replica::builder().settings(&[("data-dir", &path_in(folder, &name))])
     };
-    let cluster = Cluster::launch((1..=count).map(launch).collect());
-    cluster.await_whole();
+    let cluster = Cluster::spawn((1..=count).map(launch).collect());
+    cluster.await_ready();
     cluster
 }
 
 /// Every replica serves [`KEYS`] to the fixture's client, and not the key that it deleted.
 fn assert_has_keys(fixture: &str, cluster: &Cluster) {
     let seen = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
-    let seen = V::raw(seen.trim().to_owned());
+    let seen = Metadata::raw(seen.trim().to_owned());
     for replica in cluster.iter() {
         for (key, value) in KEYS {
             let found = replica.get_waiting(key, &seen).expect_result(200, "found");
@@ -66,33 +65,36 @@ fn assert_has_keys(fixture: &str, cluster: &Cluster) {
 
 #[test]
 fn what_the_first_version_has_stored_is_all_there_for_whoever_has_seen_it() {
-    let folder = Folder::new();
+    let folder = temp_dir();
     let cluster = start(FIRST, &folder, 3);
     assert_has_keys(FIRST, &cluster);
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn format_2_opens_with_its_keys_and_a_returning_replica_restores_no_deleted_key() {
     for count in [3, 4] {
-        let folder = Folder::new();
+        let folder = temp_dir();
         let cluster = start(SECOND, &folder, count);
-        cluster.await_agreement(PATIENCE);
+        cluster.await_convergence(TIMEOUT);
         assert_has_keys(SECOND, &cluster);
     }
 }
 
 /// Starts the first `count` nodes of [`RESHARDED`] on copies of their directories.
-fn start_resharded(folder: &Folder, count: u8) -> Cluster {
+fn start_resharded(folder: &TempDir, count: u8) -> Cluster {
     let launch = |n: u8| {
         let name = format!("node-{n}");
-        copy(&Path::new(RESHARDED).join(&name), &folder.path(&name));
-        let directory = folder.text(&name);
+        copy(
+            &Path::new(RESHARDED).join(&name),
+            &folder.path().join(&name),
+        );
+        let directory = path_in(folder, &name);
         let settings = [("data-dir", directory.as_str()), ("shard-count", "2")];
-        Launch::fixed(([127, 0, 40, n], RESHARDED_PORT).into()).settings(&settings)
+        ReplicaBuilder::fixed(([127, 0, 40, n], RESHARDED_PORT).into()).settings(&settings)
     };
-    let cluster = Cluster::launch((1..=count).map(launch).collect());
-    cluster.await_whole();
+    let cluster = Cluster::spawn((1..=count).map(launch).collect());
+    cluster.await_ready();
     cluster
 }
 
@@ -100,7 +102,7 @@ fn start_resharded(folder: &Folder, count: u8) -> Cluster {
 struct Expected {
     contents: Contents,
     deleted: Vec<String>,
-    metadata: V,
+    metadata: Metadata,
 }
 
 impl Expected {
@@ -112,7 +114,7 @@ impl Expected {
         Self {
             contents,
             deleted: deleted.into_keys().collect(),
-            metadata: V::raw(read("metadata.json").trim()),
+            metadata: Metadata::raw(read("metadata.json").trim()),
         }
     }
 
@@ -131,7 +133,7 @@ impl Expected {
 
 #[test]
 fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node() {
-    let (_port, folder) = (ports::reserve(RESHARDED_PORT), Folder::new());
+    let (_port, folder) = (ports::reserve(RESHARDED_PORT), temp_dir());
     let (cluster, expected) = (start_resharded(&folder, 5), Expected::read());
     // With its metadata the client sees the deletes that node 4 missed, even before a repair.
     expected.assert_served_by(&cluster);
@@ -141,7 +143,7 @@ fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node
 
 #[test]
 fn resharded_directories_open_with_exactly_their_keys_when_the_forgotten_node_returns() {
-    let (_port, folder) = (ports::reserve(RESHARDED_PORT), Folder::new());
+    let (_port, folder) = (ports::reserve(RESHARDED_PORT), temp_dir());
     let (cluster, expected) = (start_resharded(&folder, 6), Expected::read());
     await_settled(&cluster, &expected.contents);
     expected.assert_served_by(&cluster);

@@ -1,6 +1,6 @@
 //! §2: any JSON value is a value, and its text comes back as it was sent.
 
-use crate::support::{Cluster, Launch, Replica, V};
+use crate::support::{Cluster, Metadata, Replica};
 
 const SCALARS: &[&str] = &[
     "null",
@@ -51,15 +51,17 @@ const STRUCTURES: &[&str] = &[
 /// Writes the text as a value and reads it back.
 #[track_caller]
 fn assert_kept(replica: &Replica, text: &str) {
-    let put = replica.put("k", text, &V::none());
+    let put = replica.put("k", text, &Metadata::none());
     assert!([200, 201].contains(&put.status), "{text}: {put:?}");
-    let found = replica.get("k", &put.v()).expect_result(200, "found");
+    let found = replica
+        .get("k", &put.metadata())
+        .expect_result(200, "found");
     assert_eq!(found.member("value").as_deref(), Some(text));
 }
 
 #[track_caller]
 fn assert_all_kept(texts: &[&str]) {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     for text in texts {
         assert_kept(&replica, text);
     }
@@ -92,11 +94,11 @@ fn objects_keep_their_members_and_their_order() {
 
 #[test]
 fn values_come_back_the_same_from_another_replica() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::start(2);
     for text in [SCALARS, NUMBERS, TEXTS, STRUCTURES].concat() {
-        let put = cluster[0].put("k", text, &V::none());
+        let put = cluster[0].put("k", text, &Metadata::none());
         let found = cluster[1]
-            .get_waiting("k", &put.v())
+            .get_waiting("k", &put.metadata())
             .expect_result(200, "found");
         assert_eq!(found.member("value").as_deref(), Some(text));
     }
@@ -104,14 +106,18 @@ fn values_come_back_the_same_from_another_replica() {
 
 #[test]
 fn values_come_back_the_same_from_a_replica_that_joined_later() {
-    let first = Launch::new().start();
+    let first = Replica::start();
     let texts = [SCALARS, NUMBERS, TEXTS, STRUCTURES].concat();
     for (i, text) in texts.iter().enumerate() {
-        first.put(&format!("k{i}"), text, &V::none()).expect(201);
+        first
+            .put(&format!("k{i}"), text, &Metadata::none())
+            .expect_status(201);
     }
-    let second = Launch::new().view(first.name()).start();
+    let second = Replica::builder().view(first.name()).start();
     for (i, text) in texts.iter().enumerate() {
-        let found = second.get(&format!("k{i}"), &V::none()).expect(200);
+        let found = second
+            .get(&format!("k{i}"), &Metadata::none())
+            .expect_status(200);
         assert_eq!(found.member("value").as_deref(), Some(*text));
     }
 }
@@ -125,18 +131,18 @@ fn a_value_nested_128_deep_is_kept() {
 
 #[test]
 fn a_value_nested_129_deep_is_refused() {
-    let replica = Launch::new().start();
+    let replica = Replica::start();
     let objects = format!("{}1{}", "{\"a\":".repeat(129), "}".repeat(129));
     for text in [nested(129, "[", "]"), objects, nested(100_000, "[", "]")] {
         let answer = replica
-            .put("k", &text, &V::none())
+            .put("k", &text, &Metadata::none())
             .expect_error(400, "PUT request does not specify a value");
         assert!(
             answer.member("detail").unwrap().contains("128"),
             "{answer:?}"
         );
     }
-    replica.get("k", &V::none()).expect(404);
+    replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
@@ -152,9 +158,13 @@ fn a_value_of_a_mebibyte_is_kept() {
 
 #[test]
 fn a_deep_value_travels_to_the_other_replicas() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::start(2);
     let deep = nested(128, "[", "]");
-    let put = cluster[0].put("k", &deep, &V::none()).expect(201);
-    let found = cluster[1].get_waiting("k", &put.v()).expect(200);
+    let put = cluster[0]
+        .put("k", &deep, &Metadata::none())
+        .expect_status(201);
+    let found = cluster[1]
+        .get_waiting("k", &put.metadata())
+        .expect_status(200);
     assert_eq!(found.member("value"), Some(deep));
 }

@@ -1,68 +1,70 @@
-//! A few replicas that know of each other.
+//! Starts clusters of replica processes and waits for their state.
 
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
 use super::metadata::timestamp_in;
-use super::replica::{Launch, Replica};
-use super::waiting::{PATIENCE, eventually};
-use super::wire::Wire;
+use super::proxy::Proxy;
+use super::replica::{Replica, ReplicaBuilder};
+use super::waiting::{TIMEOUT, eventually};
 
-/// Where peers reach a replica behind a wire, and where it listens itself.
+/// A replica behind a proxy advertises `OUTER`, where the proxy listens, and listens on `INNER`.
 const OUTER: [u8; 4] = [127, 0, 0, 2];
 const INNER: [u8; 4] = [127, 0, 0, 3];
 
-/// Replicas in the order of their start.
+/// Replicas, indexed in the order of their start.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     replicas: Vec<Replica>,
 }
 
 impl Cluster {
-    /// `count` replicas that have all met, ready and with full views.
-    pub(crate) fn of(count: usize) -> Self {
+    /// Starts `count` replicas and waits until all are ready and connected to each other.
+    pub(crate) fn start(count: usize) -> Self {
         Self::with_settings(count, &[])
     }
 
-    /// The same with settings.
+    /// Like [`Cluster::start`], with the same settings for every replica.
     pub(crate) fn with_settings(count: usize, settings: &[(&str, &str)]) -> Self {
-        let launches = (0..count).map(|_| Launch::new().settings(settings));
-        let cluster = Self::launch(launches.collect());
-        cluster.await_whole();
-        cluster.await_links(PATIENCE);
+        let builders = (0..count).map(|_| Replica::builder().settings(settings));
+        let cluster = Self::spawn(builders.collect());
+        cluster.await_ready();
+        cluster.await_links(TIMEOUT);
         cluster
     }
 
-    /// `count` replicas that reach each other only over wires that [`Wire::cut`] cuts, all at once.
-    /// Clients reach them all the time.
-    pub(crate) fn on_a_wire(count: usize) -> (Self, Wire) {
-        Self::on_a_wire_with(count, &[])
+    /// Like [`Cluster::start`], but all traffic between the replicas passes through the returned
+    /// proxy. Clients bypass it.
+    pub(crate) fn with_proxy(count: usize) -> (Self, Proxy) {
+        Self::with_proxy_and_settings(count, &[])
     }
 
-    /// Like [`Cluster::on_a_wire`], with settings.
-    pub(crate) fn on_a_wire_with(count: usize, settings: &[(&str, &str)]) -> (Self, Wire) {
-        let launches: Vec<Launch> = (0..count)
-            .map(|_| Launch::new().at(OUTER, Some(INNER)).settings(settings))
+    /// Like [`Cluster::with_proxy`], with settings.
+    pub(crate) fn with_proxy_and_settings(
+        count: usize,
+        settings: &[(&str, &str)],
+    ) -> (Self, Proxy) {
+        let builders: Vec<ReplicaBuilder> = (0..count)
+            .map(|_| Replica::builder().at(OUTER, Some(INNER)).settings(settings))
             .collect();
-        let ports = launches.iter().map(|launch| launch.address().port());
-        let wire = Wire::between(OUTER.into(), INNER.into(), ports);
-        let cluster = Self::launch(launches);
-        cluster.await_whole();
-        cluster.await_links(PATIENCE);
-        (cluster, wire)
+        let ports = builders.iter().map(|builder| builder.address().port());
+        let proxy = Proxy::between(OUTER.into(), INNER.into(), ports);
+        let cluster = Self::spawn(builders);
+        cluster.await_ready();
+        cluster.await_links(TIMEOUT);
+        (cluster, proxy)
     }
 
-    /// Starts them all, without waiting, each with all in its `VIEW`.
-    pub(crate) fn launch(launches: Vec<Launch>) -> Self {
-        let view: Vec<String> = launches.iter().map(|l| l.address().to_string()).collect();
+    /// Starts the replicas without waiting. Each gets all of their addresses as its `VIEW`.
+    pub(crate) fn spawn(builders: Vec<ReplicaBuilder>) -> Self {
+        let view: Vec<String> = builders.iter().map(|it| it.address().to_string()).collect();
         let view = view.join(",");
-        let spawn = |launch: Launch| launch.view(view.clone()).spawn();
+        let spawn = |builder: ReplicaBuilder| builder.view(view.clone()).spawn();
         Self {
-            replicas: launches.into_iter().map(spawn).collect(),
+            replicas: builders.into_iter().map(spawn).collect(),
         }
     }
 
-    /// All of them.
     pub(crate) fn iter(&self) -> std::slice::Iter<'_, Replica> {
         self.replicas.iter()
     }
@@ -72,36 +74,38 @@ impl Cluster {
     pub(crate) fn stop_all(&mut self) {
         self.iter().for_each(Replica::terminate);
         for replica in &mut self.replicas {
-            assert_eq!(replica.await_exit(PATIENCE).code(), Some(0));
+            assert_eq!(replica.await_exit(TIMEOUT).code(), Some(0));
         }
     }
 
-    /// The addresses of all, as a view shows them.
+    /// Returns the addresses of all replicas, sorted as in a view.
     pub(crate) fn names(&self) -> Vec<String> {
         self.names_of(&(0..self.replicas.len()).collect::<Vec<_>>())
     }
 
-    /// The addresses of some, as a view shows them.
+    /// Returns the addresses of `members`, sorted as in a view.
     pub(crate) fn names_of(&self, members: &[usize]) -> Vec<String> {
         let mut addresses: Vec<_> = members.iter().map(|&i| self[i].address()).collect();
         addresses.sort_unstable();
         addresses.iter().map(ToString::to_string).collect()
     }
 
-    /// Waits until all are ready and every view is full.
+    /// Waits until every replica is ready and has all replicas in its view.
     #[track_caller]
-    pub(crate) fn await_whole(&self) {
+    pub(crate) fn await_ready(&self) {
         self.iter().for_each(Replica::await_ready);
         let all: Vec<usize> = (0..self.replicas.len()).collect();
-        self.await_views(PATIENCE, &all, &all);
+        self.await_views(TIMEOUT, &all, &all);
     }
 
-    /// Waits until each has been answered by all the others. At the start a view is full before anybody was met; what is
-    /// decided then about one that was not means no life of it.
+    /// Waits until every link between two replicas is steady.
+    ///
+    /// A full view does not show this, because a view starts out with all of `VIEW`. Removing or
+    /// forgetting a peer before the first contact applies to none of its generations.
     #[track_caller]
-    pub(crate) fn await_links(&self, within: Duration) {
+    pub(crate) fn await_links(&self, timeout: Duration) {
         let others = self.replicas.len() - 1;
-        eventually(within, "every link is steady", || {
+        eventually(timeout, "every link is steady", || {
             let steady = |replica: &Replica| {
                 let metrics = replica.fetch("/metrics");
                 let links = metrics.text().lines();
@@ -117,14 +121,14 @@ impl Cluster {
         });
     }
 
-    /// Waits until the replicas `of` see exactly `members`.
+    /// Waits until the view of each of the `observers` is exactly `members`.
     #[track_caller]
-    pub(crate) fn await_views(&self, within: Duration, of: &[usize], members: &[usize]) {
-        let wanted = self.names_of(members);
-        let what = format!("replicas {of:?} see exactly {wanted:?}");
-        eventually(within, &what, || {
-            let views: Vec<_> = of.iter().map(|&i| self[i].view()).collect();
-            if views.iter().all(|view| *view == wanted) {
+    pub(crate) fn await_views(&self, timeout: Duration, observers: &[usize], members: &[usize]) {
+        let expected = self.names_of(members);
+        let what = format!("replicas {observers:?} see exactly {expected:?}");
+        eventually(timeout, &what, || {
+            let views: Vec<_> = observers.iter().map(|&i| self[i].view()).collect();
+            if views.iter().all(|view| *view == expected) {
                 Ok(())
             } else {
                 Err(views)
@@ -142,7 +146,7 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn await_watermarks_of(&self, nodes: &[usize]) {
         let (present, names) = (timestamp_in(1), self.names_of(nodes));
-        eventually(2 * PATIENCE, &format!("watermarks pass {present}"), || {
+        eventually(2 * TIMEOUT, &format!("watermarks pass {present}"), || {
             nodes.iter().try_for_each(|&node| {
                 let watermarks = self[node].digest()["floors"].take();
                 let passed = |name: &String| watermarks[name].as_u64() >= Some(present);
@@ -152,13 +156,13 @@ impl Cluster {
         });
     }
 
-    /// Waits until all that keep one shard, which without shards is everybody, hold the same: nothing is under way any more.
+    /// Waits until all replicas of each shard hold the same data.
     #[track_caller]
-    pub(crate) fn await_agreement(&self, within: Duration) {
-        eventually(within, "all replicas of a shard hold the same", || {
+    pub(crate) fn await_convergence(&self, timeout: Duration) {
+        eventually(timeout, "the replicas of each shard converge", || {
             let state = |replica: &Replica| {
                 let shard = replica.digest()["domain"].to_string();
-                (shard, replica.state())
+                (shard, replica.data_summary())
             };
             let mut states: Vec<_> = self.iter().map(state).collect();
             states.sort_by(|a, b| a.0.cmp(&b.0));

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::waiting::{PATIENCE, eventually};
-use super::{Cluster, Replica, Request, V};
+use super::waiting::{TIMEOUT, eventually};
+use super::{Cluster, Metadata, Replica, Request};
 
 /// Keys with their values.
 pub(crate) type Contents = BTreeMap<String, Value>;
 
 /// Lists all keys and values through `replica`. Fails on a refusal, and on a `"lost"` report.
-fn list(replica: &Replica, metadata: &V) -> Result<Contents, String> {
+fn list(replica: &Replica, metadata: &Metadata) -> Result<Contents, String> {
     let (mut contents, mut after) = (Contents::new(), String::new());
     loop {
         let target = format!("/kvs?limit=1000&values=true&after={after}");
         let body = format!(r#"{{"causal-metadata":{}}}"#, metadata.text());
         let request = Request::new("GET", &target).body(body);
-        let response = replica.ask(&request.header("Prefer", "wait=15"));
+        let response = replica.request(&request.header("Prefer", "wait=15"));
         if response.status != 200 {
             return Err(format!("the list was refused: {response:?}"));
         }
@@ -36,7 +36,7 @@ fn list(replica: &Replica, metadata: &V) -> Result<Contents, String> {
 }
 
 /// Compares the list of `replica` with `expected`; the error summarizes the difference.
-fn compare(replica: &Replica, expected: &Contents, metadata: &V) -> Result<(), String> {
+fn compare(replica: &Replica, expected: &Contents, metadata: &Metadata) -> Result<(), String> {
     let name = replica.name();
     let found = list(replica, metadata).map_err(|error| format!("{name}: {error}"))?;
     if found == *expected {
@@ -62,7 +62,7 @@ fn summarize<'a>(keys: impl Iterator<Item = &'a String>) -> String {
 
 /// Asserts that `replica` lists exactly `expected` and reports no lost write.
 #[track_caller]
-pub(crate) fn assert_lists(replica: &Replica, expected: &Contents, metadata: &V) {
+pub(crate) fn assert_lists(replica: &Replica, expected: &Contents, metadata: &Metadata) {
     if let Err(difference) = compare(replica, expected, metadata) {
         panic!("{difference}");
     }
@@ -70,10 +70,10 @@ pub(crate) fn assert_lists(replica: &Replica, expected: &Contents, metadata: &V)
 
 /// Asserts the same as [`assert_lists`], and that a GET of each key agrees with the list.
 #[track_caller]
-pub(crate) fn assert_serves(replica: &Replica, expected: &Contents, metadata: &V) {
+pub(crate) fn assert_serves(replica: &Replica, expected: &Contents, metadata: &Metadata) {
     assert_lists(replica, expected, metadata);
     for (key, value) in expected {
-        let found = replica.get_waiting(key, metadata).expect(200).json();
+        let found = replica.get_waiting(key, metadata).expect_status(200).json();
         assert_eq!(found["value"], *value, "{key} at {}", replica.name());
         assert!(found["lost"].is_null(), "{key}: {found}");
     }
@@ -81,7 +81,7 @@ pub(crate) fn assert_serves(replica: &Replica, expected: &Contents, metadata: &V
 
 /// Asserts that a GET finds none of `keys` and reports no lost write.
 #[track_caller]
-pub(crate) fn assert_absent(replica: &Replica, keys: &[String], metadata: &V) {
+pub(crate) fn assert_absent(replica: &Replica, keys: &[String], metadata: &Metadata) {
     for key in keys {
         let response = replica.get_waiting(key, metadata);
         let absent = response.expect_error(404, "Key does not exist").json();
@@ -96,17 +96,17 @@ pub(crate) fn assert_absent(replica: &Replica, keys: &[String], metadata: &V) {
 /// still match once all merges have ended.
 #[track_caller]
 pub(crate) fn await_settled(cluster: &Cluster, expected: &Contents) {
-    cluster.await_whole();
+    cluster.await_ready();
     cluster.await_watermarks();
-    eventually(PATIENCE, "every node lists the expected keys", || {
+    eventually(TIMEOUT, "every node lists the expected keys", || {
         let mut replicas = cluster.iter();
-        replicas.try_for_each(|replica| compare(replica, expected, &V::none()))
+        replicas.try_for_each(|replica| compare(replica, expected, &Metadata::none()))
     });
     for replica in cluster.iter() {
         replica.await_gauge("causet_merge_pending", 0);
     }
-    cluster.await_agreement(PATIENCE);
+    cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
-        assert_lists(replica, expected, &V::none());
+        assert_lists(replica, expected, &Metadata::none());
     }
 }

@@ -1,21 +1,47 @@
-//! A small HTTP/1.1 client that lets a test decide every byte: bodies with GET and DELETE,
-//! pipelining, chunks, half a request.
+//! The HTTP/1.1 client of all tests.
+//!
+//! It is hand-written because tests must control every byte: they send bodies with GET and DELETE,
+//! pipelined requests, chunks and truncated requests.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::metadata::V;
+use super::metadata::Metadata;
+use super::waiting::{TIMEOUT, eventually};
 
-/// Longest wait for an answer. Longer than any wait that a test asks a replica for.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+/// Longer than any wait that a test requests from a replica.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request, to be sent once or many times.
+/// Sends one request on a new connection.
+pub(crate) fn request(to: SocketAddr, request: &Request) -> io::Result<Response> {
+    Connection::open(to)?.request(request)
+}
+
+/// Returns the status of a GET, or `None` if no response arrives.
+pub(crate) fn status(to: SocketAddr, target: &str) -> Option<u16> {
+    let response = request(to, &Request::new("GET", target));
+    response.ok().map(|response| response.status)
+}
+
+/// Repeats a GET until it returns `status`.
+#[track_caller]
+pub(crate) fn await_status(to: SocketAddr, target: &str, status: u16) {
+    let what = format!("{to}{target} returns {status}");
+    eventually(TIMEOUT, &what, || {
+        match request(to, &Request::new("GET", target)) {
+            Ok(response) if response.status == status => Ok(()),
+            other => Err(other),
+        }
+    });
+}
+
 #[derive(Clone)]
 pub(crate) struct Request {
     head: String,
@@ -23,7 +49,7 @@ pub(crate) struct Request {
 }
 
 impl Request {
-    /// A request without body. `target` goes out as it is.
+    /// Creates a request without a body. `target` is sent unescaped.
     pub(crate) fn new(method: &str, target: &str) -> Self {
         Self {
             head: format!("{method} {target} HTTP/1.1\r\nHost: replica\r\n"),
@@ -31,20 +57,24 @@ impl Request {
         }
     }
 
-    /// Adds a header line.
     pub(crate) fn header(mut self, name: &str, value: &str) -> Self {
         self.head.extend([name, ": ", value, "\r\n"]);
         self
     }
 
-    /// Gives it this body, with its length in the head.
+    /// Sets the body and `Content-Length`.
     pub(crate) fn body(mut self, body: impl Into<Vec<u8>>) -> Self {
         self.body = body.into();
         let length = self.body.len().to_string();
         self.header("Content-Length", &length)
     }
 
-    /// Gives it a body in chunks.
+    /// Sets the body to the text of `body`.
+    pub(crate) fn json(self, body: &Value) -> Self {
+        self.body(body.to_string())
+    }
+
+    /// Sets a chunked body.
     pub(crate) fn chunks(mut self, chunks: &[&[u8]]) -> Self {
         for chunk in chunks {
             self.body
@@ -56,178 +86,163 @@ impl Request {
         self.header("Transfer-Encoding", "chunked")
     }
 
-    /// The bytes of it.
+    /// Returns the request as it is sent.
     pub(crate) fn bytes(&self) -> Vec<u8> {
-        let mut bytes = self.head.clone().into_bytes();
-        bytes.extend_from_slice(b"\r\n");
-        bytes.extend_from_slice(&self.body);
-        bytes
+        [self.head.as_bytes(), b"\r\n", &self.body].concat()
     }
 }
 
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&shortened(&self.bytes()))
+        f.write_str(&truncated(&self.bytes()))
     }
 }
 
-/// The beginning of what may be long.
-fn shortened(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    text.chars().take(600).collect()
+/// Keeps large bodies out of failure messages.
+fn truncated(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).chars().take(600).collect()
 }
 
-/// One connection to a replica.
+/// A connection that can carry many requests.
 #[derive(Debug)]
 pub(crate) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    /// Opens it.
     pub(crate) fn open(to: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-        stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+        stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
         Ok(Self(BufReader::new(stream)))
     }
 
-    /// Sends bytes.
+    /// Sends raw bytes.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.get_mut().write_all(bytes)
     }
 
-    /// Sends a request and reads its answer. A server may answer and close before it has read
-    /// everything, so what counts is the answer.
-    pub(crate) fn ask(&mut self, request: &Request) -> io::Result<Answer> {
+    /// Sends a request and reads its response. A failed send is ignored if a response arrives,
+    /// because a server may respond and close before it has read the whole request.
+    pub(crate) fn request(&mut self, request: &Request) -> io::Result<Response> {
         let sent = self.send(&request.bytes());
-        self.answer().map_err(|error| sent.err().unwrap_or(error))
+        let response = self.read_response();
+        response.map_err(|error| sent.err().unwrap_or(error))
     }
 
-    /// Reads the next answer.
-    pub(crate) fn answer(&mut self) -> io::Result<Answer> {
-        loop {
-            let answer = self.one_answer()?;
-            if answer.status >= 200 {
-                return Ok(answer);
-            }
-        }
+    pub(crate) fn read_response(&mut self) -> io::Result<Response> {
+        Response::read(&mut self.0)
     }
 
-    /// Whether something has come from the other side, be it its end. Does not wait.
+    /// Reads the response to a HEAD request, which has no body whatever its headers announce.
+    pub(crate) fn read_head(&mut self) -> io::Result<Response> {
+        read_head(&mut self.0)
+    }
+
+    /// True if the server has sent data or closed the connection. Does not block.
     pub(crate) fn has_input(&mut self) -> bool {
         if !self.0.buffer().is_empty() {
             return true;
         }
         let stream = self.0.get_ref();
-        let blocking = |yes: bool| stream.set_nonblocking(!yes).expect("an open socket");
-        blocking(false);
-        let nothing =
-            matches!(stream.peek(&mut [0]), Err(e) if e.kind() == io::ErrorKind::WouldBlock);
-        blocking(true);
-        !nothing
+        stream.set_nonblocking(true).expect("an open socket");
+        let peeked = stream.peek(&mut [0]);
+        stream.set_nonblocking(false).expect("an open socket");
+        !matches!(peeked, Err(error) if error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    /// Whether the other side ends the connection without any further answer. Waits for it.
-    pub(crate) fn ends(&mut self) -> bool {
+    /// Blocks, and returns true if the server closes the connection without sending more data.
+    pub(crate) fn gets_closed(&mut self) -> bool {
         match self.0.fill_buf() {
             Ok(bytes) => bytes.is_empty(),
             Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
         }
     }
+}
 
-    fn one_answer(&mut self) -> io::Result<Answer> {
-        let mut answer = self.head()?;
-        if answer.status >= 200 {
-            answer.body = self.read_body(&answer)?;
+fn read_head(input: &mut impl BufRead) -> io::Result<Response> {
+    let line = read_line(input)?;
+    let status = line.split(' ').nth(1).and_then(|it| it.parse().ok());
+    let mut response = Response {
+        status: status.ok_or_else(|| io::Error::other("no status line"))?,
+        headers: Vec::new(),
+        body: Vec::new(),
+    };
+    loop {
+        let line = read_line(input)?;
+        if line.is_empty() {
+            return Ok(response);
         }
-        Ok(answer)
-    }
-
-    /// Reads the next answer to a HEAD, which has no body whatever its head says.
-    pub(crate) fn head(&mut self) -> io::Result<Answer> {
-        let status = self
-            .line()?
-            .split(' ')
-            .nth(1)
-            .and_then(|status| status.parse().ok())
-            .ok_or_else(|| io::Error::other("no status line"))?;
-        Ok(Answer {
-            status,
-            headers: self.headers()?,
-            body: Vec::new(),
-        })
-    }
-
-    fn headers(&mut self) -> io::Result<Vec<(String, String)>> {
-        let mut headers = Vec::new();
-        loop {
-            let line = self.line()?;
-            if line.is_empty() {
-                return Ok(headers);
-            }
-            let (name, value) = line
-                .split_once(':')
-                .ok_or_else(|| io::Error::other(format!("not a header: {line}")))?;
-            headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
-        }
-    }
-
-    fn read_body(&mut self, answer: &Answer) -> io::Result<Vec<u8>> {
-        let mut body = Vec::new();
-        if let Some(length) = answer.header("content-length") {
-            body.resize(length.parse().map_err(io::Error::other)?, 0);
-            self.0.read_exact(&mut body)?;
-        } else if answer.header("transfer-encoding") == Some("chunked") {
-            while self.chunk(&mut body)? {}
-        } else {
-            self.0.read_to_end(&mut body)?;
-        }
-        Ok(body)
-    }
-
-    fn chunk(&mut self, body: &mut Vec<u8>) -> io::Result<bool> {
-        let length = usize::from_str_radix(&self.line()?, 16).map_err(io::Error::other)?;
-        let start = body.len();
-        body.resize(start + length, 0);
-        self.0.read_exact(&mut body[start..])?;
-        self.line()?;
-        Ok(length > 0)
-    }
-
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = String::new();
-        if self.0.read_line(&mut line)? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        line.truncate(line.trim_end_matches(['\r', '\n']).len());
-        Ok(line)
+        let (name, value) = line
+            .split_once(':')
+            .ok_or_else(|| io::Error::other(format!("not a header: {line}")))?;
+        let header = (name.to_ascii_lowercase(), value.trim().to_owned());
+        response.headers.push(header);
     }
 }
 
-/// What a replica answered.
+fn read_body(input: &mut impl BufRead, head: &Response) -> io::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    if let Some(length) = head.header("content-length") {
+        body.resize(length.parse().map_err(io::Error::other)?, 0);
+        input.read_exact(&mut body)?;
+    } else if head.header("transfer-encoding") == Some("chunked") {
+        while read_chunk(input, &mut body)? {}
+    } else {
+        input.read_to_end(&mut body)?;
+    }
+    Ok(body)
+}
+
+/// Appends one chunk to `body`. Returns false after the last chunk.
+fn read_chunk(input: &mut impl BufRead, body: &mut Vec<u8>) -> io::Result<bool> {
+    let length = usize::from_str_radix(&read_line(input)?, 16).map_err(io::Error::other)?;
+    let start = body.len();
+    body.resize(start + length, 0);
+    input.read_exact(&mut body[start..])?;
+    read_line(input)?;
+    Ok(length > 0)
+}
+
+fn read_line(input: &mut impl BufRead) -> io::Result<String> {
+    let mut line = String::new();
+    if input.read_line(&mut line)? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    line.truncate(line.trim_end_matches(['\r', '\n']).len());
+    Ok(line)
+}
+
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Answer {
-    /// Status code.
+pub(crate) struct Response {
     pub(crate) status: u16,
     headers: Vec<(String, String)>,
-    /// The body, unchunked.
+    /// The body, with any chunked encoding removed.
     pub(crate) body: Vec<u8>,
 }
 
-impl Answer {
-    /// The first header of this name, given in lower case.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let mut lines = self.headers.iter();
-        lines.find(|(n, _)| n == name).map(|(_, v)| v.as_str())
+impl Response {
+    /// Reads the next response from `input`, skipping interim (1xx) responses.
+    pub(crate) fn read(input: &mut impl BufRead) -> io::Result<Self> {
+        loop {
+            let mut response = read_head(input)?;
+            if response.status >= 200 {
+                response.body = read_body(input, &response)?;
+                return Ok(response);
+            }
+        }
     }
 
-    /// The body as text.
+    /// Returns the first header called `name`, which must be in lower case.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.headers.iter();
+        headers.find(|(n, _)| n == name).map(|(_, v)| v.as_str())
+    }
+
     #[track_caller]
     pub(crate) fn text(&self) -> &str {
-        std::str::from_utf8(&self.body).expect("an answer in UTF-8")
+        std::str::from_utf8(&self.body).expect("a body in UTF-8")
     }
 
-    /// The body as JSON.
     #[track_caller]
     pub(crate) fn json(&self) -> Value {
         match serde_json::from_slice(&self.body) {
@@ -236,28 +251,26 @@ impl Answer {
         }
     }
 
-    /// The text of a member of the body, exactly as it was sent; `None` without such a member.
+    /// Returns the JSON text of a member of the body, exactly as it was sent.
     #[track_caller]
     pub(crate) fn member(&self, name: &str) -> Option<String> {
-        type Members = std::collections::BTreeMap<String, Box<RawValue>>;
-        let members: Members = match serde_json::from_slice(&self.body) {
+        let members: BTreeMap<String, Box<RawValue>> = match serde_json::from_slice(&self.body) {
             Ok(members) => members,
             Err(error) => panic!("not a JSON object ({error}): {self:?}"),
         };
         members.get(name).map(|raw| raw.get().to_owned())
     }
 
-    /// The metadata that came with it.
     #[track_caller]
-    pub(crate) fn v(&self) -> V {
+    pub(crate) fn metadata(&self) -> Metadata {
         match self.member("causal-metadata") {
-            Some(text) => V::raw(text),
+            Some(text) => Metadata::raw(text),
             None => panic!("no causal-metadata in {self:?}"),
         }
     }
 
-    /// Itself, if it has this status.
-    pub(crate) fn having(self, status: u16) -> Result<Self, Self> {
+    /// Returns the response as `Ok` if it has this status, and otherwise as `Err`.
+    pub(crate) fn check_status(self, status: u16) -> Result<Self, Self> {
         if self.status == status {
             Ok(self)
         } else {
@@ -265,41 +278,39 @@ impl Answer {
         }
     }
 
-    /// Itself; panics if the status is another one.
+    /// Asserts the status.
     #[track_caller]
-    pub(crate) fn expect(self, status: u16) -> Self {
-        match self.having(status) {
-            Ok(answer) => answer,
-            Err(other) => panic!("expected {status}, got {other:?}"),
-        }
+    pub(crate) fn expect_status(self, status: u16) -> Self {
+        assert!(self.status == status, "expected {status}, got {self:?}");
+        self
     }
 
-    /// Itself; panics unless it is a result of the contract: status and `result` member.
+    /// Asserts the status, the JSON content type and the `result` member.
     #[track_caller]
     pub(crate) fn expect_result(self, status: u16, result: &str) -> Self {
-        self.expect_named(status, "result", result)
+        self.expect_member(status, "result", result)
     }
 
-    /// Itself; panics unless it is an error of the contract: status, JSON, exact text.
+    /// Asserts the status, the JSON content type and the `error` member.
     #[track_caller]
     pub(crate) fn expect_error(self, status: u16, error: &str) -> Self {
-        self.expect_named(status, "error", error)
+        self.expect_member(status, "error", error)
     }
 
     #[track_caller]
-    fn expect_named(self, status: u16, member: &str, text: &str) -> Self {
-        let answer = self.expect(status);
-        let kind = answer.header("content-type").unwrap_or_default();
-        assert!(kind.starts_with("application/json"), "{answer:?}");
-        let got = answer.member(member);
-        assert_eq!(got, Some(format!("{text:?}")), "{answer:?}");
-        answer
+    fn expect_member(self, status: u16, member: &str, text: &str) -> Self {
+        let response = self.expect_status(status);
+        let content_type = response.header("content-type").unwrap_or_default();
+        assert!(content_type.starts_with("application/json"), "{response:?}");
+        let found = response.member(member);
+        assert_eq!(found, Some(format!("{text:?}")), "{response:?}");
+        response
     }
 }
 
-impl fmt::Debug for Answer {
+impl fmt::Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = shortened(&self.body);
-        write!(f, "{} {:?} {shown}", self.status, self.headers)
+        let body = truncated(&self.body);
+        write!(f, "{} {:?} {body}", self.status, self.headers)
     }
 }

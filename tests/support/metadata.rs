@@ -1,66 +1,67 @@
-//! The client's side of metadata: a text that goes back as it came.
+//! Causal metadata, which clients treat as opaque text.
 //!
-//! The functions that look inside are for tests that must forge a dependency; the shape they rely
-//! on is `{"stamp":N,"base":N,"clocks":{"SHARD/OF":{"IP:PORT@LIFE":stamp}}}`.
+//! Tests that forge a dependency rely on its format:
+//! `{"stamp":N,"base":N,"clocks":{"SHARD/OF":{"IP:PORT@GENERATION":TIMESTAMP}}}`.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
-/// All keys of a cluster that was never sharded.
+/// The shard range that covers all keys.
 pub(crate) const UNSHARDED: &str = "0/1";
 
-/// A replica that nobody has heard of.
-pub(crate) const STRANGER: &str = "127.0.0.9:9@1f";
+/// A writer that belongs to no cluster.
+pub(crate) const UNKNOWN_WRITER: &str = "127.0.0.9:9@1f";
 
-/// Clocks by shard: writer → stamp of its last write.
+/// For each shard range, the timestamp of the latest write of each writer.
 pub(crate) type Clocks = BTreeMap<String, BTreeMap<String, u64>>;
 
-/// Metadata as a client keeps it: JSON text, opaque.
+/// The JSON text of a `causal-metadata` member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct V(String);
+pub(crate) struct Metadata(String);
 
-/// The stamp of so many milliseconds from now.
+/// Returns the timestamp of the moment `ms` milliseconds from now.
 pub(crate) fn timestamp_in(ms: u64) -> u64 {
     #[expect(
         clippy::disallowed_methods,
-        reason = "stamps are made of the wall clock"
+        reason = "timestamps are derived from the wall clock"
     )]
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     (u64::try_from(since.as_millis()).unwrap() + ms) << 10
 }
 
-impl V {
-    /// What a client sends at first.
+impl Metadata {
+    /// Returns `null`, which a client sends with its first request.
     pub(crate) fn none() -> Self {
         Self::raw("null")
     }
 
-    /// Any text in the place of metadata.
+    /// Wraps any text, valid or not.
     pub(crate) fn raw(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 
-    /// Metadata that depends on a write that nobody has, nor will be known not to exist for half a minute.
-    pub(crate) fn unmet() -> Self {
-        Self::in_shard(UNSHARDED, &[(STRANGER, timestamp_in(30_000))])
+    /// Returns metadata that depends on a nonexistent write. Its timestamp is 30 s ahead, so no
+    /// replica can report the write as lost before then.
+    pub(crate) fn unsatisfiable() -> Self {
+        Self::in_shard(UNSHARDED, &[(UNKNOWN_WRITER, timestamp_in(30_000))])
     }
 
-    /// Metadata with entries in one shard.
+    /// Returns metadata that depends on these writers and timestamps in one shard range.
     pub(crate) fn in_shard(shard: &str, entries: &[(&str, u64)]) -> Self {
         let clock: BTreeMap<_, _> = entries.iter().copied().collect();
         let timestamp = clock.values().max();
         Self::raw(json!({"stamp": timestamp, "clocks": {shard: clock}}).to_string())
     }
 
-    /// Metadata without dependencies that has seen this stamp.
-    pub(crate) fn stamped(timestamp: u64) -> Self {
+    /// Returns metadata that has a timestamp but no dependencies.
+    pub(crate) fn with_timestamp(timestamp: u64) -> Self {
         Self::raw(json!({"stamp": timestamp, "clocks": {}}).to_string())
     }
 
-    /// This, and the entries of `other` besides.
-    pub(crate) fn with(&self, other: &Self) -> Self {
+    /// Returns this metadata with the entries of `other` added.
+    pub(crate) fn merged_with(&self, other: &Self) -> Self {
         let mut clocks = self.clocks();
         for (shard, entries) in other.clocks() {
             clocks.entry(shard).or_default().extend(entries);
@@ -70,54 +71,51 @@ impl V {
         Self::raw(json!({"stamp": timestamp, "base": base, "clocks": clocks}).to_string())
     }
 
-    /// Its text.
     pub(crate) fn text(&self) -> &str {
         &self.0
     }
 
-    /// Its clocks.
     #[track_caller]
     pub(crate) fn clocks(&self) -> Clocks {
         let json: Value = serde_json::from_str(&self.0).expect("metadata is JSON");
         serde_json::from_value(json["clocks"].clone()).expect("metadata has clocks")
     }
 
-    /// Its stamp.
     #[track_caller]
     pub(crate) fn timestamp(&self) -> u64 {
         let json: Value = serde_json::from_str(&self.0).expect("metadata is JSON");
         json["stamp"].as_u64().expect("metadata has a stamp")
     }
 
-    /// Up to where everything was everywhere.
+    /// Returns the `base` member: all replicas had every write up to this timestamp.
     #[track_caller]
     pub(crate) fn base(&self) -> u64 {
         let json: Value = serde_json::from_str(&self.0).expect("metadata is JSON");
         json["base"].as_u64().unwrap_or(0)
     }
 
-    /// The only entry of its only shard: who made the first write of all, and when.
+    /// Returns the writer and timestamp of the only dependency. Panics unless there is exactly one.
     #[track_caller]
     pub(crate) fn only_entry(&self) -> (String, u64) {
         let clocks = self.clocks();
         assert_eq!(clocks.len(), 1, "{self:?}");
-        let clock = clocks.get(UNSHARDED).expect("the unsharded one");
+        let clock = clocks.get(UNSHARDED).expect("an unsharded cluster");
         assert_eq!(clock.len(), 1, "{self:?}");
         clock.clone().pop_first().expect("one entry")
     }
 
-    /// Metadata that depends on a write that the writer of this one may make later, but not within half a minute.
+    /// Returns metadata that depends on a write by the same writer, 30 s from now.
     #[track_caller]
-    pub(crate) fn of_a_later_write(&self) -> Self {
+    pub(crate) fn with_future_write(&self) -> Self {
         let (writer, _) = self.only_entry();
         Self::in_shard(UNSHARDED, &[(&writer, timestamp_in(30_000))])
     }
 
-    /// Whether all that `other` depends on is here too.
+    /// True if this metadata includes every dependency of `other`.
     pub(crate) fn covers(&self, other: &Self) -> bool {
-        let here = self.clocks();
+        let clocks_by_shard = self.clocks();
         let has = |shard: &String, writer: &String, timestamp: u64| {
-            let clock = here.get(shard);
+            let clock = clocks_by_shard.get(shard);
             let last = clock.and_then(|clock| clock.get(writer));
             last.copied().unwrap_or(0).max(self.base()) >= timestamp
         };

@@ -1,27 +1,33 @@
-//! What the tests of real replica processes share.
+//! Helpers shared by the black-box tests: one HTTP client and one launcher of processes.
 //!
-//! A test crate takes it in with
-//! `#[allow(dead_code)] #[path = "../support/mod.rs"] mod support;`.
-//! Everything here knows the replica only from outside: its program, its settings, its HTTP
-//! contract. The one place that knows the inner shape of metadata is [`metadata`], for tests that
-//! must forge a dependency.
+//! The helpers know a replica only from outside, by its command line and its HTTP API. The
+//! exception is [`metadata`], which knows the format of causal metadata so that tests can forge a
+//! dependency.
+//!
+//! All tests are threads of one process. A helper must therefore not change the environment or the
+//! working directory, and must release its ports and descriptors when its test ends.
 
 pub(crate) mod cluster;
 pub(crate) mod contents;
-pub(crate) mod exposition;
 pub(crate) mod fake_clock;
-pub(crate) mod folder;
+pub(crate) mod files;
 pub(crate) mod http;
 pub(crate) mod metadata;
+pub(crate) mod metrics;
 pub(crate) mod ports;
+pub(crate) mod process;
+pub(crate) mod proxy;
+pub(crate) mod python;
 pub(crate) mod replica;
-pub(crate) mod said;
-pub(crate) mod sockets;
+pub(crate) mod requests;
+pub(crate) mod slots;
+mod sockets;
+pub(crate) mod tools;
 pub(crate) mod waiting;
-pub(crate) mod wire;
 
 pub(crate) use cluster::Cluster;
-pub(crate) use http::{Answer, Connection, Request};
-pub(crate) use metadata::V;
-pub(crate) use replica::{Launch, Replica};
-pub(crate) use waiting::{always, eventually, until};
+pub(crate) use http::{Connection, Request, Response};
+pub(crate) use metadata::Metadata;
+pub(crate) use process::{Finished, Process, Signal, causet, run};
+pub(crate) use replica::{Replica, ReplicaBuilder};
+pub(crate) use waiting::{TIMEOUT, always, eventually, until};

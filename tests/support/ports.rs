@@ -1,41 +1,77 @@
-//! Ports that no two tests share, in whatever processes they run.
+//! Hands out ports that no other test uses, in this or any other test process.
 //!
-//! A port is held by a lock on a file named after it, until the process that runs the tests ends. So it
-//! stays its test's own while the replica behind it is down, and it is not given to the next test
-//! while replicas of the last one, which die one after the other, still look for each other there.
-//! They lie below those that `scripts/` and the tests of the command take, and below the range from which the system takes the ports of outgoing connections, so
-//! that none of those gets in the way of a restart.
+//! A test holds a lock on a file named after each of its ports until its thread ends, so a port
+//! stays reserved while its replica is down. The ports lie below those that `scripts/` uses and
+//! below the system's ephemeral range, so that no outgoing connection blocks a restart.
 
+use std::cell::RefCell;
 use std::fs::{File, TryLockError};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::sync::Mutex;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::ops::Range;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use socket2::{Domain, Socket, Type};
+
+use super::slots;
+use super::waiting::{TIMEOUT, until};
 
 const FIRST: u16 = 12_000;
 const COUNT: u16 = 8_000;
 
-/// The locks of all ports that tests of this process were given.
-static HELD: Mutex<Vec<File>> = Mutex::new(Vec::new());
+/// The number of ports that this process has tried. It only grows, so a port is not reused while
+/// processes of its previous test may still be exiting.
+static TRIED: AtomicU32 = AtomicU32::new(0);
 
-/// A port, TCP and UDP, that is free on all interfaces and that no other test was given.
-pub(crate) fn take() -> u16 {
-    // Processes that run tests begin far from each other, and so seldom meet at all.
-    let start = std::process::id().wrapping_mul(37) % u32::from(COUNT);
-    let start = u16::try_from(start).expect("below COUNT");
-    let mut held = HELD.lock().expect("nobody panics while holding this");
-    let (port, lock) = (0..COUNT)
-        .map(|step| FIRST + (start + step) % COUNT)
-        .find_map(|port| lock(port).map(|lock| (port, lock)))
-        .expect("one of 8,000 ports is free");
-    held.push(lock);
-    port
+thread_local! {
+    static LOCKS: RefCell<Vec<File>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Waits until no other test uses this fixed port, and holds it until the result is dropped.
+/// Reserves one port for the calling test.
+pub(crate) fn take() -> u16 {
+    take_range(1).start
+}
+
+/// Reserves `count` consecutive ports for the calling test.
+pub(crate) fn take_range(count: u16) -> Range<u16> {
+    slots::LIGHT.take_slot();
+    // Different test processes start far apart, so they rarely compete for a port.
+    let origin = std::process::id().wrapping_mul(997);
+    for _ in 0..COUNT {
+        let tried = TRIED.fetch_add(count.into(), Ordering::Relaxed);
+        let offset = origin.wrapping_add(tried) % u32::from(COUNT - count);
+        let start = FIRST + u16::try_from(offset).unwrap();
+        let ports = start..start + count;
+        if let Some(locks) = ports.clone().map(try_lock).collect::<Option<Vec<_>>>() {
+            LOCKS.with_borrow_mut(|held| held.extend(locks));
+            return ports;
+        }
+    }
+    panic!("no {count} consecutive ports are free from {FIRST} up");
+}
+
+/// Waits until no other test uses this fixed port, and reserves it until the result is dropped.
 pub(crate) fn reserve(port: u16) -> File {
     assert!(port < FIRST, "`take` hands out the ports from {FIRST} up");
+    slots::LIGHT.take_slot();
     let file = lock_file(port);
     file.lock().expect("the lock of a fixed port");
     file
+}
+
+/// Returns `127.0.0.1:port`.
+pub(crate) fn loopback(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+/// True if no process has any of the ports open, for TCP or UDP.
+pub(crate) fn are_free(mut ports: Range<u16>) -> bool {
+    ports.all(|port| !has_listener(port) && UdpSocket::bind(loopback(port)).is_ok())
+}
+
+/// Waits until [`are_free`] holds.
+#[track_caller]
+pub(crate) fn await_free(ports: &Range<u16>) {
+    until(TIMEOUT, "the ports are free", || are_free(ports.clone()));
 }
 
 fn lock_file(port: u16) -> File {
@@ -49,17 +85,23 @@ fn lock_file(port: u16) -> File {
         .expect("a port's lock file")
 }
 
-fn lock(port: u16) -> Option<File> {
+fn try_lock(port: u16) -> Option<File> {
     let file = lock_file(port);
     match file.try_lock() {
-        Ok(()) if is_free(port) => Some(file),
+        Ok(()) if !has_listener(port) => Some(file),
         Ok(()) | Err(TryLockError::WouldBlock) => None,
         Err(TryLockError::Error(error)) => panic!("cannot lock port {port}: {error}"),
     }
 }
 
-fn is_free(port: u16) -> bool {
-    let tcp = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port));
-    let udp = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port));
-    tcp.is_ok() && udp.is_ok()
+/// True if a TCP listener has the port, on any interface.
+///
+/// A child process that another test is just spawning holds a copy of every open socket until it
+/// calls `exec`. The probe never listens, so such a copy cannot block the replica that binds next.
+/// A UDP probe could block it, which is why [`try_lock`] makes none.
+fn has_listener(port: u16) -> bool {
+    let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a TCP socket");
+    probe.set_reuse_address(true).expect("SO_REUSEADDR");
+    let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+    probe.bind(&address.into()).is_err()
 }

@@ -1,42 +1,35 @@
-//! A replica process: how it is started, asked, cut short and ended.
+//! Starts, queries and stops replica processes.
 
-use std::fs::File;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::net::{IpAddr, SocketAddr};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::exposition::Exposition;
-use super::http::{Answer, Connection, Request};
-use super::metadata::V;
-use super::ports;
-use super::waiting::{PATIENCE, eventually};
+use super::http::{self, Connection, Request, Response};
+use super::metadata::Metadata;
+use super::metrics::Metrics;
+use super::process::{Finished, Process, Signal, causet, run};
+use super::waiting::{TIMEOUT, eventually};
+use super::{ports, requests};
 
-/// What a replica is started with.
+/// The address and settings of a replica that has not been started yet.
 #[derive(Debug)]
-pub(crate) struct Launch {
-    port: u16,
-    ip: IpAddr,
+pub(crate) struct ReplicaBuilder {
+    address: SocketAddr,
+    /// `None` listens on all interfaces.
     listen: Option<IpAddr>,
     view: Option<String>,
     flags: Vec<String>,
     variables: Vec<(String, String)>,
 }
 
-impl Launch {
-    /// A replica at 127.0.0.1 and a port of its own, alone.
-    pub(crate) fn new() -> Self {
-        Self::fixed((Ipv4Addr::LOCALHOST, ports::take()).into())
-    }
-
-    /// A replica at exactly this address, whose port the caller holds by [`ports::reserve`].
+impl ReplicaBuilder {
+    /// Uses a fixed address, whose port the caller must have reserved with [`ports`].
     pub(crate) fn fixed(address: SocketAddr) -> Self {
         Self {
-            port: address.port(),
-            ip: address.ip(),
+            address,
             listen: Some(address.ip()),
             view: None,
             flags: Vec::new(),
@@ -44,24 +37,22 @@ impl Launch {
         }
     }
 
-    /// Peers reach it at `ip`; it listens at `listen`, or on all interfaces.
+    /// Advertises `ip` to peers, and listens on `listen` or else on all interfaces.
     pub(crate) fn at(mut self, ip: [u8; 4], listen: Option<[u8; 4]>) -> Self {
-        self.ip = ip.into();
+        self.address.set_ip(ip.into());
         self.listen = listen.map(IpAddr::from);
         self
     }
 
-    /// With `VIEW`, as it is given.
+    /// Sets `VIEW`.
     pub(crate) fn view(mut self, view: impl Into<String>) -> Self {
         self.view = Some(view.into());
         self
     }
 
-    /// With these settings: flag names without dashes in front, values.
+    /// Adds flags, each given as a name without leading dashes and a value.
     pub(crate) fn settings(mut self, settings: &[(&str, &str)]) -> Self {
-        for (name, value) in settings {
-            self.flags.push(format!("--{name}={value}"));
-        }
+        self.flags.extend(settings.iter().map(flag));
         self
     }
 
@@ -73,40 +64,35 @@ impl Launch {
         self
     }
 
-    /// Its `SOCKET_ADDRESS`.
+    /// Returns the replica's `SOCKET_ADDRESS`.
     pub(crate) fn address(&self) -> SocketAddr {
-        SocketAddr::new(self.ip, self.port)
+        self.address
     }
 
-    /// Starts it and waits until it is ready.
+    /// Starts the replica and waits until it is ready.
+    #[track_caller]
     pub(crate) fn start(self) -> Replica {
         let replica = self.spawn();
         replica.await_ready();
         replica
     }
 
-    /// Starts it without waiting.
+    /// Starts the replica without waiting.
     pub(crate) fn spawn(self) -> Replica {
-        let name = format!("replica-{}-{}.log", self.ip, self.port);
-        let log = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-        let mut replica = Replica {
-            launch: self,
-            child: None,
-            log,
-        };
-        File::create(&replica.log).expect("the replica's log file");
-        replica.spawn();
-        replica
+        Replica {
+            process: Some(Process::spawn(self.command())),
+            builder: self,
+            earlier_log: String::new(),
+        }
     }
 
     fn command(&self) -> Command {
-        let mut command = program();
-        command.env("SOCKET_ADDRESS", self.address().to_string());
+        let mut command = causet(&["replica"]);
+        command.env("SOCKET_ADDRESS", self.address.to_string());
         if let Some(view) = &self.view {
             command.env("VIEW", view);
         }
         command.envs(self.variables.iter().cloned());
-        command.arg("replica");
         if let Some(listen) = self.listen {
             command.arg(format!("--listen={listen}"));
         }
@@ -115,226 +101,209 @@ impl Launch {
     }
 }
 
-/// The program with an empty environment but for what makes its failures readable.
-pub(crate) fn program() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_causet"));
-    command.env_clear().env("RUST_BACKTRACE", "1");
-    command.stdin(Stdio::null());
-    command
+fn flag((name, value): &(&str, &str)) -> String {
+    format!("--{name}={value}")
 }
 
-/// Runs a program that is expected to end by itself; killed and failed if it does not.
-pub(crate) fn run_to_its_end(mut command: Command) -> Output {
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("the program starts");
-    let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        await_exit(&mut child, PATIENCE)
-    }));
-    if ended.is_err() {
-        child.kill().expect("a running child can be killed");
-    }
-    child.wait_with_output().expect("its output")
-}
-
-fn await_exit(child: &mut Child, within: Duration) -> ExitStatus {
-    eventually(within, "the process has ended", || {
-        child
-            .try_wait()
-            .expect("a child can be waited for")
-            .ok_or("runs")
-    })
-}
-
-/// A replica process; killed when dropped, its log printed if the test failed.
+/// A replica that can be stopped and restarted at the same address. Dropping it kills the process,
+/// and prints the log if the test failed.
 #[derive(Debug)]
 pub(crate) struct Replica {
-    launch: Launch,
-    child: Option<Child>,
-    log: PathBuf,
+    builder: ReplicaBuilder,
+    /// `None` while the replica is down.
+    process: Option<Process>,
+    /// The log of the processes that have exited.
+    earlier_log: String,
 }
 
 impl Replica {
-    /// Its `SOCKET_ADDRESS`.
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.launch.address()
+    /// Prepares a replica without peers, on a free port of 127.0.0.1.
+    pub(crate) fn builder() -> ReplicaBuilder {
+        ReplicaBuilder::fixed(ports::loopback(ports::take()))
     }
 
-    /// Its `SOCKET_ADDRESS`, as views show it.
+    /// Starts a replica with default settings and without peers, and waits until it is ready.
+    #[track_caller]
+    pub(crate) fn start() -> Self {
+        Self::builder().start()
+    }
+
+    /// Returns the replica's `SOCKET_ADDRESS`.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.builder.address
+    }
+
+    /// Returns the address as a string, as views show it.
     pub(crate) fn name(&self) -> String {
         self.address().to_string()
     }
 
-    /// Where clients reach it: past any wire that peers go through.
+    /// Returns the address for clients, which bypasses any proxy between the replicas.
     pub(crate) fn client_address(&self) -> SocketAddr {
-        let ip = self.launch.listen.unwrap_or(self.launch.ip);
-        SocketAddr::new(ip, self.launch.port)
+        let address = self.address();
+        SocketAddr::new(self.builder.listen.unwrap_or(address.ip()), address.port())
     }
 
-    fn spawn(&mut self) {
-        self.run(self.launch.command());
+    /// Returns the client address as `http://IP:PORT`.
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}", self.client_address())
     }
 
-    fn run(&mut self, mut command: Command) {
-        assert!(self.child.is_none(), "{} already runs", self.name());
-        let log = File::options().append(true).open(&self.log);
-        let log = log.expect("the replica's log file");
-        command.stdout(log.try_clone().expect("a second handle"));
-        command.stderr(log);
-        self.child = Some(command.spawn().expect("the replica starts"));
-    }
-
-    /// Ends it at once, as a crash does.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().expect("it runs");
-        child.kill().expect("a running child can be killed");
-        child.wait().expect("a killed child ends");
+        self.process.as_mut().expect("the replica runs").kill();
+        self.forget_process();
     }
 
-    /// Starts it again where it was, without waiting.
+    /// Starts the stopped replica again, without waiting.
     pub(crate) fn restart(&mut self) {
-        self.spawn();
+        self.respawn(self.builder.command());
     }
 
-    /// The same, and the system refuses to let any file grow beyond some 100 KB.
+    /// Restarts the replica with a limit of about 100 KB on the size of its files.
     pub(crate) fn restart_with_small_files(&mut self) {
-        let (replica, mut shell) = (self.launch.command(), Command::new("/bin/sh"));
+        let (replica, mut shell) = (self.builder.command(), Command::new("/bin/sh"));
         let variables = replica.get_envs();
         shell.env_clear().stdin(Stdio::null());
         shell.envs(variables.filter_map(|(name, value)| Some((name, value?))));
         shell.args(["-c", r#"trap '' XFSZ; ulimit -f 200; exec "$0" "$@""#]);
         shell.arg(replica.get_program()).args(replica.get_args());
-        self.run(shell);
+        self.respawn(shell);
     }
 
-    /// The same with other values for these settings.
+    /// Restarts the replica with new values for these settings.
     pub(crate) fn restart_with(&mut self, settings: &[(&str, &str)]) {
-        let is_given = |flag: &String| {
-            let mut names = settings.iter().map(|(name, _)| format!("--{name}="));
-            names.any(|name| flag.starts_with(&name))
-        };
-        self.launch.flags.retain(|flag| !is_given(flag));
-        let flags = settings
-            .iter()
-            .map(|(name, value)| format!("--{name}={value}"));
-        self.launch.flags.extend(flags);
-        self.spawn();
+        for setting in settings {
+            let prefix = format!("--{}=", setting.0);
+            self.builder.flags.retain(|old| !old.starts_with(&prefix));
+            self.builder.flags.push(flag(setting));
+        }
+        self.restart();
     }
 
-    /// Asks it to stop (SIGTERM), without waiting.
+    fn respawn(&mut self, command: Command) {
+        assert!(self.process.is_none(), "{} already runs", self.name());
+        self.process = Some(Process::spawn(command));
+    }
+
+    fn forget_process(&mut self) {
+        self.earlier_log = self.log();
+        self.process = None;
+    }
+
+    #[track_caller]
+    fn process(&self) -> &Process {
+        self.process.as_ref().expect("the replica runs")
+    }
+
+    /// Sends SIGTERM, without waiting.
     pub(crate) fn terminate(&self) {
-        self.signal("TERM");
+        self.process().signal(Signal::TERM);
     }
 
-    /// Waits for its end after [`Replica::terminate`].
-    pub(crate) fn await_exit(&mut self, within: Duration) -> ExitStatus {
-        let child = self.child.as_mut().expect("it runs");
-        let status = await_exit(child, within);
-        self.child = None;
+    #[track_caller]
+    pub(crate) fn await_exit(&mut self, timeout: Duration) -> ExitStatus {
+        let process = self.process.as_mut().expect("the replica runs");
+        let status = process.await_exit(timeout);
+        self.forget_process();
         status
     }
 
-    /// Stops it with SIGTERM and asserts that it exits cleanly.
+    /// Stops the replica with SIGTERM and asserts that it exits cleanly.
     #[track_caller]
     pub(crate) fn stop(&mut self) {
         self.terminate();
-        assert_eq!(self.await_exit(PATIENCE).code(), Some(0));
+        assert_eq!(self.await_exit(TIMEOUT).code(), Some(0));
     }
 
-    /// The ID of its running process.
     pub(crate) fn pid(&self) -> u32 {
-        self.child.as_ref().expect("it runs").id()
+        self.process().pid()
     }
 
-    /// Holds it: it keeps its sockets and does nothing.
+    /// Suspends the process with SIGSTOP. Its sockets stay open.
     pub(crate) fn freeze(&self) {
-        self.signal("STOP");
+        self.process().signal(Signal::STOP);
     }
 
-    /// Lets it go on after [`Replica::freeze`].
+    /// Resumes the process after [`Replica::freeze`].
     pub(crate) fn thaw(&self) {
-        self.signal("CONT");
+        self.process().signal(Signal::CONT);
     }
 
-    fn signal(&self, signal: &str) {
-        let pid = self.pid().to_string();
-        let status = Command::new("sh")
-            .args(["-c", "kill -s \"$0\" \"$1\"", signal, &pid])
-            .status();
-        assert!(status.expect("a shell").success(), "SIG{signal} to {pid}");
-    }
-
-    /// Opens a connection to it.
-    pub(crate) fn connect(&self) -> Connection {
-        Connection::open(self.client_address()).expect("a running replica takes connections")
-    }
-
-    /// Sends a request on a connection of its own.
+    /// Runs a `causet` command with `CAUSET_NODE` set to this replica.
     #[track_caller]
-    pub(crate) fn ask(&self, request: &Request) -> Answer {
-        match self.try_ask(request) {
-            Ok(answer) => answer,
-            Err(error) => panic!("no answer from {}: {error}: {request:?}", self.name()),
+    pub(crate) fn cli(&self, arguments: &[&str]) -> Finished {
+        let mut command = causet(arguments);
+        command.env("CAUSET_NODE", self.url());
+        run(command)
+    }
+
+    pub(crate) fn connect(&self) -> Connection {
+        Connection::open(self.client_address()).expect("the replica accepts connections")
+    }
+
+    /// Sends a request on a new connection. Panics if no response arrives.
+    #[track_caller]
+    pub(crate) fn request(&self, request: &Request) -> Response {
+        match self.try_request(request) {
+            Ok(response) => response,
+            Err(error) => panic!("no response from {}: {error}: {request:?}", self.name()),
         }
     }
 
-    /// Sends a request on a connection of its own; fails where nobody answers.
-    pub(crate) fn try_ask(&self, request: &Request) -> io::Result<Answer> {
-        Connection::open(self.client_address())?.ask(request)
+    /// Sends a request on a new connection.
+    pub(crate) fn try_request(&self, request: &Request) -> io::Result<Response> {
+        http::request(self.client_address(), request)
     }
 
-    /// GET without a body.
+    /// Sends a GET without a body.
     #[track_caller]
-    pub(crate) fn fetch(&self, target: &str) -> Answer {
-        self.ask(&Request::new("GET", target))
+    pub(crate) fn fetch(&self, target: &str) -> Response {
+        self.request(&Request::new("GET", target))
     }
 
-    /// PUT of a value, given as JSON text, to a key, given as it goes into the path.
+    /// Writes a key. `value` is JSON text, and `key` goes into the path unescaped.
     #[track_caller]
-    pub(crate) fn put(&self, key: &str, value: &str, v: &V) -> Answer {
-        self.ask(&put(key, value, v))
+    pub(crate) fn put(&self, key: &str, value: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::put(key, value, metadata))
     }
 
-    /// GET of a key.
     #[track_caller]
-    pub(crate) fn get(&self, key: &str, v: &V) -> Answer {
-        self.ask(&get(key, v))
+    pub(crate) fn get(&self, key: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::get(key, metadata))
     }
 
-    /// GET of a key that waits for what `v` depends on.
+    /// Reads a key, and lets the replica wait up to 15 s for the dependencies in `metadata`.
     #[track_caller]
-    pub(crate) fn get_waiting(&self, key: &str, v: &V) -> Answer {
-        self.ask(&get(key, v).header("Prefer", "wait=15"))
+    pub(crate) fn get_waiting(&self, key: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::get(key, metadata).header("Prefer", "wait=15"))
     }
 
-    /// DELETE of a key.
     #[track_caller]
-    pub(crate) fn delete(&self, key: &str, v: &V) -> Answer {
-        self.ask(&delete(key, v))
+    pub(crate) fn delete(&self, key: &str, metadata: &Metadata) -> Response {
+        self.request(&requests::delete(key, metadata))
     }
 
-    /// PUT or DELETE `/view` of an address.
+    /// Sends a PUT or DELETE of `address` to `/view`.
     #[track_caller]
-    pub(crate) fn ask_view(&self, method: &str, address: &str) -> Answer {
-        let body = json!({"socket-address": address}).to_string();
-        self.ask(&Request::new(method, "/view").body(body))
+    pub(crate) fn change_view(&self, method: &str, address: &str) -> Response {
+        self.request(&requests::change_view(method, address))
     }
 
-    /// Its view.
     #[track_caller]
     pub(crate) fn view(&self) -> Vec<String> {
-        let answer = self.fetch("/view").expect(200).json();
-        serde_json::from_value(answer["view"].clone()).expect("a view is a list of addresses")
+        let body = self.fetch("/view").expect_status(200).json();
+        serde_json::from_value(body["view"].clone()).expect("a view is a list of addresses")
     }
 
-    /// Its digest: what it has, in short.
     #[track_caller]
     pub(crate) fn digest(&self) -> Value {
-        self.fetch("/internal/v1/digest").expect(200).json()
+        self.fetch("/internal/v1/digest").expect_status(200).json()
     }
 
-    /// What its digest says of its data.
+    /// Returns the fields of the digest that are equal on replicas that have converged.
     #[track_caller]
-    pub(crate) fn state(&self) -> [Value; 4] {
+    pub(crate) fn data_summary(&self) -> [Value; 4] {
         let digest = self.digest();
         ["clock", "hash", "keys", "tombstones"].map(|field| match &digest[field] {
             Value::Null => panic!("no {field} in {digest}"),
@@ -342,93 +311,57 @@ impl Replica {
         })
     }
 
-    /// What a gauge shows now.
+    #[track_caller]
+    pub(crate) fn metrics(&self) -> Metrics {
+        Metrics::parse(self.fetch("/metrics").expect_status(200).text())
+    }
+
+    /// Returns the value of a gauge, summed over its labels.
     #[track_caller]
     pub(crate) fn gauge(&self, name: &str) -> f64 {
         let metrics = self.metrics();
-        let shown = metrics.gauges(name);
-        let gauge = shown.iter().find(|(shown, _)| *shown == name);
-        gauge
-            .unwrap_or_else(|| panic!("there is no gauge {name}"))
-            .1
+        let gauges = metrics.gauges(name);
+        let gauge = gauges.iter().find(|(found, _)| *found == name);
+        gauge.unwrap_or_else(|| panic!("no gauge {name}")).1
     }
 
-    /// Waits until a gauge shows this value.
     #[track_caller]
-    pub(crate) fn await_gauge(&self, name: &str, value: u32) {
-        eventually(PATIENCE, &format!("{name} is {value}"), || {
-            let shown = self.gauge(name);
-            let is_it = (shown - f64::from(value)).abs() < 0.5;
-            is_it.then_some(()).ok_or(shown)
+    pub(crate) fn await_gauge(&self, name: &str, expected: u32) {
+        eventually(TIMEOUT, &format!("{name} is {expected}"), || {
+            let value = self.gauge(name);
+            let matches = (value - f64::from(expected)).abs() < 0.5;
+            matches.then_some(()).ok_or(value)
         });
     }
 
-    /// Its resident memory in bytes.
+    /// Returns the resident memory of the process, in bytes.
     #[cfg(target_os = "linux")]
     pub(crate) fn memory(&self) -> u64 {
-        let process = self.pid();
-        let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
         kib.expect("a line VmRSS: NUMBER kB") << 10
     }
 
-    /// What it has logged so far.
+    /// Returns everything that the replica has printed, across restarts.
     pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+        let current = self.process.as_ref().map(|it| it.stdout() + &it.stderr());
+        self.earlier_log.clone() + &current.unwrap_or_default()
     }
 
-    /// Its metrics.
-    #[track_caller]
-    pub(crate) fn metrics(&self) -> Exposition {
-        Exposition::parse(self.fetch("/metrics").expect(200).text())
-    }
-
-    /// Waits until `/ready` is 200.
+    /// Waits until `/ready` returns 200.
     #[track_caller]
     pub(crate) fn await_ready(&self) {
-        eventually(PATIENCE, "the replica is ready", || {
-            let answer = self.try_ask(&Request::new("GET", "/ready"));
-            answer
-                .map_err(|e| e.to_string())
-                .and_then(|a| a.having(200).map_err(|other| format!("{other:?}")))
-        });
+        http::await_status(self.client_address(), "/ready", 200);
     }
 }
 
 impl Drop for Replica {
     fn drop(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            // It may have ended by itself: then there is nothing to kill.
-            let _ = child.kill();
-            let _ = child.wait();
+        // A running process prints its own log when it is dropped.
+        if std::thread::panicking() && !self.earlier_log.is_empty() {
+            let (name, log) = (self.name(), &self.earlier_log);
+            eprintln!("--- log of {name} before its last exit\n{log}---");
         }
-        if std::thread::panicking() {
-            let log = self.log();
-            eprintln!("--- log of {}\n{log}---", self.name());
-        }
-        // A log that cannot be removed is written over by the next holder of the port.
-        let _ = std::fs::remove_file(&self.log);
     }
-}
-
-/// PUT of a value, given as JSON text, to a key, given as it goes into the path.
-pub(crate) fn put(key: &str, value: &str, v: &V) -> Request {
-    let body = format!(r#"{{"value":{value},"causal-metadata":{}}}"#, v.text());
-    Request::new("PUT", &format!("/kvs/{key}")).body(body)
-}
-
-/// GET of a key.
-pub(crate) fn get(key: &str, v: &V) -> Request {
-    with_metadata("GET", key, v)
-}
-
-/// DELETE of a key.
-pub(crate) fn delete(key: &str, v: &V) -> Request {
-    with_metadata("DELETE", key, v)
-}
-
-fn with_metadata(method: &str, key: &str, v: &V) -> Request {
-    let body = format!(r#"{{"causal-metadata":{}}}"#, v.text());
-    Request::new(method, &format!("/kvs/{key}")).body(body)
 }

@@ -1,36 +1,39 @@
-//! Waiting for conditions, each with a deadline; the only place that reads a clock or sleeps.
+//! Waits for conditions, each with a deadline. No other test module sleeps.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-/// Pause between two looks at a condition.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A deadline for what has no bound of its own in the contract: long enough for a machine under load.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+/// The deadline for events that the contract does not bound. It allows for a loaded machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Real time: processes cannot be tested on a paused clock.
 #[expect(
     clippy::disallowed_methods,
-    reason = "replica processes live in real time"
+    reason = "replica processes run in real time"
 )]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// The pause between two looks.
+/// Sleeps. Use it only where the contract states a wait, or to show that nothing happens.
 #[expect(
     clippy::disallowed_methods,
-    reason = "the pause between two looks at a condition that has a deadline"
+    reason = "replica processes run in real time"
 )]
-pub(crate) fn pause() {
-    std::thread::sleep(LOOK_AGAIN);
+pub(crate) fn sleep(duration: Duration) {
+    std::thread::sleep(duration);
 }
 
-/// Tries until `attempt` brings a result; panics with its last refusal once `within` is over.
+/// Sleeps for one polling interval.
+pub(crate) fn pause() {
+    sleep(POLL_INTERVAL);
+}
+
+/// Repeats `attempt` until it succeeds. After `timeout`, panics with the last error.
 #[track_caller]
 pub(crate) fn eventually<T, E: Debug>(
-    within: Duration,
+    timeout: Duration,
     what: &str,
     mut attempt: impl FnMut() -> Result<T, E>,
 ) -> T {
@@ -38,21 +41,42 @@ pub(crate) fn eventually<T, E: Debug>(
     loop {
         match attempt() {
             Ok(result) => return result,
-            Err(last) if start.elapsed() >= within => {
-                panic!("not within {within:?}: {what}; last seen: {last:?}")
+            Err(last) if start.elapsed() >= timeout => {
+                panic!("not within {timeout:?}: {what}; last seen: {last:?}")
             }
             Err(_) => pause(),
         }
     }
 }
 
-/// Looks until `condition` holds; panics once `within` is over.
+/// Polls until `condition` holds. Panics after `timeout`.
 #[track_caller]
-pub(crate) fn until(within: Duration, what: &str, mut condition: impl FnMut() -> bool) {
-    eventually(within, what, || if condition() { Ok(()) } else { Err(()) });
+pub(crate) fn until(timeout: Duration, what: &str, mut condition: impl FnMut() -> bool) {
+    eventually(timeout, what, || if condition() { Ok(()) } else { Err(()) });
 }
 
-/// Checks again and again, until `span` has passed since `start`, that nothing changes: `check` panics if it does.
+/// Polls until `check` succeeds and returns the time since `start`. Unlike [`eventually`], it also
+/// panics if the success comes later than `bound` after `start`.
+#[track_caller]
+pub(crate) fn within(
+    start: Instant,
+    bound: Duration,
+    mut check: impl FnMut() -> Result<(), String>,
+) -> Duration {
+    loop {
+        let result = check();
+        let elapsed = start.elapsed();
+        match result {
+            Ok(()) if elapsed <= bound => return elapsed,
+            Ok(()) => panic!("took {elapsed:?}, but the bound is {bound:?}"),
+            Err(error) => assert!(elapsed < bound, "not within {bound:?}: {error}"),
+        }
+        // Each check of a container starts processes, so it is repeated less often.
+        sleep(2 * POLL_INTERVAL);
+    }
+}
+
+/// Repeats the assertions in `check` until `span` has passed since `start`.
 pub(crate) fn always(start: Instant, span: Duration, mut check: impl FnMut()) {
     while start.elapsed() < span {
         check();

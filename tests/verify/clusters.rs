@@ -1,18 +1,13 @@
 //! Clusters of real replicas pass, also while they are disturbed.
 
-use std::path::PathBuf;
-
 use causet::checker::{check, text};
 
-use crate::support::waiting::PATIENCE;
-use crate::support::{Cluster, V};
-use crate::{Running, verify};
+use super::{RUN_TIMEOUT, spawn_verify, verdict, verify};
+use crate::support::files::{path_in, temp_dir};
+use crate::support::{Cluster, Metadata, Replica, Signal, TIMEOUT, slots};
 
 fn nodes(cluster: &Cluster) -> String {
-    let urls: Vec<String> = cluster
-        .iter()
-        .map(|replica| format!("http://{}", replica.client_address()))
-        .collect();
+    let urls: Vec<String> = cluster.iter().map(Replica::url).collect();
     urls.join(",")
 }
 
@@ -31,10 +26,9 @@ const CLAIMS: [&str; 10] = [
 
 #[test]
 fn a_cluster_passes_and_its_history_can_be_read_by_others() {
-    let cluster = Cluster::of(3);
-    let file =
-        PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("history-{}", std::process::id()));
-    let path = file.to_string_lossy();
+    slots::HEAVY.take_slot();
+    let (dir, cluster) = (temp_dir(), Cluster::start(3));
+    let path = path_in(&dir, "history");
     let ended = verify(&[
         "--nodes",
         &nodes(&cluster),
@@ -43,13 +37,12 @@ fn a_cluster_passes_and_its_history_can_be_read_by_others() {
         "--history",
         &path,
     ])
-    .with(0);
+    .expect_code(0);
     for claim in CLAIMS {
-        assert_eq!(ended.claim(claim), "held", "{claim}");
+        assert_eq!(verdict(&ended, claim), "held", "{claim}");
     }
     assert!(ended.stderr.ends_with("checking\n"), "{}", ended.stderr);
-    let read = text::read(&std::fs::read_to_string(&file).unwrap()).unwrap();
-    std::fs::remove_file(&file).unwrap();
+    let read = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();
     let report = check(&read);
     assert!(report.holds(), "{report}");
     assert!(
@@ -60,7 +53,7 @@ fn a_cluster_passes_and_its_history_can_be_read_by_others() {
 
 #[test]
 fn it_leaves_no_keys_behind_and_runs_beside_others() {
-    let cluster = Cluster::of(2);
+    let cluster = Cluster::start(2);
     let (first, second) = std::thread::scope(|scope| {
         let [first, second] = [1, 2].map(|seed| {
             let (nodes, seed) = (nodes(&cluster), format!("--seed={seed}"));
@@ -68,28 +61,35 @@ fn it_leaves_no_keys_behind_and_runs_beside_others() {
         });
         (first.join().unwrap(), second.join().unwrap())
     });
-    cluster.await_agreement(PATIENCE);
-    first.with(0);
-    second.with(0);
+    cluster.await_convergence(TIMEOUT);
+    first.expect_code(0);
+    second.expect_code(0);
     cluster[1].await_gauge("causet_keys", 0);
 }
 
 #[test]
 fn a_cluster_passes_while_a_replica_is_frozen_and_comes_back() {
-    let cluster = Cluster::of(3);
+    slots::HEAVY.take_slot();
+    let cluster = Cluster::start(3);
     // Few enough requests for one history, which then has some of each kind.
-    let run = Running::start(&["--nodes", &nodes(&cluster), "--seconds=60", "--rate=300"]);
+    let run = spawn_verify(&["--nodes", &nodes(&cluster), "--seconds=60", "--rate=300"]);
+    let first_line = run.await_stderr_line("");
+    assert!(
+        first_line.starts_with("the clients are at work; "),
+        "{first_line}"
+    );
     cluster[1].freeze();
-    cluster.await_views(PATIENCE, &[0, 2], &[0, 2]);
+    cluster.await_views(TIMEOUT, &[0, 2], &[0, 2]);
     cluster[1].thaw();
-    cluster.await_views(PATIENCE, &[0, 1, 2], &[0, 1, 2]);
-    let late = cluster[0].put("late", "1", &V::none()).v();
-    cluster[1].get_waiting("late", &late).expect(200);
+    cluster.await_views(TIMEOUT, &[0, 1, 2], &[0, 1, 2]);
+    let late = cluster[0].put("late", "1", &Metadata::none()).metadata();
+    cluster[1].get_waiting("late", &late).expect_status(200);
     // That was all: the clients need not go on for a minute.
-    let ended = run.interrupt().with(0);
+    run.signal(Signal::INT);
+    let ended = run.finish_within(RUN_TIMEOUT).expect_code(0);
     let said = &ended.stderr;
     assert!(said.contains("stopping the clients\n"), "{said}");
     for count in ["PUTs", "DELETEs", "reads of a value", "refused"] {
-        assert!(ended.count(count) > 0, "{count}: {}", ended.stdout);
+        assert!(ended.number_before(count) > 0, "{count}: {}", ended.stdout);
     }
 }

@@ -1,7 +1,7 @@
 //! What cannot be done is told in one line.
 
+use super::verify;
 use crate::support::ports;
-use crate::verify;
 
 #[test]
 fn bad_arguments_are_told_by_name_in_one_line() {
@@ -32,7 +32,7 @@ fn bad_arguments_are_told_by_name_in_one_line() {
         ),
     ];
     for (arguments, said) in table {
-        let ended = verify(arguments).with(2);
+        let ended = verify(arguments).expect_code(2);
         assert!(
             ended.stderr.starts_with(said),
             "{}should start with\n{said}",
@@ -50,7 +50,7 @@ fn bad_arguments_are_told_by_name_in_one_line() {
 #[test]
 fn where_nobody_answers_it_says_what_came_of_asking() {
     let node = format!("127.0.0.1:{}", ports::take());
-    let ended = verify(&["--nodes", &node]).with(1);
+    let ended = verify(&["--nodes", &node]).expect_code(1);
     assert!(
         ended
             .stderr
@@ -63,7 +63,7 @@ fn where_nobody_answers_it_says_what_came_of_asking() {
 
 #[test]
 fn help_teaches_by_an_example() {
-    let ended = verify(&["--help"]).with(0);
+    let ended = verify(&["--help"]).expect_code(0);
     for said in [
         "  causet verify --nodes http://127.0.0.1:8082,",
         "Exit codes: 0 ",

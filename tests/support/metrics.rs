@@ -1,16 +1,15 @@
-//! Prometheus' text format, read strictly enough to notice what a scraper would refuse.
+//! Parses the Prometheus text format, strictly enough to reject what a scraper would reject.
 
 use std::collections::BTreeMap;
 
-/// What `/metrics` said.
+/// A parsed response of `/metrics`.
 #[derive(Debug, Default)]
-pub(crate) struct Exposition {
-    /// Family → type.
+pub(crate) struct Metrics {
+    /// The type of each metric family, by name.
     pub(crate) families: BTreeMap<String, String>,
     samples: Vec<Sample>,
 }
 
-/// One line.
 #[derive(Debug)]
 struct Sample {
     name: String,
@@ -18,19 +17,19 @@ struct Sample {
     value: f64,
 }
 
-impl Exposition {
-    /// Reads it; panics at the first line that is none.
+impl Metrics {
+    /// Panics at the first malformed line.
     #[track_caller]
     pub(crate) fn parse(text: &str) -> Self {
-        let mut read = Self::default();
-        assert!(text.ends_with('\n'), "the last line has no end");
+        let mut metrics = Self::default();
+        assert!(text.ends_with('\n'), "the last line has no newline");
         for line in text.lines().filter(|line| !line.is_empty()) {
             match line.strip_prefix("# ") {
-                Some(comment) => read.comment(comment),
-                None => read.sample(line),
+                Some(comment) => metrics.comment(comment),
+                None => metrics.sample(line),
             }
         }
-        read
+        metrics
     }
 
     #[track_caller]
@@ -48,10 +47,7 @@ impl Exposition {
     #[track_caller]
     fn sample(&mut self, line: &str) {
         let (series, value) = line.rsplit_once(' ').expect("a sample line");
-        let (name, labels) = match series.split_once('{') {
-            Some((name, rest)) => (name, rest.strip_suffix('}').expect("closed labels")),
-            None => (series, ""),
-        };
+        let (name, labels) = split_series(series);
         let first = |c: char| c.is_ascii_alphabetic() || c == '_';
         let plain = name.chars().all(|c| first(c) || c.is_ascii_digit());
         assert!(plain && name.starts_with(first), "{line}");
@@ -69,7 +65,7 @@ impl Exposition {
         stems.any(|stem| self.families.contains_key(stem))
     }
 
-    /// The families whose name contains all of these words.
+    /// Returns the names of the families that contain all of `words`.
     pub(crate) fn families_with(&self, words: &[&str]) -> Vec<&str> {
         let names = self.families.keys().map(String::as_str);
         names
@@ -77,8 +73,8 @@ impl Exposition {
             .collect()
     }
 
-    /// Sum of the samples whose name and labels contain all of these words, histograms left out
-    /// but for their counts.
+    /// Sums the samples whose name or labels contain each of `words`. A histogram contributes only
+    /// its count.
     pub(crate) fn sum(&self, words: &[&str]) -> f64 {
         let counts = |s: &&Sample| !s.name.ends_with("_bucket") && !s.name.ends_with("_sum");
         let matches = |s: &&Sample| {
@@ -89,7 +85,7 @@ impl Exposition {
         chosen.map(|s| s.value).sum()
     }
 
-    /// The gauges whose name has this word, each with the sum of its samples.
+    /// Returns the gauges whose name contains `word`, each summed over its labels.
     pub(crate) fn gauges(&self, word: &str) -> Vec<(&str, f64)> {
         let gauges = self.families.iter().filter(|(_, kind)| *kind == "gauge");
         let names = gauges.map(|(name, _)| name.as_str());
@@ -97,8 +93,25 @@ impl Exposition {
         names.map(|name| (name, self.total(name))).collect()
     }
 
+    /// Returns the value of one series, written as `name` or `name{labels}`.
+    pub(crate) fn value(&self, series: &str) -> Option<f64> {
+        let (name, labels) = split_series(series);
+        let mut samples = self.samples.iter();
+        let sample = samples.find(|s| s.name == name && s.labels == labels);
+        sample.map(|s| s.value)
+    }
+
     fn total(&self, name: &str) -> f64 {
         let samples = self.samples.iter().filter(|s| s.name == name);
         samples.map(|s| s.value).sum()
+    }
+}
+
+/// Splits `name{labels}` into its name and its labels.
+#[track_caller]
+fn split_series(series: &str) -> (&str, &str) {
+    match series.split_once('{') {
+        Some((name, rest)) => (name, rest.strip_suffix('}').expect("closed labels")),
+        None => (series, ""),
     }
 }

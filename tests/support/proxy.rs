@@ -1,11 +1,10 @@
-//! Wires between replicas that can be cut and mended, without any right on the machine.
+//! A proxy between replicas that simulates network partitions without root privileges.
 //!
-//! A replica listens at one loopback address and gives its peers another one, at which a relay
-//! passes on what comes, TCP and UDP. While the wire is cut datagrams are lost and bytes of
-//! connections are held, as a kernel holds what it cannot send; mended, the held bytes arrive late,
-//! which a replica must bear with.
+//! Each replica listens on one loopback address and advertises another, where the proxy relays TCP
+//! and UDP. During a partition, datagrams are dropped and TCP data is held back, as a kernel would
+//! hold it. The data arrives late when the partition heals, and replicas must tolerate that.
 //!
-//! [`Wire::isolate`] cuts only the traffic to and from one replica.
+//! [`Proxy::partition`] separates all replicas, and [`Proxy::isolate`] only one.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -18,16 +17,16 @@ use super::replica::Replica;
 use super::sockets;
 use super::waiting::pause;
 
-const WHOLE: u8 = 0;
-const CUT: u8 = 1;
-const GONE: u8 = 2;
+const CONNECTED: u8 = 0;
+const PARTITIONED: u8 = 1;
+const DROPPED: u8 = 2;
 
-/// How often a relay looks whether it is still wanted.
-const LOOK: Duration = Duration::from_millis(20);
+/// How often a relay thread checks whether the proxy has been dropped.
+const READ_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// All wires of one cluster. Dropped, they end.
+/// The relays of one cluster. Their threads end when the proxy is dropped.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct Proxy {
     state: Arc<AtomicU8>,
     isolated: Arc<Mutex<Option<Endpoint>>>,
 }
@@ -56,49 +55,49 @@ impl Dialer {
     }
 }
 
-impl Wire {
+impl Proxy {
     /// Relays from `outer` to `inner` at each of the ports.
     pub(crate) fn between(outer: IpAddr, inner: IpAddr, ports: impl Iterator<Item = u16>) -> Self {
-        let state = Arc::new(AtomicU8::new(WHOLE));
+        let state = Arc::new(AtomicU8::new(CONNECTED));
         let isolated = Arc::new(Mutex::new(None));
         for port in ports {
             let (from, to) = (SocketAddr::new(outer, port), SocketAddr::new(inner, port));
-            let listener = TcpListener::bind(from).expect("the wire's TCP port");
-            let socket = UdpSocket::bind(from).expect("the wire's UDP port");
+            let listener = TcpListener::bind(from).expect("the proxy's TCP port");
+            let socket = UdpSocket::bind(from).expect("the proxy's UDP port");
             let relay = Relay {
                 to,
                 state: state.clone(),
                 isolated: isolated.clone(),
             };
-            let second = relay.clone();
+            let udp_relay = relay.clone();
             thread::spawn(move || relay.accept(&listener));
-            thread::spawn(move || second.pass_datagrams(&socket));
+            thread::spawn(move || udp_relay.pass_datagrams(&socket));
         }
         Self { state, isolated }
     }
 
-    /// Nothing passes from now on.
-    pub(crate) fn cut(&self) {
-        self.state.store(CUT, Ordering::SeqCst);
+    /// Blocks all traffic between the replicas.
+    pub(crate) fn partition(&self) {
+        self.state.store(PARTITIONED, Ordering::SeqCst);
     }
 
-    /// Partitions `replica` from all others, which still reach each other. Needs Linux and `ss`, and
-    /// supports one isolated process in the lifetime of a wire.
+    /// Partitions `replica` from all others, which still reach each other. Needs Linux and `ss`,
+    /// and supports one isolated process in the lifetime of a proxy.
     pub(crate) fn isolate(&self, replica: &Replica) {
         let (port, pid) = (replica.address().port(), replica.pid());
         *self.isolated.lock().expect("no relay panics") = Some(Endpoint { port, pid });
     }
 
-    /// Everything passes again.
-    pub(crate) fn mend(&self) {
+    /// Ends any partition.
+    pub(crate) fn heal(&self) {
         *self.isolated.lock().expect("no relay panics") = None;
-        self.state.store(WHOLE, Ordering::SeqCst);
+        self.state.store(CONNECTED, Ordering::SeqCst);
     }
 }
 
-impl Drop for Wire {
+impl Drop for Proxy {
     fn drop(&mut self) {
-        self.state.store(GONE, Ordering::SeqCst);
+        self.state.store(DROPPED, Ordering::SeqCst);
     }
 }
 
@@ -124,7 +123,7 @@ impl Relay {
         listener
             .set_nonblocking(true)
             .expect("a listener that does not block");
-        while !self.is(GONE) {
+        while !self.is(DROPPED) {
             match listener.accept() {
                 Ok((stream, _)) => {
                     let relay = self.clone();
@@ -135,8 +134,8 @@ impl Relay {
         }
     }
 
-    fn connect(&self, near: TcpStream) {
-        let (Ok(from), Ok(to)) = (near.peer_addr(), near.local_addr()) else {
+    fn connect(&self, client: TcpStream) {
+        let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) else {
             return;
         };
         let is_isolated = OnceLock::new();
@@ -145,33 +144,34 @@ impl Relay {
             to,
             is_isolated,
         });
-        self.hold(&dialer);
-        let Ok(far) = TcpStream::connect(self.to) else {
+        self.wait_while_partitioned(&dialer);
+        let Ok(server) = TcpStream::connect(self.to) else {
             return;
         };
-        // A stream that broke meanwhile makes its pump end at once.
+        // Errors are ignored here: `pump` returns at once on a broken stream.
         let setup = |stream: &TcpStream| {
             let _ = stream.set_nonblocking(false);
             let _ = stream.set_nodelay(true);
-            let _ = stream.set_read_timeout(Some(LOOK));
+            let _ = stream.set_read_timeout(Some(READ_TIMEOUT));
         };
-        setup(&near);
-        setup(&far);
-        let (Ok(near_too), Ok(far_too)) = (near.try_clone(), far.try_clone()) else {
+        setup(&client);
+        setup(&server);
+        let (Ok(client_writer), Ok(server_reader)) = (client.try_clone(), server.try_clone())
+        else {
             return;
         };
-        let (relay, dialer_too) = (self.clone(), dialer.clone());
-        thread::spawn(move || relay.pump(far_too, near_too, &dialer_too));
-        self.pump(near, far, &dialer);
+        let (relay, same_dialer) = (self.clone(), dialer.clone());
+        thread::spawn(move || relay.pump(server_reader, client_writer, &same_dialer));
+        self.pump(client, server, &dialer);
     }
 
     fn pump(&self, mut from: TcpStream, mut to: TcpStream, dialer: &Dialer) {
         let mut buffer = vec![0; 64 << 10];
-        while !self.is(GONE) {
+        while !self.is(DROPPED) {
             match from.read(&mut buffer) {
                 Ok(0) => break,
                 Ok(count) => {
-                    self.hold(dialer);
+                    self.wait_while_partitioned(dialer);
                     if to.write_all(&buffer[..count]).is_err() {
                         break;
                     }
@@ -180,31 +180,31 @@ impl Relay {
                 Err(_) => break,
             }
         }
-        self.hold(dialer);
-        // The end of one direction ends both: no replica half-closes a connection.
+        self.wait_while_partitioned(dialer);
+        // Closing one direction closes both, because replicas never half-close a connection.
         let _ = to.shutdown(std::net::Shutdown::Both);
         let _ = from.shutdown(std::net::Shutdown::Both);
     }
 
     fn pass_datagrams(&self, socket: &UdpSocket) {
-        let timeout = socket.set_read_timeout(Some(LOOK));
+        let timeout = socket.set_read_timeout(Some(READ_TIMEOUT));
         timeout.expect("a socket with a timeout");
         let mut buffer = vec![0; 64 << 10];
-        while !self.is(GONE) {
+        while !self.is(DROPPED) {
             if let Ok((count, from)) = socket.recv_from(&mut buffer)
-                && self.is(WHOLE)
+                && self.is(CONNECTED)
                 && !self.is_partitioned(|it| it.port == from.port())
             {
-                // A datagram that cannot be sent is a datagram lost.
+                // A failed send is just another lost datagram.
                 let _ = socket.send_to(&buffer[..count], self.to);
             }
         }
     }
 
-    /// Waits while the wire is cut, or either end of the connection is isolated.
-    fn hold(&self, dialer: &Dialer) {
+    /// Waits while all traffic is blocked, or either end of the connection is isolated.
+    fn wait_while_partitioned(&self, dialer: &Dialer) {
         let partitioned = || self.is_partitioned(|it| dialer.may_belong_to(it.pid));
-        while self.is(CUT) || (self.is(WHOLE) && partitioned()) {
+        while self.is(PARTITIONED) || (self.is(CONNECTED) && partitioned()) {
             pause();
         }
     }

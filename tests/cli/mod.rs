@@ -1,0 +1,31 @@
+//! The `causet` command as an operator uses it: processes, exit codes and output.
+
+mod cluster;
+mod demo;
+mod export;
+mod foreign_cluster;
+mod forget;
+mod health;
+mod help;
+mod keys;
+mod replica;
+mod repository;
+mod settings;
+mod status;
+mod view_and_shards;
+
+use crate::support::process::COMMAND_TIMEOUT;
+use crate::support::{Finished, Replica, eventually};
+
+/// Repeats a command against `replica` until it exits with `code` and prints `text`.
+#[track_caller]
+fn await_output(replica: &Replica, arguments: &[&str], code: i32, text: &str) -> Finished {
+    eventually(COMMAND_TIMEOUT, text, || {
+        let output = replica.cli(arguments);
+        if output.code == Some(code) && output.stdout.contains(text) {
+            Ok(output)
+        } else {
+            Err(output)
+        }
+    })
+}

@@ -1,0 +1,27 @@
+//! The HTTP API and the time bounds of contract §3, on real containers.
+//!
+//! Each test has its own Docker network and containers, with fixed IP addresses and unique names.
+//! They are labelled, and removed when the test ends or panics. Requests are sent from inside the
+//! replica's container, so they also reach a replica that is partitioned.
+//!
+//! `CAUSET_CONTAINER_IMAGE` names the image to test. If it is unset, the image `causet` is built
+//! first, and the tests are skipped on a machine without Docker or without the base images.
+//!
+//! A test sleeps only where the contract states a wait; otherwise it polls, with the contract's
+//! bound as its deadline. Upper bounds count from the return of the `docker` command that made the
+//! change, and lower bounds from its start, so the command's duration never counts against a
+//! replica.
+
+mod cluster;
+mod docker;
+mod image;
+mod lost_writes;
+mod membership;
+mod partition;
+mod restart;
+mod shards;
+mod single;
+mod tombstones;
+mod tunnel;
+mod verify;
+mod volumes;

@@ -1,0 +1,165 @@
+//! The image as an operator runs it: its defaults, its user, its health check, and its behaviour
+//! under limits of memory and disk space (contract §1 and §5).
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::cluster::{A, ContainerCluster};
+use super::{docker, image};
+use crate::support::requests::{change_view, put};
+use crate::support::waiting::{now, within};
+use crate::support::{Metadata, Request, Response, http};
+
+/// Several intervals of the image's `HEALTHCHECK`.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(60);
+const HEALTH: &str = "{{.State.Health.Status}}";
+const PUBLISH: &str = "--publish=127.0.0.1::8090";
+
+/// The name of a container. Dropping it removes the container.
+struct Container(String);
+
+impl Container {
+    /// Runs the image with Docker `options` and program `arguments`. Returns `None` if the test must
+    /// be skipped.
+    fn run(test: &str, options: &[&str], arguments: &[&str]) -> Option<Self> {
+        let image = image::acquire()?;
+        let (name, label) = (docker::unique_name(test), docker::label());
+        let run = ["run", "--detach", "--name", &name, "--label", &label];
+        docker::run(&[&run, options, &[image], arguments].concat());
+        Some(Self(name))
+    }
+
+    /// Waits until `docker inspect --format` prints `expected`.
+    #[track_caller]
+    fn await_state(&self, format: &str, expected: &str) {
+        within(now(), HEALTH_TIMEOUT, || {
+            docker::check(&self.0, format, expected)
+        });
+    }
+
+    /// Waits until the container is healthy, and returns its published address.
+    #[track_caller]
+    fn await_serving(&self) -> SocketAddr {
+        self.await_state(HEALTH, "healthy");
+        docker::published(&self.0)
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        let _ = docker::try_run(&["rm", "--force", "--volumes", &self.0]);
+    }
+}
+
+#[track_caller]
+fn send(address: SocketAddr, request: &Request) -> Response {
+    http::request(address, request).expect("the replica responds")
+}
+
+/// Writes up to `count` values of `size` bytes, and asserts that the first refusal reports a full
+/// store.
+#[track_caller]
+fn fill(address: SocketAddr, count: usize, size: usize) {
+    let value = json!("x".repeat(size)).to_string();
+    let write = |key: usize| send(address, &put(&key.to_string(), &value, &Metadata::none()));
+    let refusal = (0..count).map(write).find(|it| it.status != 201);
+    let refusal = refusal.expect("a write is refused");
+    assert_eq!(refusal.json()["error"], "Store is full", "{refusal:?}");
+}
+
+#[test]
+fn the_container_is_healthy_runs_as_an_ordinary_user_and_serves_on_its_published_port() {
+    let Some(cluster) = ContainerCluster::start("service") else {
+        return;
+    };
+    let status = docker::run(&["exec", &cluster.container(A), "cat", "/proc/1/status"]);
+    let users = status.lines().find_map(|line| line.strip_prefix("Uid:"));
+    let users: Vec<&str> = users.expect("a Uid line").split_whitespace().collect();
+    assert!(!users.contains(&"0"), "the replica runs as root: {users:?}");
+
+    let write = put("x", r#""by the published port""#, &Metadata::none());
+    send(cluster.published(A), &write).expect_status(201);
+
+    within(cluster.started, HEALTH_TIMEOUT, || {
+        docker::check(&cluster.container(A), HEALTH, "healthy")
+    });
+}
+
+#[test]
+fn without_settings_one_replica_serves_and_stays_within_a_small_memory_limit() {
+    let options = [PUBLISH, "--memory=256m", "--memory-swap=256m"];
+    let Some(container) = Container::run("alone", &options, &[]) else {
+        return;
+    };
+    let address = container.await_serving();
+    fill(address, 100, 4 << 20);
+    send(address, &Request::new("GET", "/kvs/0")).expect_status(200);
+    let state = "{{.State.OOMKilled}} {{.State.Running}}";
+    docker::check(&container.0, state, "false true").unwrap();
+}
+
+#[test]
+fn a_nearly_full_disk_refuses_new_values_but_allows_reads_and_deletes() {
+    let options = [PUBLISH, "--read-only", "--tmpfs=/disk:size=128m,mode=1777"];
+    let arguments = ["replica", "--alone-at=127.0.0.1:8090", "--data-dir=/disk"];
+    let Some(container) = Container::run("full", &options, &arguments) else {
+        return;
+    };
+    let address = container.await_serving();
+    fill(address, 200, 1 << 20);
+    send(address, &Request::new("GET", "/kvs/0")).expect_status(200);
+    send(address, &Request::new("DELETE", "/kvs/0")).expect_status(200);
+    docker::check(&container.0, "{{.State.Running}}", "true").unwrap();
+}
+
+#[test]
+fn a_read_only_data_directory_fails_the_start_with_advice() {
+    let options = ["--read-only", "--env", "CAUSET_DATA_DIR=/data"];
+    let Some(container) = Container::run("read-only", &options, &[]) else {
+        return;
+    };
+    container.await_state("{{.State.Status}} {{.State.ExitCode}}", "exited 1");
+    let log = docker::logs(&container.0);
+    for words in ["/data: Read-only file system", "may read and write"] {
+        assert!(log.contains(words), "{log}");
+    }
+}
+
+#[test]
+fn the_health_check_finds_a_replica_on_any_port_even_under_an_init_process() {
+    let arguments = ["replica", "--socket-address", "127.0.0.1:9000"];
+    let Some(container) = Container::run("port", &["--init"], &arguments) else {
+        return;
+    };
+    container.await_state(HEALTH, "healthy");
+}
+
+/// Both replicas call themselves `127.0.0.1:8090`. Each could mistake the other for a newer
+/// generation of itself, and end its own.
+#[test]
+fn replicas_with_the_same_address_keep_their_data_when_they_meet() {
+    let run = |name| Container::run(name, &[PUBLISH], &[]);
+    let Some((first, second)) = run("first").and_then(|it| Some((it, run("second")?))) else {
+        return;
+    };
+    let addresses = [&first, &second].map(|container| {
+        let address = container.await_serving();
+        send(address, &put("k", "1", &Metadata::none())).expect_status(201);
+        address
+    });
+    let ip = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
+    let ip = docker::run(&["inspect", "--format", ip, &second.0]);
+    send(addresses[0], &change_view("PUT", &format!("{ip}:8090"))).expect_status(201);
+    within(now(), HEALTH_TIMEOUT, || {
+        let log = docker::logs(&second.0);
+        let why = format!("127.0.0.1:8090 sent it to {ip}:8090, but it reached 127.0.0.1:8090");
+        log.contains(&why).then_some(()).ok_or(log)
+    });
+    for (container, address) in [first, second].iter().zip(addresses) {
+        send(address, &Request::new("GET", "/kvs/k")).expect_status(200);
+        let log = docker::logs(&container.0);
+        assert!(!log.contains("going on as"), "{log}");
+    }
+}

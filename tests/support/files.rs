@@ -1,0 +1,32 @@
+//! Temporary directories, and the files in them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+pub(crate) use tempfile::TempDir;
+
+/// Creates a directory under `target/`. Declare it before the replicas that write to it, so that it
+/// is dropped after them.
+pub(crate) fn temp_dir() -> TempDir {
+    TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory")
+}
+
+/// Returns the path of `name` in `dir` as a string, for use in a setting.
+pub(crate) fn path_in(dir: &TempDir, name: &str) -> String {
+    let path = dir.path().join(name).into_os_string().into_string();
+    path.expect("the path of the target directory is UTF-8")
+}
+
+/// Returns the contents of every file in `directory`, by file name.
+#[track_caller]
+pub(crate) fn read_files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
+    let entries = fs::read_dir(directory).expect("a readable directory");
+    let paths = entries.map(|entry| entry.expect("a directory entry").path());
+    let read = |path: PathBuf| {
+        let name = path.file_name().expect("a file name").to_string_lossy();
+        let bytes = fs::read(&path).expect("a readable file");
+        (name.into_owned(), bytes)
+    };
+    paths.map(read).collect()
+}

@@ -1,0 +1,237 @@
+//! Runs child processes, captures their output, and kills them when their test ends.
+
+use std::fs;
+use std::io::{self, PipeReader, Write};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::Once;
+use std::time::Duration;
+
+pub(crate) use rustix::process::Signal;
+use rustix::process::{Pid, kill_process};
+use tempfile::NamedTempFile;
+
+use super::slots;
+use super::waiting::eventually;
+
+/// The deadline for a command to finish, or to print an expected text.
+pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns a `causet` command that inherits neither environment variables nor standard input.
+pub(crate) fn causet(arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_causet"));
+    command.args(arguments).stdin(Stdio::null());
+    command.env_clear().env("RUST_BACKTRACE", "1");
+    command
+}
+
+/// Runs `command` until it exits.
+#[track_caller]
+pub(crate) fn run(command: Command) -> Finished {
+    Process::spawn(command).finish()
+}
+
+/// Runs `command` with `input` as its standard input, until it exits.
+#[track_caller]
+pub(crate) fn run_with_input(mut command: Command, input: &str) -> Finished {
+    command.stdin(Stdio::piped());
+    let mut process = Process::spawn(command);
+    let mut stdin = process.child.stdin.take().expect("stdin is piped");
+    stdin.write_all(input.as_bytes()).expect("input is read");
+    drop(stdin);
+    process.finish()
+}
+
+/// Sends a signal to a process that the calling test started, directly or through a child.
+#[track_caller]
+pub(crate) fn send_signal(pid: u32, signal: Signal) {
+    let pid = Pid::from_raw(pid.try_into().unwrap()).expect("a process ID is not 0");
+    kill_process(pid, signal).expect("the process exists");
+}
+
+/// True if the process exists and is not a zombie. Needs Linux's `/proc`.
+pub(crate) fn is_running(pid: u32) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let fields = stat.rsplit_once(") ").map(|(_, fields)| fields);
+    fields.is_some_and(|fields| !fields.starts_with(['Z', 'X']))
+}
+
+/// A child process. Dropping it kills the process, and prints its standard error if the test failed.
+///
+/// The output goes to temporary files, so the process never blocks on a full pipe.
+#[derive(Debug)]
+pub(crate) struct Process {
+    child: Child,
+    description: String,
+    stdout: NamedTempFile,
+    stderr: NamedTempFile,
+}
+
+impl Process {
+    #[track_caller]
+    pub(crate) fn spawn(command: Command) -> Self {
+        Self::spawn_with(command, None)
+    }
+
+    /// Like [`Process::spawn`], but the standard output goes to the returned pipe.
+    #[track_caller]
+    pub(crate) fn spawn_piped(command: Command) -> (Self, PipeReader) {
+        let (reader, writer) = io::pipe().expect("a pipe");
+        (Self::spawn_with(command, Some(writer.into())), reader)
+    }
+
+    #[track_caller]
+    fn spawn_with(mut command: Command, pipe: Option<Stdio>) -> Self {
+        slots::LIGHT.take_slot();
+        raise_descriptor_limit();
+        let new_file = || NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a file");
+        let (stdout, stderr) = (new_file(), new_file());
+        command.stdout(pipe.unwrap_or_else(|| stdout.reopen().unwrap().into()));
+        command.stderr(stderr.reopen().unwrap());
+        Self {
+            child: command.spawn().expect("the program starts"),
+            description: format!("{command:?}"),
+            stdout,
+            stderr,
+        }
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    #[track_caller]
+    pub(crate) fn signal(&self, signal: Signal) {
+        send_signal(self.pid(), signal);
+    }
+
+    /// Sends SIGKILL and waits for the exit.
+    pub(crate) fn kill(&mut self) {
+        self.child.kill().expect("a child can be killed");
+        self.child.wait().expect("a killed child exits");
+    }
+
+    /// Closes the standard input, which the command must have set to a pipe.
+    pub(crate) fn close_stdin(&mut self) {
+        drop(self.child.stdin.take().expect("stdin is piped"));
+    }
+
+    /// Returns the standard output so far.
+    pub(crate) fn stdout(&self) -> String {
+        read(&self.stdout)
+    }
+
+    /// Returns the standard error so far.
+    pub(crate) fn stderr(&self) -> String {
+        read(&self.stderr)
+    }
+
+    /// Waits for a complete line of standard output that contains `text`, and returns it.
+    #[track_caller]
+    pub(crate) fn await_stdout_line(&self, text: &str) -> String {
+        await_line(&self.stdout, text)
+    }
+
+    /// Waits for a complete line of standard error that contains `text`, and returns it.
+    #[track_caller]
+    pub(crate) fn await_stderr_line(&self, text: &str) -> String {
+        await_line(&self.stderr, text)
+    }
+
+    /// Returns `None` while the process runs.
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("a child can be waited for")
+    }
+
+    #[track_caller]
+    pub(crate) fn await_exit(&mut self, timeout: Duration) -> ExitStatus {
+        eventually(timeout, "the process exits", || {
+            self.exit_status().ok_or("still running")
+        })
+    }
+
+    /// Waits for the exit and returns the output.
+    #[track_caller]
+    pub(crate) fn finish(self) -> Finished {
+        self.finish_within(COMMAND_TIMEOUT)
+    }
+
+    /// Like [`Process::finish`], with another deadline.
+    #[track_caller]
+    pub(crate) fn finish_within(mut self, timeout: Duration) -> Finished {
+        let code = self.await_exit(timeout).code();
+        let text = |file| fs::read_to_string(file).expect("output in UTF-8");
+        Finished {
+            code,
+            stdout: text(&self.stdout),
+            stderr: text(&self.stderr),
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        if std::thread::panicking() {
+            eprintln!("--- stderr of {}\n{}---", self.description, self.stderr());
+        }
+    }
+}
+
+/// The exit code and output of a process.
+#[derive(Debug, Clone)]
+pub(crate) struct Finished {
+    /// `None` if a signal killed the process.
+    pub(crate) code: Option<i32>,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+}
+
+impl Finished {
+    /// Asserts the exit code.
+    #[track_caller]
+    pub(crate) fn expect_code(self, code: i32) -> Self {
+        assert_eq!(self.code, Some(code), "{}{}", self.stdout, self.stderr);
+        self
+    }
+
+    pub(crate) fn last_stderr_line(&self) -> &str {
+        self.stderr.lines().last().unwrap_or_default()
+    }
+
+    /// Returns the number that precedes `words` in the standard output, as in "12 refused".
+    #[track_caller]
+    pub(crate) fn number_before(&self, words: &str) -> u64 {
+        let (text, words) = (&self.stdout, format!(" {words}"));
+        let before = text.split_once(&words).map(|(before, _)| before);
+        let before = before.unwrap_or_else(|| panic!("no{words} in\n{text}"));
+        let start = before.trim_end_matches(|c: char| c.is_ascii_digit()).len();
+        let number = before[start..].parse();
+        number.unwrap_or_else(|_| panic!("no number before{words} in\n{text}"))
+    }
+}
+
+/// Reads a file that is still being written, and so may end in the middle of a character.
+fn read(file: &NamedTempFile) -> String {
+    String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
+}
+
+#[track_caller]
+fn await_line(file: &NamedTempFile, text: &str) -> String {
+    eventually(COMMAND_TIMEOUT, &format!("{text:?} is printed"), || {
+        let output = read(file);
+        let mut lines = output.split_inclusive('\n');
+        let line = lines.find_map(|line| line.strip_suffix('\n').filter(|it| it.contains(text)));
+        line.map(str::to_owned).ok_or(output)
+    })
+}
+
+/// All tests share one limit of open files. Its usual soft value, 256 or 1,024, is too low for the
+/// tests that open hundreds of connections.
+fn raise_descriptor_limit() {
+    static RAISE: Once = Once::new();
+    RAISE.call_once(|| {
+        rlimit::increase_nofile_limit(16_384).expect("the limit of open files");
+    });
+}

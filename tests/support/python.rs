@@ -1,0 +1,69 @@
+//! Runs programs that use the Python client.
+
+use std::collections::BTreeMap;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use super::process::Process;
+use super::tools;
+use super::waiting::eventually;
+
+const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python");
+
+/// Returns a Python command that runs in `clients/python` and can import the client, or `None` if
+/// the test must be skipped.
+#[track_caller]
+pub(crate) fn python() -> Option<Command> {
+    let mut python = tools::require_program("python3", &["--version"])?;
+    python.args(["-W", "error"]).current_dir(PACKAGE);
+    python.env("PYTHONPATH", format!("{PACKAGE}/src"));
+    python.env("PYTHONDONTWRITEBYTECODE", "1");
+    python.stdin(Stdio::null());
+    Some(python)
+}
+
+/// The program `tests/roaming.py`. Its clients write at one replica and read at the others, and
+/// print a line for each round. It exits early if a call fails or a read returns an older value.
+#[derive(Debug)]
+pub(crate) struct RoamingClients(Process);
+
+impl RoamingClients {
+    const CLIENTS: usize = 4;
+
+    pub(crate) fn start(mut python: Command, nodes: &[String]) -> Self {
+        python.arg("tests/roaming.py").args(nodes);
+        python.stdin(Stdio::piped());
+        Self(Process::spawn(python))
+    }
+
+    /// Waits until every client has finished more than `rounds` further rounds.
+    #[track_caller]
+    pub(crate) fn await_rounds(&mut self, rounds: u32, timeout: Duration) {
+        let before = self.rounds_by_client();
+        eventually(timeout, "every client makes progress", || {
+            assert!(self.0.exit_status().is_none(), "a client's call failed");
+            let now = self.rounds_by_client();
+            let advanced = now.iter().filter(|&(client, count)| {
+                *count > before.get(client).copied().unwrap_or(0) + rounds
+            });
+            let all = advanced.count() == Self::CLIENTS;
+            all.then_some(()).ok_or(now)
+        });
+    }
+
+    /// Stops the clients and asserts that none of them saw a failure.
+    #[track_caller]
+    pub(crate) fn finish(mut self) {
+        self.0.close_stdin();
+        self.0.finish().expect_code(0);
+    }
+
+    fn rounds_by_client(&self) -> BTreeMap<String, u32> {
+        let mut rounds = BTreeMap::new();
+        let output = self.0.stdout();
+        for (client, _) in output.lines().filter_map(|line| line.split_once(' ')) {
+            *rounds.entry(client.to_owned()).or_default() += 1;
+        }
+        rounds
+    }
+}

@@ -1,0 +1,78 @@
+//! Limits how many tests run at once.
+//!
+//! The contract's time bounds are measured on real clocks, so tests fail on an overloaded machine.
+//! Each test therefore takes one slot from one of three pools and holds it until its thread ends.
+//! The first call of a test decides the pool; later calls do nothing. The number of test threads is
+//! set in `.cargo/config.toml`.
+
+use std::cell::OnceCell;
+use std::sync::{Condvar, Mutex};
+use std::thread;
+
+/// Tests that run containers, up to eight each.
+pub(crate) static CONTAINERS: Pool = Pool::new(2);
+/// Tests that keep a core busy for seconds. They must take their slot in their first line.
+pub(crate) static HEAVY: Pool = Pool::new(1);
+/// All other tests. They take a slot implicitly, with their first port or process.
+pub(crate) static LIGHT: Pool = Pool::new(6);
+
+thread_local! {
+    static SLOT: OnceCell<Slot> = const { OnceCell::new() };
+}
+
+/// A counting semaphore that admits tests in their order of arrival.
+#[derive(Debug)]
+pub(crate) struct Pool {
+    size: usize,
+    counts: Mutex<Counts>,
+    released: Condvar,
+}
+
+#[derive(Debug)]
+struct Counts {
+    arrived: usize,
+    finished: usize,
+}
+
+impl Pool {
+    const fn new(size: usize) -> Self {
+        Self {
+            size,
+            counts: Mutex::new(Counts {
+                arrived: 0,
+                finished: 0,
+            }),
+            released: Condvar::new(),
+        }
+    }
+
+    /// Waits for a slot, unless the calling test already has one.
+    pub(crate) fn take_slot(&'static self) {
+        // The harness names each test's thread. An unnamed thread was spawned by a test and uses
+        // that test's slot; waiting for a second one could deadlock.
+        if thread::current().name().is_some() {
+            SLOT.with(|slot| {
+                slot.get_or_init(|| self.acquire());
+            });
+        }
+    }
+
+    fn acquire(&'static self) -> Slot {
+        let mut counts = self.counts.lock().unwrap();
+        let ticket = counts.arrived;
+        counts.arrived += 1;
+        while ticket >= counts.finished + self.size {
+            counts = self.released.wait(counts).unwrap();
+        }
+        Slot(self)
+    }
+}
+
+struct Slot(&'static Pool);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.counts.lock().unwrap().finished += 1;
+        self.0.released.notify_all();
+    }
+}

@@ -1,0 +1,33 @@
+//! `causet verify` as an operator meets it: against clusters of real replicas, and against servers
+//! that only pretend to be one.
+
+mod clusters;
+mod pretender;
+mod pretenders;
+mod refusals;
+
+use std::time::Duration;
+
+use crate::support::{Finished, Process, causet};
+
+/// Longer than any run that a test requests, including the check of its history.
+const RUN_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Runs `causet verify` until it exits.
+#[track_caller]
+fn verify(arguments: &[&str]) -> Finished {
+    spawn_verify(arguments).finish_within(RUN_TIMEOUT)
+}
+
+fn spawn_verify(arguments: &[&str]) -> Process {
+    Process::spawn(causet(&[&["verify"], arguments].concat()))
+}
+
+/// Returns the verdict that the report gives on one claim.
+#[track_caller]
+fn verdict<'a>(report: &'a Finished, claim: &str) -> &'a str {
+    let mut lines = report.stdout.lines();
+    let line = lines.find_map(|line| line.trim_start().strip_prefix(claim));
+    line.unwrap_or_else(|| panic!("no {claim} in\n{}", report.stdout))
+        .trim_start()
+}
