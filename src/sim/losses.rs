@@ -11,8 +11,8 @@ use super::clients::AcknowledgedWrite;
 use super::cluster::Cluster;
 use crate::checker::{Operation, OperationId};
 use crate::core::causality::range_state::RangeState;
-use crate::core::id::writer::{Generation, Member, Writer};
-use crate::core::sharding::placement::slot_of;
+use crate::core::id::writer::{Generation, Member, WriteId, Writer};
+use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
 
 /// The indexes of the members that one running node waits for.
@@ -62,11 +62,18 @@ impl CopyCensus {
 }
 
 fn covers<'a>(
-    mut range_states: impl Iterator<Item = &'a RangeState>,
+    range_states: impl Iterator<Item = &'a RangeState>,
     write: &AcknowledgedWrite,
 ) -> bool {
-    let slot = slot_of(&write.key);
-    range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(&write.id))
+    covers_in_slot(range_states, &write.id, slot_of(&write.key))
+}
+
+fn covers_in_slot<'a>(
+    mut range_states: impl Iterator<Item = &'a RangeState>,
+    write: &WriteId,
+    slot: Slot,
+) -> bool {
+    range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(write))
 }
 
 /// Returns the member sets of the running nodes, and the set of all nodes.
@@ -192,6 +199,19 @@ impl LossTracker {
     /// Returns the writes that were ever missing; this includes all that were ever lost.
     pub(super) fn missing(&self) -> &BTreeSet<OperationId> {
         &self.missing
+    }
+
+    /// True if a fault destroyed the last vector clock that covered `write` for `slot`.
+    ///
+    /// This happens when the only holder of a write dies in the middle of a repair. The write may
+    /// survive in a slot that was already copied. No replica can know that it did not belong to one
+    /// of the other slots, so those slots must report it as lost.
+    pub(super) fn is_coverage_lost(&self, write: &WriteId, slot: Slot) -> bool {
+        let writer = write.writer;
+        self.destructions.iter().any(|destruction| {
+            destruction.ended.get(&writer.member) >= Some(&writer.generation)
+                && !covers_in_slot(destruction.remaining.all(), write, slot)
+        })
     }
 
     /// True if no write and no slot has lost its last copy.

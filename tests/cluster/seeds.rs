@@ -52,6 +52,13 @@ fn a_node_returns_to_all_views_even_if_only_swim_knew_a_later_generation_of_it()
 }
 
 #[test]
+fn slots_that_a_repair_had_not_reached_may_report_a_dead_nodes_writes_as_lost() {
+    for seed in [8_200_366, 8_200_800] {
+        run_all(seed..seed + 1, Plan::with_lifecycle_faults);
+    }
+}
+
+#[test]
 fn pinned_seeds_with_shards_pass() {
     run_all(1..9, Plan::with_shards);
 }

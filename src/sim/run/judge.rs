@@ -12,6 +12,7 @@ use crate::core::causality::metadata::Metadata;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::placement::slot_of_str;
 use crate::core::wire::{KvsMethod, KvsRequest};
 
 /// The most metadata values from past responses that are replayed at the end of a run.
@@ -276,7 +277,9 @@ impl Run {
             };
             // After a real loss, an empty replica cannot know which other writes are gone.
             let is_false_report = |it: &(&OperationId, &AcknowledgedWrite)| {
-                self.losses.nothing_lost() && is_false_report(it)
+                self.losses.nothing_lost()
+                    && is_false_report(it)
+                    && !self.losses.is_coverage_lost(&it.1.id, slot_of_str(&key))
             };
             if let Some((id, write)) = acknowledged.iter().find(is_false_report) {
                 let text = format!("{json} got {reported:?}, but {id} {} is not lost", write.id);
