@@ -1,40 +1,43 @@
-//! The order of concurrent writes that reads imply, and its cycles: `CyclicCF`.
+//! The order of concurrent writes that reads imply, and the cycles in that order (`CyclicCF`).
 //!
-//! Who reads `v` with another write `w` of that key in his causal past has seen `v` win over `w`. All
-//! replicas apply one rule, so one total order of all writes must contain every such pair and causality: a
-//! cycle in the union shows that there is none.
+//! A read that returns `v` with another write `w` of the same key in its causal past shows that `v`
+//! wins over `w`. All replicas resolve conflicts by the same rule, so one total order of the writes
+//! must contain all such pairs and the causal order. A cycle in their union proves that no such
+//! order exists.
 
 use std::collections::HashSet;
 
-use super::bits::Bits;
-use super::facts::TracedHistory;
+use fixedbitset::FixedBitSet;
+
 use super::graph::{self, Graph};
 use super::order::CausalOrder;
-use super::reads::without_forgiven;
+use super::reads::remove_forgiven;
+use super::render;
 use super::report::{Guarantee, Kind, Violation};
-use super::story;
+use super::traced::TracedHistory;
 
-/// Causality and the conflict order together, in ranks.
+/// The union of the causal order and the conflict order, over ranks.
 pub(super) struct ConflictOrder {
-    /// By rank: what immediately precedes it.
+    /// The immediate predecessors of each rank.
     before: Graph,
-    /// By rank of a write: its readers, without those that were found stale.
+    /// For the rank of each write, the ranks of the reads that returned it, except stale reads.
     readers: Vec<Vec<usize>>,
-    /// Pairs of writes added to causality.
+    /// The number of edges that the conflict order adds to the causal order.
     pub(super) steps: u64,
 }
 
 impl ConflictOrder {
-    /// The conflict order; `stale` reads (nodes) have been reported and imply nothing.
+    /// Builds the order. The reads whose nodes are in `stale` are already reported and add no
+    /// edges.
     pub(super) fn new(
-        facts: &TracedHistory<'_>,
+        traced: &TracedHistory<'_>,
         order: &CausalOrder,
         stale: &HashSet<usize>,
     ) -> Self {
         let count = order.node.len();
         let mut readers = vec![Vec::new(); count];
         for (rank, node) in order.node.iter().enumerate() {
-            if let Some(source) = order.source(facts, rank)
+            if let Some(source) = order.source(traced, rank)
                 && !stale.contains(node)
             {
                 readers[source].push(rank);
@@ -48,7 +51,7 @@ impl ConflictOrder {
             .enumerate()
             .filter(|(_, reads)| !reads.is_empty())
         {
-            let losers = losers(facts, order, write, reads);
+            let losers = losers(traced, order, write, reads);
             steps += losers.len() as u64;
             before[write].extend(losers);
         }
@@ -59,21 +62,26 @@ impl ConflictOrder {
         }
     }
 
-    /// One violation for each of the (disjoint, shortest) cycles.
-    pub(super) fn cycles(&self, facts: &TracedHistory<'_>, order: &CausalOrder) -> Vec<Violation> {
+    /// Returns one violation for each disjoint cycle, shortest first.
+    pub(super) fn cycles(&self, traced: &TracedHistory<'_>, order: &CausalOrder) -> Vec<Violation> {
         if self.steps == 0 || graph::topological(&self.before).is_some() {
             return Vec::new();
         }
         let cycles = graph::cycles(&self.before);
         cycles
             .iter()
-            .map(|cycle| self.cycle_violation(facts, order, cycle))
+            .map(|cycle| self.cycle_violation(traced, order, cycle))
             .collect()
     }
 
-    /// The writes of `key` that come after `write` in causality and conflict order, in ranks.
-    pub(super) fn later_writes(&self, order: &CausalOrder, write: usize, key: usize) -> Bits {
-        let mut after = Bits::new(order.node.len());
+    /// Returns the ranks of the writes of `key` that follow `write` in this order.
+    pub(super) fn later_writes(
+        &self,
+        order: &CausalOrder,
+        write: usize,
+        key: usize,
+    ) -> FixedBitSet {
+        let mut after = FixedBitSet::with_capacity(order.node.len());
         let mut changed = true;
         after.insert(write);
         while changed {
@@ -86,11 +94,11 @@ impl ConflictOrder {
             }
         }
         after.remove(write);
-        after.keep_all(&order.writes[key]);
+        after.intersect_with(&order.writes[key]);
         after
     }
 
-    /// Why `earlier` immediately precedes `later`: the read that saw `later` win; `None` if causality says so.
+    /// Returns the read that saw `later` win over `earlier`, or `None` if their edge is causal.
     fn witness(&self, order: &CausalOrder, earlier: usize, later: usize) -> Option<usize> {
         if order.before[later].iter().any(|(rank, _)| *rank == earlier) {
             return None;
@@ -101,7 +109,7 @@ impl ConflictOrder {
 
     fn cycle_violation(
         &self,
-        facts: &TracedHistory<'_>,
+        traced: &TracedHistory<'_>,
         order: &CausalOrder,
         cycle: &[usize],
     ) -> Violation {
@@ -111,34 +119,34 @@ impl ConflictOrder {
         let next = cycle.iter().cycle().skip(1);
         for (rank, next) in cycle.iter().zip(next) {
             ranks.push(*rank);
-            lines.push((link, facts.describe(order.node[*rank])));
+            lines.push((link, traced.describe(order.node[*rank])));
             link = match self.witness(order, *rank, *next) {
-                None => story::link(order, *rank, *next),
+                None => render::link(order, *rank, *next),
                 Some(read) => {
                     ranks.push(read);
                     lines.push((
                         "was in the causal past of",
-                        facts.describe(order.node[read]),
+                        traced.describe(order.node[read]),
                     ));
-                    "which saw this win over it:"
+                    "which saw it lose to"
                 }
             };
         }
-        lines.push((link, facts.describe(order.node[cycle[0]])));
+        lines.push((link, traced.describe(order.node[cycle[0]])));
         Violation {
             kind: Kind::CyclicCf,
             guarantee: self.guarantee(order, cycle),
-            operations: facts.ids(&order.nodes(&ranks)),
+            operations: traced.ids(&order.nodes(&ranks)),
             explanation: format!(
-                "no order of the writes agrees with causality and with what was read; each of these must come before \
-                 the next, and the last is the first again{}",
-                story::lines(&lines)
+                "no order of the writes is consistent with causality and the reads; \
+                 in this cycle, each operation must precede the next{}",
+                render::lines(&lines)
             ),
         }
     }
 
-    /// Two writes that win over each other before the eyes of one lineage: it has read an older version after
-    /// a newer one.
+    /// Returns `MonotonicReads` if one session saw each of two writes win over the other, since it
+    /// then read an older version after a newer one.
     fn guarantee(&self, order: &CausalOrder, cycle: &[usize]) -> Option<Guarantee> {
         let [one, other] = cycle else { return None };
         let first = self.witness(order, *one, *other)?;
@@ -149,21 +157,21 @@ impl ConflictOrder {
     }
 }
 
-/// The writes that readers of `write` had in their past when they saw it, those alone that causality does not
-/// order already.
+/// Returns the latest writes that `reads` saw lose to `write`, except those that causally precede
+/// `write` anyway.
 fn losers(
-    facts: &TracedHistory<'_>,
+    traced: &TracedHistory<'_>,
     order: &CausalOrder,
     write: usize,
     reads: &[usize],
 ) -> Vec<usize> {
-    let mut seen = Bits::new(order.node.len());
+    let mut seen = FixedBitSet::with_capacity(order.node.len());
     for read in reads {
-        seen.add_all(&order.past[*read]);
+        seen.union_with(&order.past[*read]);
     }
-    seen.keep_all(&order.writes[facts.nodes[order.node[write]].key]);
+    seen.intersect_with(&order.writes[traced.nodes[order.node[write]].key]);
     seen.remove(write);
-    seen.remove_all(&order.past[write]);
-    without_forgiven(facts, order, &mut seen);
+    seen.difference_with(&order.past[write]);
+    remove_forgiven(traced, order, &mut seen);
     order.maximal(seen)
 }

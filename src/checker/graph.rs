@@ -1,28 +1,28 @@
-//! Directed graphs as lists of predecessors: an order of an acyclic one, the cycles of any other.
+//! Topological sorting and cycle search on directed graphs.
 
 use std::collections::VecDeque;
 
-/// By node: the nodes before it.
+/// A directed graph, as the list of predecessors of each node.
 pub(super) type Graph = Vec<Vec<usize>>;
 
-/// More cycles than these are not looked for: the first few tell what is wrong.
+/// The search stops after this many cycles; the first few are enough to diagnose a failure.
 const CYCLES_MAX: usize = 10;
 
-/// The nodes, each after all before it, and otherwise as in the numbering; `None` if there is a cycle.
+/// Returns the nodes in topological order, or `None` if the graph has a cycle.
 pub(super) fn topological(graph: &Graph) -> Option<Vec<usize>> {
     let mut after: Graph = vec![Vec::new(); graph.len()];
-    let mut missing: Vec<usize> = graph.iter().map(Vec::len).collect();
+    let mut unplaced: Vec<usize> = graph.iter().map(Vec::len).collect();
     for (node, before) in graph.iter().enumerate() {
         for earlier in before {
             after[*earlier].push(node);
         }
     }
-    let mut order: Vec<usize> = (0..graph.len()).filter(|n| missing[*n] == 0).collect();
+    let mut order: Vec<usize> = (0..graph.len()).filter(|n| unplaced[*n] == 0).collect();
     let mut done = 0;
     while done < order.len() {
         for later in &after[order[done]] {
-            missing[*later] -= 1;
-            if missing[*later] == 0 {
+            unplaced[*later] -= 1;
+            if unplaced[*later] == 0 {
                 order.push(*later);
             }
         }
@@ -31,8 +31,8 @@ pub(super) fn topological(graph: &Graph) -> Option<Vec<usize>> {
     (order.len() == graph.len()).then_some(order)
 }
 
-/// Cycles without a node in common, the shortest first, until what is left has none (or there are ten of them).
-/// In each, every node is before the next and the last is before the first.
+/// Returns up to [`CYCLES_MAX`] node-disjoint cycles, shortest first. In each cycle, every node
+/// precedes the next, and the last precedes the first.
 pub(super) fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
     let mut graph = graph.clone();
     let mut found = Vec::new();
@@ -50,14 +50,15 @@ pub(super) fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
     found
 }
 
-/// Takes away, as often as that is possible, what has nothing before it.
+/// Repeatedly removes the edges that leave nodes without predecessors, since no cycle contains
+/// them.
 fn remove_sources(graph: &mut Graph) {
     loop {
-        let gone: Vec<bool> = graph.iter().map(Vec::is_empty).collect();
+        let is_source: Vec<bool> = graph.iter().map(Vec::is_empty).collect();
         let mut changed = false;
         for before in graph.iter_mut() {
             let length = before.len();
-            before.retain(|n| !gone[*n]);
+            before.retain(|n| !is_source[*n]);
             changed |= before.len() != length;
         }
         if !changed {
@@ -89,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acyclic_graph_is_ordered_causes_first() {
+    fn an_acyclic_graph_is_sorted_with_predecessors_first() {
         assert_eq!(
             topological(&vec![vec![2], vec![0], vec![]]),
             Some(vec![2, 0, 1])
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_cycle_is_found_first_and_what_merely_follows_is_none() {
+    fn cycles_are_found_shortest_first_without_the_nodes_outside_them() {
         // 0 → 1 → 2 → 0, 3 → 4 → 3, 2 → 5, 6 → 3
         let graph = vec![
             vec![2],

@@ -1,9 +1,9 @@
-//! What is checked: the recorded operations of a cluster's clients, and what its replicas held in the end.
+//! The checker's input: the operations that clients recorded, and the replicas' final values.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The number of an operation, unique in its history.
+/// Identifies an operation within its history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OperationId(pub u64);
 
@@ -13,38 +13,39 @@ impl fmt::Display for OperationId {
     }
 }
 
-/// What was asked for.
+/// The request of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
-    /// Write a value. No other PUT of the history, save refused ones, writes the same one.
+    /// Writes a value. No other PUT in the history may write the same value, unless it was refused.
     Put {
         /// The value's text.
         value: String,
     },
-    /// Write absence.
+    /// Deletes the key, which the checker treats as a write of absence.
     Delete,
-    /// Read.
+    /// Reads the key.
     Get,
 }
 
-/// How an absent key was reported.
+/// The reported reason for a key's absence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Absence {
-    /// The replica knew of no write of that key at all: the state before every write.
+    /// The replica knew of no write of the key.
     Initial,
-    /// The delete with this identity had removed it.
+    /// The delete with this identity removed the key.
     By(String),
-    /// The answer does not tell: some delete, or the initial state. See [`check`](super::check) for how such
-    /// reads are explained. As the answer to a DELETE it does not tell either whether that one has written.
+    /// The response gives no reason: any delete or the initial state may be the cause.
+    /// [`check`](super::check) describes how such reads are explained. For a DELETE, this also
+    /// leaves open whether it wrote a tombstone.
     Unnamed,
 }
 
-/// What came back.
+/// The response to an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     /// The PUT or DELETE took effect.
     Acknowledged {
-        /// The name of the write; `None` where the answer does not tell.
+        /// The write's unique ID; `None` if the response does not reveal it.
         identity: Option<String>,
     },
     /// The GET read this value.
@@ -52,50 +53,52 @@ pub enum Outcome {
         /// The value's text, as in the [`Action::Put`] that wrote it.
         value: String,
     },
-    /// The GET or DELETE found no value. A DELETE that found none is a read; but if [`Absence::Unnamed`], it may have
-    /// written all the same, after another DELETE that it had not seen.
+    /// The GET or DELETE found no value. Such a DELETE counts as a read. With [`Absence::Unnamed`]
+    /// it may also have written a tombstone, just after a concurrent DELETE.
     Absent(Absence),
-    /// Refused (503): without effect and no part of the causal order.
+    /// The request was refused (503). It had no effect and is not part of the causal order.
     Refused,
-    /// No answer: it may or may not have taken effect.
+    /// No response arrived, so the operation may or may not have taken effect.
     Unknown,
 }
 
 impl Outcome {
-    /// Whether there was an answer whose metadata a client could go on with.
+    /// True if the response carried metadata that later requests can use.
     pub fn gives_metadata(&self) -> bool {
         !matches!(self, Self::Refused | Self::Unknown)
     }
 }
 
-/// One request of a client, and what became of it.
+/// One client request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// Its number.
+    /// Unique within the history.
     pub id: OperationId,
-    /// Who asked; for reports only.
+    /// The client's name; used only in reports.
     pub client: String,
-    /// Which replica was asked; for reports only.
+    /// The replica that received the request; used only in reports.
     pub replica: String,
-    /// When the request went out, in milliseconds; for reports only.
+    /// When the request was sent, in milliseconds; used only in reports.
     pub start_ms: u64,
-    /// When the answer came; `None` if none did. For reports only.
+    /// When the response arrived, in milliseconds, or `None` if it never did; used only in reports.
     pub end_ms: Option<u64>,
-    /// The key.
+    /// The key that was read or written.
     pub key: String,
-    /// What was asked for.
+    /// The request.
     pub action: Action,
-    /// What came back.
+    /// The response.
     pub outcome: Outcome,
-    /// The operations whose answers' metadata made the metadata of this request: none for a client that starts
-    /// afresh, two for one that merged. They stand before it in [`History::operations`] and gave metadata.
+    /// The operations whose response metadata this request carried: none for a new session, two for
+    /// a merge of sessions. Each must come earlier in [`History::operations`] and have returned
+    /// metadata.
     pub parents: Vec<OperationId>,
-    /// The metadata as it was sent, for reports; empty if it was not recorded.
+    /// The metadata that the request carried, or empty if it was not recorded; used only in
+    /// reports.
     pub metadata: String,
 }
 
 impl Operation {
-    /// An operation of a client without a name and without parents.
+    /// Creates an operation with no parents, client, replica or times.
     pub fn new(id: u64, key: &str, action: Action, outcome: Outcome) -> Self {
         Self {
             id: OperationId(id),
@@ -111,14 +114,14 @@ impl Operation {
         }
     }
 
-    /// The same with these parents.
+    /// Sets the operation's parents by their IDs.
     #[must_use]
     pub fn after(mut self, parents: &[u64]) -> Self {
         self.parents = parents.iter().copied().map(OperationId).collect();
         self
     }
 
-    /// Whether it took effect, or may have, as a write.
+    /// True if the operation is a PUT or DELETE that was acknowledged or got no response.
     pub(super) fn may_write(&self) -> bool {
         match self.action {
             Action::Get => false,
@@ -132,7 +135,7 @@ impl Operation {
     }
 }
 
-/// One line: number, request, who and where and when, answer, metadata sent.
+/// Prints one line: ID, request, client, replica, times, response, and the metadata sent.
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.id)?;
@@ -158,7 +161,7 @@ impl fmt::Display for Operation {
             Outcome::Absent(Absence::By(name)) => write!(f, " → absent, deleted by {name}")?,
             Outcome::Absent(Absence::Unnamed) => write!(f, " → absent")?,
             Outcome::Refused => write!(f, " → refused")?,
-            Outcome::Unknown => write!(f, " → no answer")?,
+            Outcome::Unknown => write!(f, " → no response")?,
         }
         if !self.metadata.is_empty() {
             write!(f, ", sent {}", self.metadata)?;
@@ -167,12 +170,12 @@ impl fmt::Display for Operation {
     }
 }
 
-/// What a replica held for a key once everything was quiet.
+/// The state of one key at one replica after all activity has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Held {
-    /// This value.
+    /// The key has this value.
     Value(String),
-    /// None.
+    /// The key is absent.
     Absent(Absence),
 }
 
@@ -187,26 +190,26 @@ impl fmt::Display for Held {
     }
 }
 
-/// What one replica held once everything was quiet.
+/// The contents of one replica after all activity has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct FinalState {
     /// The replica's name, for reports.
     pub replica: String,
-    /// By key; one that is not named was absent, by whatever cause ([`Absence::Unnamed`]).
+    /// The final value of each key. A key that is not listed counts as [`Absence::Unnamed`].
     pub held: BTreeMap<String, Held>,
 }
 
-/// Everything that is known of one run.
+/// The record of one run.
 ///
-/// It must be complete for the keys in it: a write by somebody whom the history does not name would be taken for
-/// a value out of thin air.
+/// It must contain every write to its keys. A read of an unrecorded write would be reported as a
+/// value out of thin air.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct History {
-    /// Each one after its parents; in the order of their starts or of their ends, both will do.
+    /// The operations, each after its parents. Sorting by start time or by end time satisfies this.
     pub operations: Vec<Operation>,
-    /// What the replicas held at quiet; empty if that was not looked at, and then the final state is not checked.
+    /// The replicas' final contents. If empty, the final state is not checked.
     pub final_states: Vec<FinalState>,
-    /// Writes that the caller knows to be lost, rightly, since every replica that had them lost its memory.
-    /// Nothing is held against a store for no longer showing them.
+    /// Writes that the store may legitimately have lost, for example because every replica that had
+    /// them lost its memory. Missing them is not a violation.
     pub forgiven: BTreeSet<OperationId>,
 }

@@ -1,123 +1,132 @@
-//! Decides whether what clients of a cluster saw is causally convergent, and says in words what broke.
+//! Decides whether a recorded history is causally convergent, and explains any violation.
 //!
-//! A [`History`] lists the operations with their answers. Their metadata makes them a graph: a client may
-//! hand its metadata to another one, merge two, start afresh, repeat an old one; an operation's parents are
-//! the operations whose answers' metadata it sent. [`check`] looks at all of it once everything has been
-//! recorded; it needs no knowledge of the store, and no clocks: times are only printed.
+//! A [`History`] lists operations and their responses. Causal metadata links them into a graph: the
+//! parents of an operation are the operations whose response metadata its request carried. Clients
+//! may share, merge, drop or replay metadata. [`check`] examines a complete history offline. It
+//! needs no knowledge of the store and no clocks; times are only printed.
 //!
-//! Causal convergence is decided by the bad patterns of Bouajjani, Enea, Guerraoui and Hamza, "On Verifying
-//! Causal Consistency" (POPL 2017): for histories in which no value is written twice, one of five
-//! patterns is there exactly if the history is not causally convergent. Deletes are writes of absence,
-//! identified by their name. The causal order is the transitive closure of the metadata steps and of
-//! reads-from; with bitsets, a history of 1,000 operations takes about a millisecond.
+//! The check looks for the bad patterns of Bouajjani, Enea, Guerraoui and Hamza, "On Verifying
+//! Causal Consistency" (POPL 2017). If no value is written twice, a history is causally convergent
+//! exactly when it contains none of five patterns. A delete is treated as a write of absence with a
+//! unique identity. The causal order is the transitive closure of the metadata edges and the
+//! reads-from edges. With bitsets, checking 1,000 operations takes about a millisecond.
 //!
-//! `docs/internals/checkers.md` has each check with an example. Absent on purpose: liveness, bounds of time, the size
-//! of metadata (these are for whoever runs the cluster), and whether PUT said `created` or `replaced`.
+//! `docs/internals/checkers.md` shows each check with an example. Deliberately not checked:
+//! liveness, time bounds, the size of metadata, and whether a PUT returned `created` or `replaced`.
 
-mod bits;
 mod conflicts;
-mod facts;
-mod finals;
+mod final_values;
 mod graph;
 mod history;
 mod order;
 mod reads;
+mod render;
 mod report;
 mod sessions;
-mod story;
 pub mod text;
+mod traced;
 
 use std::collections::HashSet;
 
-use facts::{ReadSource, Role, TracedHistory};
 use order::CausalOrder;
+use traced::{ReadSource, Role, TracedHistory};
 
 pub use history::{Absence, Action, FinalState, Held, History, Operation, OperationId, Outcome};
 pub use report::{Counts, Guarantee, Kind, Report, Violation};
 
-/// How often what follows from absent reads is put into the causal order. Each round may decide reads that
-/// the one before left open; to stop early misses violations, but never invents one.
+/// The most rounds in which the sources inferred for absent reads are added to the causal order.
+/// Each round may resolve reads that the previous one left open. Stopping early can miss a
+/// violation, but never reports a false one.
 const ABSENCE_ROUNDS: usize = 4;
 
-/// Checks a history.
+/// Checks a history and returns all violations found.
 ///
-/// A correct store is never accused, whatever was not recorded: operations without an answer may or may not
-/// have happened, and a read of absence that does not name its delete ([`Absence::Unnamed`]) is explained,
-/// each read by itself, by the initial state if no write of the key is in its causal past, else by any DELETE
-/// of that key that the read does not precede and that no write in its causal past has overwritten. Where
-/// only one DELETE is left, the read is taken to have read from it; where none is, it is a violation; where
-/// there are several, nothing follows. A DELETE that was answered so may have written as well, if there is another
-/// one that neither precedes nor follows it.
+/// Missing information never causes a false violation. An operation without a response may or may
+/// not have taken effect. A read of absence that identifies no delete ([`Absence::Unnamed`]) is
+/// explained on its own:
+///
+/// - If its causal past has no write of the key, the initial state explains it.
+/// - Otherwise the candidates are the DELETEs of the key that neither follow the read nor are
+///   overwritten by a write in its causal past.
+/// - With one candidate, the read is taken to have read from it. With none, the read is a
+///   violation. With several, nothing is concluded.
+///
+/// A DELETE with that outcome may also have written a tombstone, if another DELETE of the key is
+/// concurrent with it.
 pub fn check(history: &History) -> Report {
     let mut report = Report::default();
     count_operations(history, &mut report.counts);
-    let mut facts = match TracedHistory::new(history, &mut report.violations) {
-        Ok(facts) => facts,
+    let mut traced = match TracedHistory::new(history, &mut report.violations) {
+        Ok(traced) => traced,
         Err(malformed) => {
             report.violations = malformed;
             return report;
         }
     };
-    let order = causal_order(&mut facts);
-    count_steps(&facts, &mut report.counts);
+    let order = causal_order(&mut traced);
+    count_steps(&traced, &mut report.counts);
     report
         .violations
-        .extend(finals::divergence(&facts, &mut report.counts));
+        .extend(final_values::divergence(&traced, &mut report.counts));
     match order {
-        Ok(order) => check_order(&facts, &order, &mut report),
+        Ok(order) => check_order(&traced, &order, &mut report),
         Err(cycles) => {
-            let told = cycles.iter().map(|cycle| causal_cycle(&facts, cycle));
-            report.violations.extend(told);
+            let violations = cycles.iter().map(|cycle| causal_cycle(&traced, cycle));
+            report.violations.extend(violations);
         }
     }
     report
 }
 
-/// The causal order, with all absent reads settled that can be.
-fn causal_order(facts: &mut TracedHistory<'_>) -> Result<CausalOrder, Vec<Vec<usize>>> {
-    let mut order = CausalOrder::new(facts)?;
+/// Builds the causal order, including the sources that can be inferred for absent reads.
+fn causal_order(traced: &mut TracedHistory<'_>) -> Result<CausalOrder, Vec<Vec<usize>>> {
+    let mut order = CausalOrder::new(traced)?;
     for _ in 0..ABSENCE_ROUNDS {
-        if !reads::resolve_absences(facts, &order) {
+        if !reads::resolve_absences(traced, &order) {
             break;
         }
-        order = CausalOrder::new(facts)?;
+        order = CausalOrder::new(traced)?;
     }
     Ok(order)
 }
 
-fn check_order(facts: &TracedHistory<'_>, order: &CausalOrder, report: &mut Report) {
-    report.counts.causal_pairs = order.past.iter().map(|past| past.len() as u64).sum();
-    let stale = reads::stale_reads(facts, order, &mut report.counts);
+fn check_order(traced: &TracedHistory<'_>, order: &CausalOrder, report: &mut Report) {
+    report.counts.causal_pairs = order
+        .past
+        .iter()
+        .map(|past| past.count_ones(..) as u64)
+        .sum();
+    let stale = reads::stale_reads(traced, order, &mut report.counts);
     let stale_nodes: HashSet<usize> = stale.iter().map(|(node, _)| *node).collect();
-    let conflicts = conflicts::ConflictOrder::new(facts, order, &stale_nodes);
+    let conflicts = conflicts::ConflictOrder::new(traced, order, &stale_nodes);
     report.counts.conflict_steps = conflicts.steps;
     report
         .violations
         .extend(stale.into_iter().map(|(_, violation)| violation));
-    report.violations.extend(conflicts.cycles(facts, order));
+    report.violations.extend(conflicts.cycles(traced, order));
     report
         .violations
-        .extend(finals::check_final_values(facts, order, &conflicts));
+        .extend(final_values::check_final_values(traced, order, &conflicts));
 }
 
-fn causal_cycle(facts: &TracedHistory<'_>, cycle: &[usize]) -> Violation {
+fn causal_cycle(traced: &TracedHistory<'_>, cycle: &[usize]) -> Violation {
     let around = cycle.iter().chain(cycle.first());
     let links: Vec<_> = around
         .scan(None, |earlier: &mut Option<usize>, node| {
-            let by_metadata = earlier.is_some_and(|e| facts.nodes[*node].parents.contains(&e));
+            let by_metadata = earlier.is_some_and(|e| traced.nodes[*node].parents.contains(&e));
             let link = match earlier.replace(*node) {
                 None => "",
                 Some(_) if by_metadata => "its metadata was used by",
                 Some(_) => "was read by",
             };
-            Some((link, facts.describe(*node)))
+            Some((link, traced.describe(*node)))
         })
         .collect();
     Violation {
         kind: Kind::CyclicCo,
         guarantee: None,
-        operations: facts.ids(cycle),
-        explanation: format!("causes go round in a circle{}", story::lines(&links)),
+        operations: traced.ids(cycle),
+        explanation: format!("the causal order has a cycle{}", render::lines(&links)),
     }
 }
 
@@ -136,15 +145,15 @@ fn count_operations(history: &History, counts: &mut Counts) {
     }
 }
 
-fn count_steps(facts: &TracedHistory<'_>, counts: &mut Counts) {
-    counts.keys = facts.keys.len() as u64;
+fn count_steps(traced: &TracedHistory<'_>, counts: &mut Counts) {
+    counts.keys = traced.keys.len() as u64;
     let mut read_unknown = HashSet::new();
-    for node in &facts.nodes {
+    for node in &traced.nodes {
         counts.metadata_steps += node.parents.len() as u64;
         if let Role::Read(ReadSource::Write(writer)) = node.role {
             counts.reads_from += 1;
             let unknown = |o: &Operation| o.outcome == Outcome::Unknown;
-            if facts.operation(writer).is_none_or(unknown) {
+            if traced.operation(writer).is_none_or(unknown) {
                 read_unknown.insert(writer);
             }
         }

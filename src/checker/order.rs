@@ -1,48 +1,52 @@
-//! The causal order: metadata steps and reads-from, closed transitively over bitsets.
+//! The causal order: the transitive closure of the metadata edges and the reads-from edges.
 //!
-//! Everything here is in *ranks*: positions in one topological order of the nodes, causes first. So the
-//! causal past of a node lies below it, and the highest rank of any set is one of its maximal members.
+//! Nodes are addressed by *rank*, their position in one topological order with causes first. The
+//! causal past of a node therefore has lower ranks, and the highest rank in any set is a maximal
+//! element of that set.
 
-use super::bits::Bits;
-use super::facts::{ReadSource, Role, TracedHistory};
+use fixedbitset::FixedBitSet;
+
 use super::graph::{self, Graph};
+use super::traced::{ReadSource, Role, TracedHistory};
 
-/// Why one node precedes another.
+/// The kind of a direct edge in the causal order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The answer's metadata made the request.
+    /// The later request carried the metadata of the earlier response.
     Metadata,
-    /// The read reads from the write.
+    /// The later read returned the earlier write.
     ReadsFrom,
 }
 
 /// The causal order of a history without causal cycles.
 #[derive(Debug)]
 pub(super) struct CausalOrder {
-    /// Node by rank.
+    /// The node index of each rank.
     pub(super) node: Vec<usize>,
-    /// Rank by node.
+    /// The rank of each node index.
     pub(super) rank: Vec<usize>,
-    /// By rank: the ranks immediately before it.
+    /// The immediate predecessors of each rank.
     pub(super) before: Vec<Vec<(usize, Step)>>,
-    /// By rank: all that causally precedes it.
-    pub(super) past: Vec<Bits>,
-    /// By rank: all that it causally precedes.
-    pub(super) future: Vec<Bits>,
-    /// By key: the ranks of its writes.
-    pub(super) writes: Vec<Bits>,
-    /// By key: the ranks of its DELETEs, those included that were answered with "absent" and may have written.
-    pub(super) deletes: Vec<Bits>,
+    /// For each rank, all ranks that causally precede it.
+    pub(super) past: Vec<FixedBitSet>,
+    /// For each rank, all ranks that causally follow it.
+    pub(super) future: Vec<FixedBitSet>,
+    /// For each key, the ranks of its writes.
+    pub(super) writes: Vec<FixedBitSet>,
+    /// For each key, the ranks of its DELETEs, including those that returned "absent" but may have
+    /// written.
+    pub(super) deletes: Vec<FixedBitSet>,
 }
 
 impl CausalOrder {
-    /// The causal order of `facts`.
+    /// Computes the causal order of a traced history.
     ///
     /// # Errors
-    /// The causal cycles, each as nodes of which every one precedes the next, and the last the first.
-    pub(super) fn new(facts: &TracedHistory<'_>) -> Result<Self, Vec<Vec<usize>>> {
+    /// The causal cycles, as node indexes. Each node precedes the next, and the last precedes the
+    /// first.
+    pub(super) fn new(traced: &TracedHistory<'_>) -> Result<Self, Vec<Vec<usize>>> {
         let steps: Vec<Vec<(usize, Step)>> =
-            (0..facts.nodes.len()).map(|n| steps(facts, n)).collect();
+            (0..traced.nodes.len()).map(|n| steps(traced, n)).collect();
         let graph: Graph = steps
             .iter()
             .map(|s| s.iter().map(|(n, _)| *n).collect())
@@ -62,10 +66,10 @@ impl CausalOrder {
         };
         let before: Vec<Vec<(usize, Step)>> = node.iter().map(ranked).collect();
         let (past, future) = transitive_closure(&before);
-        let mut writes = vec![Bits::new(node.len()); facts.keys.len()];
+        let mut writes = vec![FixedBitSet::with_capacity(node.len()); traced.keys.len()];
         for (position, n) in node.iter().enumerate() {
-            if facts.nodes[*n].is_write() {
-                writes[facts.nodes[*n].key].insert(position);
+            if traced.nodes[*n].is_write() {
+                writes[traced.nodes[*n].key].insert(position);
             }
         }
         let mut order = Self {
@@ -77,60 +81,64 @@ impl CausalOrder {
             writes,
             deletes: Vec::new(),
         };
-        order.deletes = order.possible_deletes(facts);
+        order.deletes = order.possible_deletes(traced);
         Ok(order)
     }
 
-    /// A DELETE that was answered with "absent" has written only if there is another one of that key which neither
-    /// precedes it nor follows it.
-    fn possible_deletes(&self, facts: &TracedHistory<'_>) -> Vec<Bits> {
-        let mut deletes = vec![Bits::new(self.node.len()); facts.keys.len()];
+    /// Returns each key's deletes. A DELETE that returned "absent" counts only if another DELETE of
+    /// the key is concurrent with it.
+    fn possible_deletes(&self, traced: &TracedHistory<'_>) -> Vec<FixedBitSet> {
+        let mut deletes = vec![FixedBitSet::with_capacity(self.node.len()); traced.keys.len()];
         for (rank, n) in self.node.iter().enumerate() {
-            if facts.nodes[*n].role == Role::Delete || facts.may_have_deleted(*n) {
-                deletes[facts.nodes[*n].key].insert(rank);
+            if traced.nodes[*n].role == Role::Delete || traced.may_have_deleted(*n) {
+                deletes[traced.nodes[*n].key].insert(rank);
             }
         }
         for of_key in &mut deletes {
             let all = of_key.clone();
-            of_key.retain(|rank| {
-                !facts.may_have_deleted(self.node[rank]) || self.is_concurrent_to_any(rank, &all)
-            });
+            for rank in all.ones() {
+                if traced.may_have_deleted(self.node[rank])
+                    && !self.is_concurrent_to_any(rank, &all)
+                {
+                    of_key.remove(rank);
+                }
+            }
         }
         deletes
     }
 
-    fn is_concurrent_to_any(&self, rank: usize, others: &Bits) -> bool {
+    fn is_concurrent_to_any(&self, rank: usize, others: &FixedBitSet) -> bool {
         let mut concurrent = others.clone();
         concurrent.remove(rank);
-        concurrent.remove_all(&self.past[rank]);
-        concurrent.remove_all(&self.future[rank]);
-        concurrent.highest().is_some()
+        concurrent.difference_with(&self.past[rank]);
+        concurrent.difference_with(&self.future[rank]);
+        !concurrent.is_clear()
     }
 
-    /// Whether the first rank causally precedes the second.
+    /// True if the first rank causally precedes the second.
     pub(super) fn precedes(&self, earlier: usize, later: usize) -> bool {
         self.past[later].contains(earlier)
     }
 
-    /// The members of `set` that precede no other member, highest first. Empties `set`.
-    pub(super) fn maximal(&self, mut set: Bits) -> Vec<usize> {
+    /// Returns the members of `set` that precede no other member, highest rank first.
+    pub(super) fn maximal(&self, mut set: FixedBitSet) -> Vec<usize> {
         let mut maximal = Vec::new();
-        while let Some(top) = set.highest() {
+        while let Some(top) = set.maximum() {
             maximal.push(top);
             set.remove(top);
-            set.remove_all(&self.past[top]);
+            set.difference_with(&self.past[top]);
         }
         maximal
     }
 
-    /// The nodes at these ranks.
+    /// Returns the node indexes of these ranks.
     pub(super) fn nodes(&self, ranks: &[usize]) -> Vec<usize> {
         ranks.iter().map(|r| self.node[*r]).collect()
     }
 
-    /// A shortest chain of steps from one rank to a later one, both included; empty if there is none.
-    /// With `lineage`, of metadata steps alone: the way of one client's metadata.
-    pub(super) fn path(&self, from: usize, to: usize, session: bool) -> Vec<usize> {
+    /// Returns a shortest path between two ranks, including both; empty if there is none. With
+    /// `metadata_only`, the path stays within one session.
+    pub(super) fn path(&self, from: usize, to: usize, metadata_only: bool) -> Vec<usize> {
         let mut next = vec![usize::MAX; to + 1];
         let mut queue = std::collections::VecDeque::from([to]);
         while let Some(rank) = queue.pop_front() {
@@ -139,8 +147,8 @@ impl CausalOrder {
                     .collect();
             }
             for (earlier, step) in &self.before[rank] {
-                let open = next[*earlier] == usize::MAX && *earlier >= from;
-                if open && !(session && *step == Step::ReadsFrom) {
+                let is_unvisited = next[*earlier] == usize::MAX && *earlier >= from;
+                if is_unvisited && !(metadata_only && *step == Step::ReadsFrom) {
                     next[*earlier] = rank;
                     queue.push_back(*earlier);
                 }
@@ -149,17 +157,18 @@ impl CausalOrder {
         Vec::new()
     }
 
-    /// The rank that the read at `rank` reads from; `None` for a write, and for reads from no write.
-    pub(super) fn source(&self, facts: &TracedHistory<'_>, rank: usize) -> Option<usize> {
-        match facts.nodes[self.node[rank]].role {
+    /// Returns the rank of the write that the read at `rank` returned; `None` if `rank` is a write
+    /// or its source is not a known write.
+    pub(super) fn source(&self, traced: &TracedHistory<'_>, rank: usize) -> Option<usize> {
+        match traced.nodes[self.node[rank]].role {
             Role::Read(ReadSource::Write(writer)) => Some(self.rank[writer]),
             _ => None,
         }
     }
 }
 
-fn steps(facts: &TracedHistory<'_>, node: usize) -> Vec<(usize, Step)> {
-    let node = &facts.nodes[node];
+fn steps(traced: &TracedHistory<'_>, node: usize) -> Vec<(usize, Step)> {
+    let node = &traced.nodes[node];
     let mut steps: Vec<_> = node.parents.iter().map(|p| (*p, Step::Metadata)).collect();
     if let Role::Read(ReadSource::Write(writer)) = node.role {
         steps.push((writer, Step::ReadsFrom));
@@ -167,24 +176,48 @@ fn steps(facts: &TracedHistory<'_>, node: usize) -> Vec<(usize, Step)> {
     steps
 }
 
-fn transitive_closure(before: &[Vec<(usize, Step)>]) -> (Vec<Bits>, Vec<Bits>) {
+/// Returns the causal past and the causal future of each rank.
+fn transitive_closure(before: &[Vec<(usize, Step)>]) -> (Vec<FixedBitSet>, Vec<FixedBitSet>) {
     let count = before.len();
-    let mut past: Vec<Bits> = Vec::with_capacity(count);
+    let mut past: Vec<FixedBitSet> = Vec::with_capacity(count);
     for steps in before {
-        let mut all = Bits::new(count);
+        let mut all = FixedBitSet::with_capacity(count);
         for (earlier, _) in steps {
-            all.add_all(&past[*earlier]);
+            all.union_with(&past[*earlier]);
             all.insert(*earlier);
         }
         past.push(all);
     }
-    let mut future = vec![Bits::new(count); count];
+    let mut future = vec![FixedBitSet::with_capacity(count); count];
     for (rank, steps) in before.iter().enumerate().rev() {
         for (earlier, _) in steps {
             let (low, high) = future.split_at_mut(rank);
-            low[*earlier].add_all(&high[0]);
+            low[*earlier].union_with(&high[0]);
             low[*earlier].insert(rank);
         }
     }
     (past, future)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_closure_of_a_chain_spans_several_words_of_the_bitsets() {
+        let chain = [0, 63, 64, 127, 128, 129];
+        let mut before = vec![Vec::new(); 130];
+        for pair in chain.windows(2) {
+            before[pair[1]].push((pair[0], Step::Metadata));
+        }
+        let (past, future) = transitive_closure(&before);
+        for (position, rank) in chain.into_iter().enumerate() {
+            assert_eq!(past[rank].ones().collect::<Vec<_>>(), chain[..position]);
+            assert_eq!(
+                future[rank].ones().collect::<Vec<_>>(),
+                chain[position + 1..]
+            );
+        }
+        assert!(past[65].is_clear() && future[65].is_clear());
+    }
 }

@@ -1,63 +1,66 @@
-//! Reads that missed something of their causal past: `WriteCOInitRead`, `WriteCORead`, resurrection; and how absent
-//! reads are explained whose answer does not name a delete.
+//! Finds reads that missed a write in their causal past: `WriteCOInitRead`, `WriteCORead` and
+//! resurrection. Also explains absent reads whose response identifies no delete.
 
-use super::bits::Bits;
-use super::facts::{ReadSource, Role, TracedHistory};
+use fixedbitset::FixedBitSet;
+
 use super::order::CausalOrder;
 use super::report::{Counts, Guarantee, Kind, Violation};
-use super::{sessions, story};
+use super::traced::{ReadSource, Role, TracedHistory};
+use super::{render, sessions};
 
-/// What may explain an absent read that names no delete.
+/// The possible causes of an absent read that identifies no delete.
 enum Explanation {
-    /// No write of the key is in its past: the initial state will do.
+    /// The read's causal past has no write of the key, so the initial state explains it.
     Initial,
-    /// One of these deletes (ranks), or nothing if there are none.
+    /// The ranks of the deletes that can explain the read; empty if nothing can.
     Deletes(Vec<usize>),
 }
 
-/// Gives reads that only one delete explains that delete as their source. Whether there were such.
+/// Assigns a source to each absent read that exactly one delete can explain. Returns true if it
+/// assigned any.
 ///
-/// What is ruled out stays so however much is added to the causal order; so a choice that is forced stays forced.
-/// A DELETE that was answered with "absent" has written if it is all that explains a read. It is itself a read for
-/// sure only if it has seen the one delete that explains it: had it written, it would not have read from another.
-pub(super) fn resolve_absences(facts: &mut TracedHistory<'_>, order: &CausalOrder) -> bool {
-    let mut settled = Vec::new();
+/// Adding edges to the causal order only removes candidates, so a forced choice stays forced. A
+/// DELETE that returned "absent" must have written if it is the only explanation of some read. Such
+/// a DELETE gets a source of its own only if that source precedes it, because it may have written
+/// without seeing the other delete.
+pub(super) fn resolve_absences(traced: &mut TracedHistory<'_>, order: &CausalOrder) -> bool {
+    let mut resolved = Vec::new();
     for (rank, node) in order.node.iter().enumerate() {
-        if facts.nodes[*node].role == Role::Read(ReadSource::Unspecified)
-            && let Explanation::Deletes(deletes) = explain(facts, order, rank)
+        if traced.nodes[*node].role == Role::Read(ReadSource::Unspecified)
+            && let Explanation::Deletes(deletes) = explain(traced, order, rank)
             && let [only] = deletes.as_slice()
-            && (!facts.may_have_deleted(*node) || order.precedes(*only, rank))
+            && (!traced.may_have_deleted(*node) || order.precedes(*only, rank))
         {
-            settled.push((*node, order.node[*only]));
+            resolved.push((*node, order.node[*only]));
         }
     }
-    for (read, delete) in &settled {
-        facts.nodes[*read].role = Role::Read(ReadSource::Write(*delete));
-        facts.mark_as_delete(*delete);
+    for (read, delete) in &resolved {
+        traced.nodes[*read].role = Role::Read(ReadSource::Write(*delete));
+        traced.mark_as_delete(*delete);
     }
-    !settled.is_empty()
+    !resolved.is_empty()
 }
 
-/// All reads that missed a write of their causal past, one violation each, with the node of the read.
+/// Returns the node and a violation for each read that missed a write in its causal past.
 pub(super) fn stale_reads(
-    facts: &TracedHistory<'_>,
+    traced: &TracedHistory<'_>,
     order: &CausalOrder,
     counts: &mut Counts,
 ) -> Vec<(usize, Violation)> {
     let mut violations = Vec::new();
     for (rank, node) in order.node.iter().enumerate() {
-        let Role::Read(source) = facts.nodes[*node].role else {
+        let Role::Read(source) = traced.nodes[*node].role else {
             continue;
         };
         let violation = match source {
             ReadSource::Initial => {
                 counts.absent_initial += 1;
-                missed_all(facts, order, rank)
+                missed_all(traced, order, rank)
             }
-            ReadSource::Unspecified => check_unspecified_absence(facts, order, rank, counts),
+            ReadSource::Unspecified => check_unspecified_absence(traced, order, rank, counts),
             ReadSource::Write(writer) => {
-                counts.absent_deleted += u64::from(facts.nodes[writer].role == Role::Delete);
-                overwritten(facts, order, rank, order.rank[writer])
+                counts.absent_deleted += u64::from(traced.nodes[writer].role == Role::Delete);
+                overwritten(traced, order, rank, order.rank[writer])
             }
             ReadSource::Invalid => None,
         };
@@ -66,132 +69,159 @@ pub(super) fn stale_reads(
     violations
 }
 
-/// The writes of the read's key in its causal past, without the forgiven.
-fn past_writes(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Bits {
-    let mut writes = order.writes[facts.nodes[order.node[read]].key].clone();
-    writes.keep_all(&order.past[read]);
-    without_forgiven(facts, order, &mut writes);
+/// Returns the ranks of the unforgiven writes of the read's key in the read's causal past.
+fn past_writes(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> FixedBitSet {
+    let mut writes = order.writes[traced.nodes[order.node[read]].key].clone();
+    writes.intersect_with(&order.past[read]);
+    remove_forgiven(traced, order, &mut writes);
     writes
 }
 
-/// Takes the forgiven writes out of a set of ranks.
-pub(super) fn without_forgiven(facts: &TracedHistory<'_>, order: &CausalOrder, writes: &mut Bits) {
-    if !facts.history.forgiven.is_empty() {
-        writes.retain(|w| !facts.is_excused(order.node[w]));
+/// Removes the forgiven writes from a set of ranks.
+pub(super) fn remove_forgiven(
+    traced: &TracedHistory<'_>,
+    order: &CausalOrder,
+    writes: &mut FixedBitSet,
+) {
+    if !traced.history.forgiven.is_empty() {
+        *writes = filtered(writes, |write| !traced.is_forgiven(order.node[write]));
     }
 }
 
-fn explain(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Explanation {
-    let past = past_writes(facts, order, read);
-    if past.highest().is_none() {
+/// Returns the members of `set` for which `keep` is true, in a set of the same capacity.
+pub(super) fn filtered(set: &FixedBitSet, keep: impl Fn(usize) -> bool) -> FixedBitSet {
+    let mut kept = FixedBitSet::with_capacity(set.len());
+    kept.extend(set.ones().filter(|member| keep(*member)));
+    kept
+}
+
+fn explain(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Explanation {
+    let past = past_writes(traced, order, read);
+    if past.is_clear() {
         return Explanation::Initial;
     }
-    let key = facts.nodes[order.node[read]].key;
+    let key = traced.nodes[order.node[read]].key;
     let possible = |delete: &usize| {
-        *delete != read && !order.precedes(read, *delete) && !order.future[*delete].meets(&past)
+        *delete != read
+            && !order.precedes(read, *delete)
+            && order.future[*delete].is_disjoint(&past)
     };
-    Explanation::Deletes(order.deletes[key].iter().filter(possible).collect())
+    Explanation::Deletes(order.deletes[key].ones().filter(possible).collect())
 }
 
-/// Whether this is an absent read that names no delete, and that a delete explains, but none for sure.
-pub(super) fn is_ambiguous(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> bool {
-    let unnamed = facts.nodes[order.node[read]].role == Role::Read(ReadSource::Unspecified);
-    unnamed && matches!(explain(facts, order, read), Explanation::Deletes(d) if !d.is_empty())
+/// True if the read is absent without a reason, and some delete can explain it but none is certain.
+pub(super) fn is_ambiguous(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> bool {
+    let is_unspecified = traced.nodes[order.node[read]].role == Role::Read(ReadSource::Unspecified);
+    is_unspecified
+        && matches!(explain(traced, order, read), Explanation::Deletes(d) if !d.is_empty())
 }
 
 fn check_unspecified_absence(
-    facts: &TracedHistory<'_>,
+    traced: &TracedHistory<'_>,
     order: &CausalOrder,
     read: usize,
     counts: &mut Counts,
 ) -> Option<Violation> {
-    match explain(facts, order, read) {
+    match explain(traced, order, read) {
         Explanation::Initial => counts.absent_initial += 1,
         Explanation::Deletes(deletes) if deletes.is_empty() => {
-            return missed_all(facts, order, read);
+            return missed_all(traced, order, read);
         }
         Explanation::Deletes(_) => counts.absent_ambiguous += 1,
     }
     None
 }
 
-fn missed_all(facts: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Option<Violation> {
-    let missed = order.maximal(past_writes(facts, order, read));
-    let (guarantee, path) = nearest(facts, order, &missed, read)?;
-    let what = format!(
+fn missed_all(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Option<Violation> {
+    let missed = order.maximal(past_writes(traced, order, read));
+    let (guarantee, path) = nearest(traced, order, &missed, read)?;
+    let message = format!(
         "{} was read as absent, and no delete explains it, although {} was in the reader's causal past",
-        key_name(facts, order, read),
-        story::version(facts, order.node[path[0]]),
+        key_name(traced, order, read),
+        render::version(traced, order.node[path[0]]),
     );
     Some(violation(
-        facts,
+        traced,
         order,
         (Kind::WriteCoInitRead, guarantee),
         &path,
-        &what,
+        &message,
     ))
 }
 
 fn overwritten(
-    facts: &TracedHistory<'_>,
+    traced: &TracedHistory<'_>,
     order: &CausalOrder,
     read: usize,
     source: usize,
 ) -> Option<Violation> {
-    let mut covers = past_writes(facts, order, read);
-    covers.keep_all(&order.future[source]);
-    covers.highest()?;
-    let is_delete = |rank: usize| facts.nodes[order.node[rank]].role == Role::Delete;
-    let mut deletes = covers.clone();
-    deletes.retain(is_delete);
-    let resurrected = !is_delete(source) && deletes.highest().is_some();
+    let mut overwriters = past_writes(traced, order, read);
+    overwriters.intersect_with(&order.future[source]);
+    overwriters.maximum()?;
+    let is_delete = |rank: usize| traced.nodes[order.node[rank]].role == Role::Delete;
+    let deletes = filtered(&overwriters, is_delete);
+    let resurrected = !is_delete(source) && !deletes.is_clear();
     let kind = if resurrected {
         Kind::Resurrection
     } else {
         Kind::WriteCoRead
     };
-    let covers = order.maximal(if resurrected { deletes } else { covers });
-    let (guarantee, way) = nearest(facts, order, &covers, read)?;
-    let what = format!(
+    let overwriters = order.maximal(if resurrected { deletes } else { overwriters });
+    let (guarantee, to_read) = nearest(traced, order, &overwriters, read)?;
+    let message = format!(
         "{} was read as {}, although {}, which came after it, was in the reader's causal past",
-        key_name(facts, order, read),
-        story::version(facts, order.node[source]),
-        story::version(facts, order.node[way[0]]),
+        key_name(traced, order, read),
+        render::version(traced, order.node[source]),
+        render::version(traced, order.node[to_read[0]]),
     );
-    let mut path = order.path(source, way[0], false);
+    let mut path = order.path(source, to_read[0], false);
     path.pop();
-    path.extend(way);
-    Some(violation(facts, order, (kind, guarantee), &path, &what))
+    path.extend(to_read);
+    Some(violation(traced, order, (kind, guarantee), &path, &message))
 }
 
-/// Of several missed writes the one that breaks the simplest guarantee, with the way from it to the read.
+/// Picks the missed write that breaks the simplest session guarantee. Returns that guarantee and
+/// the path from the write to the read.
 fn nearest(
-    facts: &TracedHistory<'_>,
+    traced: &TracedHistory<'_>,
     order: &CausalOrder,
     missed: &[usize],
     read: usize,
 ) -> Option<(Guarantee, Vec<usize>)> {
-    let ways = missed
+    let paths = missed
         .iter()
-        .map(|m| sessions::classify(facts, order, *m, read));
-    ways.min_by_key(|(guarantee, way)| (*guarantee, way.len()))
+        .map(|m| sessions::classify(traced, order, *m, read));
+    paths.min_by_key(|(guarantee, to_read)| (*guarantee, to_read.len()))
 }
 
-fn key_name<'h>(facts: &TracedHistory<'h>, order: &CausalOrder, rank: usize) -> &'h str {
-    facts.keys[facts.nodes[order.node[rank]].key]
+fn key_name<'h>(traced: &TracedHistory<'h>, order: &CausalOrder, rank: usize) -> &'h str {
+    traced.keys[traced.nodes[order.node[rank]].key]
 }
 
 fn violation(
-    facts: &TracedHistory<'_>,
+    traced: &TracedHistory<'_>,
     order: &CausalOrder,
     (kind, guarantee): (Kind, Guarantee),
     path: &[usize],
-    what: &str,
+    message: &str,
 ) -> Violation {
     Violation {
         kind,
         guarantee: Some(guarantee),
-        operations: facts.ids(&order.nodes(path)),
-        explanation: format!("{what}{}", story::chain(facts, order, path)),
+        operations: traced.ids(&order.nodes(path)),
+        explanation: format!("{message}{}", render::chain(traced, order, path)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filtering_acts_on_every_word_and_keeps_the_capacity() {
+        let set: FixedBitSet = [1, 100, 199].into_iter().collect();
+        let kept = filtered(&set, |member| member != 199);
+        assert_eq!(kept.ones().collect::<Vec<_>>(), [1, 100]);
+        assert_eq!(kept.len(), set.len());
     }
 }

@@ -1,41 +1,42 @@
-//! What a check says: what was violated, by which operations, and how much was looked at.
+//! The checker's output: the violations found, and statistics about the history.
 
 use std::fmt;
 
 use super::history::OperationId;
 
-/// What was violated. The first six are of causal convergence, then come identity and the final state.
+/// The property that a violation breaks. The first six are patterns of causal convergence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
-    /// Causes go round in a circle: something was read before what it depends on was written.
+    /// The causal order has a cycle: a read returned a write that depends on that read.
     CyclicCo,
-    /// A value was read, or a delete reported, that nobody wrote or that was refused.
+    /// A read returned a value or a delete that was never written, or whose write was refused.
     ThinAirRead,
-    /// A key was read as if it had never been written, though a write of it was in the reader's causal past.
+    /// A read found a key never written, although its causal past has a write of that key.
     WriteCoInitRead,
-    /// A version was read that another, in the reader's causal past, had overwritten.
+    /// A read returned a version that another write in its causal past had overwritten.
     WriteCoRead,
-    /// As [`Kind::WriteCoRead`], where a value was read and what had overwritten it is a delete.
+    /// Like [`Kind::WriteCoRead`], where a value was read and the overwriting write is a delete.
     Resurrection,
-    /// No order of all writes agrees with causality and with what was read: the readers saw concurrent writes win
-    /// in contradictory ways, so the replicas cannot all be applying one rule.
+    /// Reads saw concurrent writes win in contradictory orders, so the replicas cannot all be
+    /// resolving conflicts by the same rule.
     CyclicCf,
-    /// What was read under one key was written under another.
+    /// A read of one key returned a write of another key.
     ForeignRead,
-    /// Two writes were acknowledged under one identity.
+    /// Two writes were acknowledged with the same identity.
     ReusedIdentity,
-    /// Replicas held different things at quiet.
+    /// Replicas ended with different values for a key.
     Divergence,
-    /// What was held at quiet was never written to that key.
+    /// A replica ended with a value that was never written to that key.
     ThinAirFinal,
-    /// What was held at quiet had been overwritten by a write that was acknowledged or read, and is not forgiven.
+    /// A replica's final value is superseded by a write that was acknowledged or read, and is not
+    /// forgiven.
     LostWrite,
-    /// The history itself cannot be: an error of whoever recorded it. Nothing else was checked.
+    /// The history was recorded incorrectly. Nothing else was checked.
     Malformed,
 }
 
 impl Kind {
-    /// The name that a report prints. The bad patterns have the names of the paper.
+    /// Returns the name that reports print. The bad patterns keep their names from the paper.
     pub fn name(self) -> &'static str {
         match self {
             Self::CyclicCo => "CyclicCO",
@@ -60,21 +61,22 @@ impl fmt::Display for Kind {
     }
 }
 
-/// The session guarantees of Terry et al. (PDIS 1994); a session here is a lineage of metadata.
+/// The session guarantees of Terry et al. (PDIS 1994). A session here is a chain of operations in
+/// which each request carries the metadata of the previous response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guarantee {
-    /// A lineage reads what it wrote, or what overwrote it.
+    /// A session reads its own writes, or later ones.
     ReadYourWrites,
-    /// A lineage does not read what is older than what it has read.
+    /// A session never reads a version older than one that it has already read.
     MonotonicReads,
-    /// Who has seen a write sees the earlier writes of its lineage.
+    /// A reader that sees a write also sees the earlier writes of the writing session.
     MonotonicWrites,
-    /// Who has seen a write sees what its lineage had read before writing.
+    /// A reader that sees a write also sees everything that the writing session had read before.
     WritesFollowReads,
 }
 
 impl Guarantee {
-    /// The name that a report prints.
+    /// Returns the name that reports print.
     pub fn name(self) -> &'static str {
         match self {
             Self::ReadYourWrites => "read your writes",
@@ -91,16 +93,16 @@ impl fmt::Display for Guarantee {
     }
 }
 
-/// One thing that broke.
+/// One violation found in a history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// What.
+    /// The property that was broken.
     pub kind: Kind,
-    /// Which session guarantee broke with it, where it is one of a single read that missed something.
+    /// The session guarantee that was also broken, if the violation can be attributed to one.
     pub guarantee: Option<Guarantee>,
-    /// The operations that show it, causes before effects; empty where none has a part in it.
+    /// The operations that demonstrate the violation, causes first; empty if none is involved.
     pub operations: Vec<OperationId>,
-    /// Several lines for a human: what happened, and the operations with their values and metadata.
+    /// A multi-line description for people, with the operations, their values and their metadata.
     pub explanation: String,
 }
 
@@ -114,12 +116,12 @@ impl fmt::Display for Violation {
     }
 }
 
-/// How much was looked at, so that it can be said what held.
+/// Statistics that show how much a check covered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// All operations, those refused and without an answer included.
+    /// All operations, including those that were refused or got no response.
     pub operations: u64,
-    /// Different keys.
+    /// Distinct keys.
     pub keys: u64,
     /// Acknowledged PUTs.
     pub puts: u64,
@@ -127,54 +129,56 @@ pub struct Counts {
     pub deletes: u64,
     /// GETs that found a value.
     pub found: u64,
-    /// GETs and DELETEs that found none.
+    /// GETs and DELETEs that found no value.
     pub absent: u64,
-    /// Refused.
+    /// Operations that were refused.
     pub refused: u64,
-    /// Without an answer.
+    /// Operations that got no response.
     pub unknown: u64,
-    /// Writes without an answer of which a read shows that they took effect.
+    /// Writes that got no response, but that a read shows to have taken effect.
     pub unknown_but_read: u64,
-    /// Steps from an answer's metadata to the request that used it.
+    /// Edges from a response to a request that carried its metadata.
     pub metadata_steps: u64,
-    /// Steps from a write to a read of it.
+    /// Edges from a write to a read that returned it.
     pub reads_from: u64,
-    /// Pairs of operations of which the first is in the causal past of the second.
+    /// Pairs of operations in which the first causally precedes the second.
     pub causal_pairs: u64,
-    /// Orderings of concurrent writes of one key that reads imply (beyond causality, and each only where the
-    /// others do not imply it).
+    /// Edges that reads imply between concurrent writes of one key. Edges that follow from the
+    /// causal order and the other edges to the same write are not counted.
     pub conflict_steps: u64,
     /// Absent reads explained by the initial state.
     pub absent_initial: u64,
-    /// Absent reads explained by a delete: named by the answer, or the only one possible.
+    /// Absent reads explained by a delete that the response identified, or by the only possible
+    /// one.
     pub absent_deleted: u64,
-    /// Absent reads that a delete explains, but no one for sure; nothing follows from them.
+    /// Absent reads that some delete explains but none for certain; nothing is concluded from them.
     pub absent_ambiguous: u64,
     /// Pairs of replica and key whose final state was checked.
     pub final_cells: u64,
 }
 
-/// What a check found.
+/// The result of checking a history.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Report {
-    /// What broke, grouped by check, in the order of the operations; empty if all held.
+    /// The violations, grouped by check and in the order of the operations; empty if the history
+    /// passed.
     pub violations: Vec<Violation>,
-    /// How much was looked at.
+    /// Statistics about the history.
     pub counts: Counts,
 }
 
 impl Report {
-    /// Whether nothing was violated.
+    /// True if no violation was found.
     pub fn holds(&self) -> bool {
         self.violations.is_empty()
     }
 
-    /// Whether a violation of this kind was found.
+    /// True if a violation of this kind was found.
     pub fn has(&self, kind: Kind) -> bool {
         self.violations.iter().any(|v| v.kind == kind)
     }
 
-    /// Whether this session guarantee broke.
+    /// True if some violation breaks this session guarantee.
     pub fn breaks(&self, guarantee: Guarantee) -> bool {
         self.violations
             .iter()

@@ -1,67 +1,69 @@
-//! Which session guarantee broke when a read missed a write of its causal past.
+//! Determines which session guarantee is broken when a read misses a write in its causal past.
 //!
-//! A session is a lineage of metadata: operations, each a parent of the next. For a read `r` that missed the
-//! write `w`, with → for a lineage (of any length):
+//! A session is a chain of operations, each a parent of the next. In the table, the read `r` missed
+//! the write `w`, and → stands for a session chain of any length.
 //!
-//! | guarantee | what there is |
+//! | guarantee | pattern |
 //! |---|---|
 //! | read your writes | `w → r` |
 //! | monotonic reads | `a` reads `w`, `a → r` |
 //! | monotonic writes | `w → v`, `a` reads `v`, `a → r` (or `a` = `r`) |
 //! | writes follow reads | `b` reads `w`, `b → v`, `a` reads `v`, `a → r` (or `a` = `r`) |
 //!
-//! They are tried in this order, each by its own definition. A longer way from `w` to `r`, over several
-//! lineages, breaks whatever guarantee its first step stands for: monotonic writes if `w`'s own lineage wrote
-//! on, else writes follow reads.
+//! The patterns are tried in this order. A longer path from `w` to `r`, through several sessions,
+//! is classified by its first edge: writes follow reads if that edge is a read of `w`, and
+//! monotonic writes otherwise.
 
-use super::bits::Bits;
-use super::facts::TracedHistory;
+use fixedbitset::FixedBitSet;
+
 use super::order::CausalOrder;
 use super::report::Guarantee;
+use super::traced::TracedHistory;
 
-/// The guarantee that broke, and the way from the missed write to the read, in ranks, both included.
+/// Returns the broken guarantee, and the ranks on the path from the missed write to the read,
+/// including both.
 pub(super) fn classify(
-    facts: &TracedHistory<'_>,
+    traced: &TracedHistory<'_>,
     order: &CausalOrder,
     missed: usize,
     read: usize,
 ) -> (Guarantee, Vec<usize>) {
-    let way = MissedWrite {
-        facts,
+    let miss = MissedWrite {
+        traced,
         order,
         missed,
         read,
     };
-    way.read_your_writes()
-        .or_else(|| way.monotonic_reads())
-        .or_else(|| way.monotonic_writes())
-        .or_else(|| way.writes_follow_reads())
-        .unwrap_or_else(|| way.over_several_sessions())
+    miss.read_your_writes()
+        .or_else(|| miss.monotonic_reads())
+        .or_else(|| miss.monotonic_writes())
+        .or_else(|| miss.writes_follow_reads())
+        .unwrap_or_else(|| miss.over_several_sessions())
 }
 
-type Found = Option<(Guarantee, Vec<usize>)>;
+type Classification = Option<(Guarantee, Vec<usize>)>;
 
 struct MissedWrite<'a, 'h> {
-    facts: &'a TracedHistory<'h>,
+    traced: &'a TracedHistory<'h>,
     order: &'a CausalOrder,
     missed: usize,
     read: usize,
 }
 
 impl MissedWrite<'_, '_> {
-    fn read_your_writes(&self) -> Found {
+    fn read_your_writes(&self) -> Classification {
         let path = self.order.path(self.missed, self.read, true);
         (!path.is_empty()).then_some((Guarantee::ReadYourWrites, path))
     }
 
-    fn monotonic_reads(&self) -> Found {
+    fn monotonic_reads(&self) -> Classification {
         let reader = self.reader_of(self.missed, self.read)?;
         let mut path = vec![self.missed];
         path.extend(self.order.path(reader, self.read, true));
         Some((Guarantee::MonotonicReads, path))
     }
 
-    fn monotonic_writes(&self) -> Found {
+    fn monotonic_writes(&self) -> Classification {
         self.seen_writes().find_map(|(write, reader)| {
             let mut path = self.order.path(self.missed, write, true);
             if path.is_empty() {
@@ -72,7 +74,7 @@ impl MissedWrite<'_, '_> {
         })
     }
 
-    fn writes_follow_reads(&self) -> Found {
+    fn writes_follow_reads(&self) -> Classification {
         self.seen_writes().find_map(|(write, reader)| {
             let first = self.reader_of(self.missed, write)?;
             let mut path = vec![self.missed];
@@ -86,7 +88,7 @@ impl MissedWrite<'_, '_> {
         let path = self.order.path(self.missed, self.read, false);
         let by_reading = path
             .get(1)
-            .is_some_and(|second| self.order.source(self.facts, *second) == Some(self.missed));
+            .is_some_and(|second| self.order.source(self.traced, *second) == Some(self.missed));
         let guarantee = if by_reading {
             Guarantee::WritesFollowReads
         } else {
@@ -95,32 +97,33 @@ impl MissedWrite<'_, '_> {
         (guarantee, path)
     }
 
-    /// The last read of `write` in the lineages that lead to `end`, other than `end` itself.
+    /// Returns the last read of `write` in the sessions that lead to `end`, excluding `end` itself.
     fn reader_of(&self, write: usize, end: usize) -> Option<usize> {
         let mut earlier = self.session(end);
         earlier.remove(end);
-        let reads = |rank: &usize| self.order.source(self.facts, *rank) == Some(write);
-        earlier.iter().filter(reads).last()
+        let reads = |rank: &usize| self.order.source(self.traced, *rank) == Some(write);
+        earlier.ones().rfind(reads)
     }
 
-    /// What the lineages of the read have seen, itself included: writes, and the reads that saw them.
+    /// Returns the (write, read) pairs of all reads in the sessions that lead to the stale read,
+    /// including that read, latest first.
     fn seen_writes(&self) -> impl Iterator<Item = (usize, usize)> {
-        let session: Vec<usize> = self.session(self.read).iter().collect();
-        let seen = |rank: usize| Some((self.order.source(self.facts, rank)?, rank));
+        let session: Vec<usize> = self.session(self.read).ones().collect();
+        let seen = |rank: usize| Some((self.order.source(self.traced, rank)?, rank));
         session.into_iter().rev().filter_map(seen)
     }
 
-    /// The ranks from which a lineage leads to `end`, itself included.
-    fn session(&self, end: usize) -> Bits {
-        let mut seen = Bits::new(self.order.node.len());
-        let mut open = vec![end];
+    /// Returns `end` and all ranks that reach it by metadata edges alone.
+    fn session(&self, end: usize) -> FixedBitSet {
+        let mut seen = FixedBitSet::with_capacity(self.order.node.len());
+        let mut pending = vec![end];
         seen.insert(end);
-        while let Some(rank) = open.pop() {
-            let node = &self.facts.nodes[self.order.node[rank]];
+        while let Some(rank) = pending.pop() {
+            let node = &self.traced.nodes[self.order.node[rank]];
             for parent in node.parents.iter().map(|p| self.order.rank[*p]) {
                 if !seen.contains(parent) {
                     seen.insert(parent);
-                    open.push(parent);
+                    pending.push(parent);
                 }
             }
         }

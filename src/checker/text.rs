@@ -1,100 +1,102 @@
-//! Histories as plain text that public consistency checkers read: the format of Plume (OOPSLA 2024) and
-//! `PolySI` (VLDB 2023), which is also the default format of AWDIT (PLDI 2025).
+//! Converts histories to and from the text format of public consistency checkers: Plume (OOPSLA
+//! 2024), `PolySI` (VLDB 2023) and AWDIT (PLDI 2025).
 //!
 //! # The format
 //!
-//! One event a line, nothing else, no blank lines and no comments: `w(KEY,VALUE,SESSION,TRANSACTION)` for a
-//! write, `r(…)` for a read. All are whole numbers from 0; a transaction of −1 is an aborted one. Lines of
-//! one session stand in its order, and transactions are numbered over all sessions. Value 0 is the state
-//! before every write. This is what Plume's loader (`TextHistoryLoader`, one regular expression) and AWDIT's
-//! (`parse_plume_history`) take; its documentation is the section "Formats" of AWDIT's README and "History
-//! Subfolders" of Plume's.
+//! Each line is one event: `w(KEY,VALUE,SESSION,TRANSACTION)` for a write or `r(…)` for a read.
+//! Blank lines and comments are not allowed. All fields are non-negative integers, except that
+//! transaction −1 marks an aborted transaction. The lines of a session appear in session order, and
+//! transaction numbers are unique across sessions. Value 0 is the initial state. Plume's
+//! `TextHistoryLoader` and AWDIT's `parse_plume_history` accept this format; see "Formats" in
+//! AWDIT's README and "History Subfolders" in Plume's.
 //!
-//! # How a history is put into it
+//! # Encoding a history
 //!
-//! These checkers know sessions that are lines, and each ends in what it has seen before; a causet history is
-//! a graph. So:
+//! These checkers assume linear sessions, whereas a causet history is a graph. The encoding bridges
+//! the difference:
 //!
-//! - Every operation is a transaction of its own. It continues the session of one of its parents where that
-//!   session ended with that parent, else it begins a new session.
-//! - The step from any other parent is a key of its own, written once, in the parent's transaction, and read
-//!   in the child's. The causal order of the checkers, session order and reads-from, is thereby the one of
-//!   [`check`](super::check) exactly.
-//! - The first transaction writes an initial value to every key and to one key more, which the first
-//!   transaction of every session reads. So the initial state is in everybody's past, and nothing hangs on
-//!   how a checker treats value 0, which is not used.
-//! - A DELETE is a write of a value of its own; reads of absence read that, or the initial value. One that several
-//!   deletes may explain keeps its place in the causal order, but its read is left out.
-//! - Refused PUTs are aborted writes. Writes without an answer are transactions like others: what nobody has
-//!   read is in nobody's past.
+//! - Each operation is its own transaction. It continues the session of a parent if that parent is
+//!   the last operation of its session. Otherwise it starts a new session.
+//! - An edge from any other parent becomes an extra key, which the parent's transaction writes and
+//!   the child's reads. Session order plus reads-from then equals the causal order of
+//!   [`check`](super::check).
+//! - The first transaction writes an initial value to every key and to a marker key, which every
+//!   session reads first. The initial state is thus in every operation's causal past, and the
+//!   result does not depend on how a checker treats value 0, which is never used.
+//! - A DELETE writes a unique value, and an absent read returns that value or the initial one. An
+//!   absent read that several deletes can explain keeps its edges, but its read event is omitted.
+//! - A refused PUT is an aborted write. A write without a response is an ordinary transaction; it
+//!   is in no operation's causal past unless a read returned it.
 //!
-//! Names of keys, values, clients and replicas are not kept.
+//! The names of keys, values, clients and replicas are not preserved.
 
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
-use super::facts::{ReadSource, Role, TracedHistory};
 use super::history::{Absence, Action, History, Operation, OperationId, Outcome};
 use super::reads;
+use super::traced::{ReadSource, Role, TracedHistory};
 
-/// A text that is not of the format above; the line says where.
+/// A line that does not match the format.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {reason}")]
 pub struct TextError {
-    /// The line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// Why the line is invalid.
     pub reason: &'static str,
 }
 
-/// Writes a history, each line ending in a newline.
+/// Encodes a history as text, with a newline after every line.
 ///
 /// # Errors
-/// What is wrong with a history that cannot be ([`Kind::Malformed`](super::Kind::Malformed)).
+/// The violations of a [malformed](super::Kind::Malformed) history.
 pub fn write(history: &History) -> Result<String, Vec<super::Violation>> {
-    let mut facts = TracedHistory::new(history, &mut Vec::new())?;
-    // A causal cycle is written as it is: the checkers find it as well.
-    let order = super::causal_order(&mut facts);
-    let open = |node: usize| match &order {
-        Ok(order) => reads::is_ambiguous(&facts, order, order.rank[node]),
+    let mut traced = TracedHistory::new(history, &mut Vec::new())?;
+    // A causal cycle is encoded as it is, because the other checkers detect it too.
+    let order = super::causal_order(&mut traced);
+    let is_ambiguous = |node: usize| match &order {
+        Ok(order) => reads::is_ambiguous(&traced, order, order.rank[node]),
         Err(_) => true,
     };
-    let mut writer = TextWriter::new(&facts);
+    let mut writer = TextWriter::new(&traced);
     writer.write_initial_state();
-    for node in 0..facts.nodes.len() {
-        writer.transaction(node, open(node));
+    for node in 0..traced.nodes.len() {
+        writer.transaction(node, is_ambiguous(node));
     }
     writer.write_aborted();
     Ok(writer.text)
 }
 
 struct TextWriter<'a, 'h> {
-    facts: &'a TracedHistory<'h>,
+    traced: &'a TracedHistory<'h>,
     text: String,
     sessions: Sessions,
-    /// Values that nobody wrote, and those of refused PUTs.
+    /// The numbers assigned to values that no PUT wrote, including the values of refused PUTs.
     unwritten_values: HashMap<&'h str, usize>,
-    /// The next transaction.
+    /// The number of the next transaction.
     transaction: usize,
 }
 
 impl<'a, 'h> TextWriter<'a, 'h> {
-    fn new(facts: &'a TracedHistory<'h>) -> Self {
+    fn new(traced: &'a TracedHistory<'h>) -> Self {
         Self {
-            facts,
+            traced,
             text: String::new(),
-            sessions: Sessions::new(facts),
+            sessions: Sessions::new(traced),
             unwritten_values: HashMap::new(),
             transaction: 1,
         }
     }
 
-    /// The key that everybody reads first. Keys of the history are below it, keys of metadata steps above.
+    /// Returns the key that every session reads first. The history's keys are below it, and the
+    /// extra keys for metadata edges are above it.
     fn marker_key(&self) -> usize {
-        self.facts.keys.len()
+        self.traced.keys.len()
     }
 
-    /// The value that a write node writes: above all initial values, which are numbered by key from 1.
+    /// Returns the value that a write node writes. It is above all initial values, which are
+    /// numbered by key from 1.
     fn value(&self, node: usize) -> usize {
         self.marker_key() + 2 + node
     }
@@ -112,13 +114,13 @@ impl<'a, 'h> TextWriter<'a, 'h> {
         self.transaction = 1;
     }
 
-    fn transaction(&mut self, node: usize, open: bool) {
-        let facts = self.facts;
+    fn transaction(&mut self, node: usize, is_ambiguous: bool) {
+        let traced = self.traced;
         let (session, continued) = self.sessions.by_node[node];
         if continued.is_none() {
             self.event('r', self.marker_key(), self.marker_key() + 1, session);
         }
-        for parent in facts.nodes[node]
+        for parent in traced.nodes[node]
             .parents
             .iter()
             .filter(|p| Some(**p) != continued)
@@ -127,14 +129,14 @@ impl<'a, 'h> TextWriter<'a, 'h> {
                 self.event('r', key, self.value(*parent), session);
             }
         }
-        let key = facts.nodes[node].key;
-        match facts.nodes[node].role {
+        let key = traced.nodes[node].key;
+        match traced.nodes[node].role {
             Role::Put | Role::Delete => self.event('w', key, self.value(node), session),
             Role::Read(ReadSource::Write(writer)) => {
                 self.event('r', key, self.value(writer), session);
             }
-            Role::Read(ReadSource::Unspecified) if open => {}
-            // An absence that nothing explains is told as one that only the initial state might.
+            Role::Read(ReadSource::Unspecified) if is_ambiguous => {}
+            // An absence that no delete explains is encoded as a read of the initial value.
             Role::Read(ReadSource::Initial | ReadSource::Unspecified) => {
                 self.event('r', key, key + 1, session);
             }
@@ -149,10 +151,11 @@ impl<'a, 'h> TextWriter<'a, 'h> {
         self.transaction += 1;
     }
 
-    /// The number of what an unsound read reported: that of its true write, if there is one under another key.
+    /// Returns the value number for a read without a valid source. If the value was written to
+    /// another key, this is the number of that write.
     fn invalid_read_value(&mut self, node: usize) -> usize {
-        let name = match self.facts.operation(node).map(|o| &o.outcome) {
-            Some(Outcome::Found { value }) => match self.facts.put_of_value(value) {
+        let name = match self.traced.operation(node).map(|o| &o.outcome) {
+            Some(Outcome::Found { value }) => match self.traced.put_of_value(value) {
                 Some(writer) => return self.value(writer),
                 None => value,
             },
@@ -163,18 +166,18 @@ impl<'a, 'h> TextWriter<'a, 'h> {
     }
 
     fn unwritten_value(&mut self, name: &'h str) -> usize {
-        let fresh = self.value(self.facts.nodes.len() + self.unwritten_values.len());
+        let fresh = self.value(self.traced.nodes.len() + self.unwritten_values.len());
         *self.unwritten_values.entry(name).or_insert(fresh)
     }
 
     fn write_aborted(&mut self) {
-        for operation in &self.facts.history.operations {
+        for operation in &self.traced.history.operations {
             let Action::Put { value } = &operation.action else {
                 continue;
             };
             if operation.outcome == Outcome::Refused
-                && self.facts.put_of_value(value).is_none()
-                && let Some(key) = self.facts.key(&operation.key)
+                && self.traced.put_of_value(value).is_none()
+                && let Some(key) = self.traced.key(&operation.key)
             {
                 let number = self.unwritten_value(value);
                 let _ = writeln!(self.text, "w({key},{number},0,-1)");
@@ -183,49 +186,46 @@ impl<'a, 'h> TextWriter<'a, 'h> {
     }
 }
 
-/// The graph of metadata steps cut into lines; session 0 is the initial state's.
+/// A division of the metadata graph into linear sessions. Session 0 writes the initial state.
 struct Sessions {
-    /// By node: its session and the node that it continues, if any.
+    /// For each node, its session and the parent whose session it continues, if any.
     by_node: Vec<(usize, Option<usize>)>,
-    /// By node: the key by which it hands its metadata on, if it does so outside of its session.
+    /// The extra key of each node whose metadata is used outside its own session.
     link_keys: HashMap<usize, usize>,
 }
 
 impl Sessions {
-    fn new(facts: &TracedHistory<'_>) -> Self {
-        let mut of: Vec<(usize, Option<usize>)> = Vec::with_capacity(facts.nodes.len());
-        let mut continued = vec![false; facts.nodes.len()];
-        let mut handed = HashMap::new();
+    fn new(traced: &TracedHistory<'_>) -> Self {
+        let mut by_node: Vec<(usize, Option<usize>)> = Vec::with_capacity(traced.nodes.len());
+        let mut continued = vec![false; traced.nodes.len()];
+        let mut link_keys = HashMap::new();
         let mut sessions = 1;
-        for node in &facts.nodes {
+        for node in &traced.nodes {
             let own = node.parents.iter().copied().find(|p| !continued[*p]);
-            let session = own.map_or(sessions, |parent| of[parent].0);
+            let session = own.map_or(sessions, |parent| by_node[parent].0);
             match own {
                 Some(parent) => continued[parent] = true,
                 None => sessions += 1,
             }
-            of.push((session, own));
+            by_node.push((session, own));
             for parent in node.parents.iter().filter(|p| Some(**p) != own) {
-                let key = facts.keys.len() + 1 + handed.len();
-                handed.entry(*parent).or_insert(key);
+                let key = traced.keys.len() + 1 + link_keys.len();
+                link_keys.entry(*parent).or_insert(key);
             }
         }
-        Self {
-            by_node: of,
-            link_keys: handed,
-        }
+        Self { by_node, link_keys }
     }
 }
 
-/// Reads a history: each event is an operation, and its parent is the one before it in its session, in the
-/// same transaction or an earlier one.
+/// Parses a history. Each event becomes an operation whose parent is the previous event of its
+/// session.
 ///
-/// So transactions of several events are checked event by event, which is less than a checker of transactions
-/// does. Keys keep their numbers as names; a value `v` of key `k` is called `k=v`, since the format asks for
-/// unique values only within a key.
+/// A transaction with several events is therefore checked event by event, which is weaker than a
+/// transactional check. Keys are named by their numbers. Value `v` of key `k` is named `k=v`,
+/// because the format requires values to be unique only within a key.
 ///
 /// # Errors
-/// The first line that is not of the format.
+/// The first line that does not match the format.
 pub fn read(text: &str) -> Result<History, TextError> {
     let events: Result<Vec<Event>, TextError> = text
         .lines()
@@ -236,10 +236,9 @@ pub fn read(text: &str) -> Result<History, TextError> {
     let mut last: HashMap<u64, OperationId> = HashMap::new();
     let mut history = History::default();
     for (index, event) in events.iter().enumerate() {
-        let Some(operation) = event.operation(index as u64) else {
+        let Some(mut operation) = event.operation(index as u64) else {
             continue;
         };
-        let mut operation = operation;
         if operation.outcome.gives_metadata() {
             operation.parents = last
                 .insert(event.session, operation.id)
@@ -262,7 +261,7 @@ struct Event {
 impl Event {
     fn parse(line: usize, text: &str) -> Result<Self, TextError> {
         let error = |reason| TextError { line, reason };
-        let writes = match text.as_bytes().first() {
+        let is_write = match text.as_bytes().first() {
             Some(b'w') => true,
             Some(b'r') => false,
             _ => return Err(error("neither r(…) nor w(…)")),
@@ -279,14 +278,14 @@ impl Event {
             digits
                 .then(|| text.parse().ok())
                 .flatten()
-                .ok_or(error("not a whole number from 0"))
+                .ok_or(error("not a non-negative integer"))
         };
         let aborted = *transaction == "-1";
         if !aborted {
             number(transaction)?;
         }
         Ok(Self {
-            is_write: writes,
+            is_write,
             key: number(key)?,
             value: number(value)?,
             session: number(session)?,
@@ -294,7 +293,8 @@ impl Event {
         })
     }
 
-    /// `None` for aborted reads, which say nothing, and for writes of the initial value.
+    /// Converts the event to an operation; `None` for an aborted read or a write of the initial
+    /// value.
     fn operation(&self, id: u64) -> Option<Operation> {
         let value = format!("{}={}", self.key, self.value);
         let (action, outcome) = match (self.is_write, self.aborted) {

@@ -1,40 +1,43 @@
-//! Tiny histories decided by the definition of causal convergence itself, against the bad patterns.
+//! Compares the checker with a brute-force search over tiny histories, which applies the definition
+//! of causal convergence directly.
 //!
-//! The definition (Bouajjani et al., POPL 2017): there is a total order of all operations and within it a
-//! causal order, containing the program order, such that each read returns what the last write of its key (in
-//! the total order) of those in its causal past wrote.
+//! The definition (Bouajjani et al., POPL 2017) requires a total order of all operations, and a
+//! causal order that is contained in it and contains the program order. Each read must return the
+//! write of its key that is last in the total order among those in its causal past.
 
 use causet::checker::{Absence, Action, History, Kind, Operation, Outcome, check};
 use proptest::prelude::*;
 
 use crate::shorthand::{absent, delete, deleted, get, history, put, with};
 
-/// Whether the history is explained, if some of the DELETEs that were answered with "absent" have written.
+/// True if the history is causally convergent for some choice of which DELETEs that returned
+/// "absent" have written.
 fn explained(operations: &[Operation]) -> bool {
     let may_have_written = |o: &Operation| {
         o.action == Action::Delete && o.outcome == Outcome::Absent(Absence::Unnamed)
     };
     let open: Vec<usize> = (0..operations.len())
-        .filter(|place| may_have_written(&operations[*place]))
+        .filter(|index| may_have_written(&operations[*index]))
         .collect();
     (0..1_u32 << open.len()).any(|written| {
         let mut operations = operations.to_vec();
-        for (bit, place) in open.iter().enumerate() {
+        for (bit, index) in open.iter().enumerate() {
             if written >> bit & 1 == 1 {
-                operations[*place].outcome = OVERTAKEN;
+                operations[*index].outcome = OVERTAKEN;
             }
         }
-        explained_as_it_is(&operations)
+        explained_as_recorded(&operations)
     })
 }
 
-/// Of a DELETE that wrote although it said "absent". No other operation of these histories is acknowledged so.
+/// Marks a DELETE that wrote although it returned "absent". No other operation in these histories
+/// has this outcome.
 const OVERTAKEN: Outcome = Outcome::Acknowledged { identity: None };
 
-/// Whether some total order, and some causal order within it, explain the history.
-fn explained_as_it_is(operations: &[Operation]) -> bool {
+/// True if some total order, and some causal order within it, explain the history.
+fn explained_as_recorded(operations: &[Operation]) -> bool {
     let count = operations.len();
-    let place = |id: u64| {
+    let index = |id: u64| {
         operations
             .iter()
             .position(|o| o.id.0 == id)
@@ -42,7 +45,7 @@ fn explained_as_it_is(operations: &[Operation]) -> bool {
     };
     let parents: Vec<Vec<usize>> = operations
         .iter()
-        .map(|o| o.parents.iter().map(|p| place(p.0)).collect())
+        .map(|o| o.parents.iter().map(|p| index(p.0)).collect())
         .collect();
     let mut order: Vec<usize> = (0..count).collect();
     let mut pasts = vec![0; count];
@@ -67,8 +70,9 @@ fn some_permutation(
     })
 }
 
-/// Chooses the past of the operation at `position`: a set of earlier ones that is closed, has its parents,
-/// and explains its answer.
+/// Tries each causal past for the operation at `position`, then recurses. A past is a transitively
+/// closed set of earlier operations that contains the operation's parents and explains its
+/// response.
 fn some_causal_order(
     operations: &[Operation],
     parents: &[Vec<usize>],
@@ -95,7 +99,7 @@ fn some_causal_order(
         let last_at =
             (0..position).rfind(|p| chosen >> p & 1 == 1 && writes(&operations[order[*p]], key));
         let last = last_at.map(|p| order[p]);
-        // Another DELETE, unseen, had won by then over all that this one had seen.
+        // True if an unseen DELETE had already superseded every write that this operation saw.
         let overtaken = (last_at.map_or(0, |p| p + 1)..position).any(|p| {
             let other = &operations[order[p]];
             chosen >> p & 1 == 0 && other.action == Action::Delete && writes(other, key)
@@ -137,28 +141,32 @@ fn returns(read: &Operation, last: Option<&Operation>) -> bool {
     }
 }
 
-/// One operation of a tiny history: what it does, on which of two keys, whom it reads from (a place, or
-/// beyond the end for the initial state), and a bit for each parent.
+/// One operation of a tiny history: its action, which of two keys it uses, the index of the write
+/// that it reads (out of range for the initial state), and one bit per parent.
 type Choice = (u8, bool, usize, u8);
 
-fn build(choices: &[Choice], named: bool) -> History {
+fn build(choices: &[Choice], identifies_deletes: bool) -> History {
     let key = |second: bool| if second { "y" } else { "x" };
-    let does = |place: usize| {
+    let does = |index: usize| {
         choices
-            .get(place)
+            .get(index)
             .map(|(action, second, ..)| (action % 5, *second))
     };
-    let one = |(place, choice): (usize, &Choice)| {
+    let one = |(index, choice): (usize, &Choice)| {
         let (action, second, source, bits) = *choice;
-        let (id, key) = (place as u64, key(second));
-        let unnamed = !named && source % 2 == 0;
+        let (id, key) = (index as u64, key(second));
+        let unspecified = !identifies_deletes && source % 2 == 0;
         let operation = match (action % 5, does(source)) {
             (0 | 1, _) => put(id, key, &format!("v{id}")),
             (2, _) => delete(id, key),
             (_, Some((0 | 1, same))) if same == second => get(id, key, &format!("v{source}")),
-            (_, Some((2, same))) if same == second && !unnamed => deleted(id, key, source as u64),
-            _ if unnamed && bits >= 128 => with(delete(id, key), Outcome::Absent(Absence::Unnamed)),
-            _ if unnamed => absent(id, key, Absence::Unnamed),
+            (_, Some((2, same))) if same == second && !unspecified => {
+                deleted(id, key, source as u64)
+            }
+            _ if unspecified && bits >= 128 => {
+                with(delete(id, key), Outcome::Absent(Absence::Unnamed))
+            }
+            _ if unspecified => absent(id, key, Absence::Unnamed),
             _ => absent(id, key, Absence::Initial),
         };
         let parents: Vec<u64> = (0..id).filter(|parent| bits >> parent & 1 == 1).collect();
@@ -173,7 +181,7 @@ fn choices(most: usize) -> impl Strategy<Value = Vec<Choice>> {
     proptest::collection::vec(choice, 1..=most)
 }
 
-fn accused(history: &History) -> bool {
+fn is_rejected(history: &History) -> bool {
     let report = check(history);
     assert!(!report.has(Kind::Malformed), "{report}");
     !report.holds()
@@ -183,20 +191,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
-    fn the_bad_patterns_decide_as_the_definition_does(choices in choices(5)) {
+    fn the_checker_agrees_with_the_definition(choices in choices(5)) {
         let history = build(&choices, true);
-        prop_assert_eq!(accused(&history), !explained(&history.operations), "{}", check(&history));
+        prop_assert_eq!(is_rejected(&history), !explained(&history.operations), "{}", check(&history));
     }
 
     #[test]
-    fn reads_that_name_no_delete_never_make_a_false_accusation(choices in choices(5)) {
+    fn reads_that_identify_no_delete_never_cause_a_false_violation(choices in choices(5)) {
         let history = build(&choices, false);
-        prop_assert!(!accused(&history) || !explained(&history.operations), "{}", check(&history));
+        prop_assert!(!is_rejected(&history) || !explained(&history.operations), "{}", check(&history));
     }
 }
 
 #[test]
-fn the_definition_itself_tells_good_from_bad() {
+fn the_brute_force_search_accepts_a_good_history_and_rejects_a_bad_one() {
     let good = [put(0, "x", "v0"), get(1, "x", "v0").after(&[0])];
     let bad = [
         put(0, "x", "v0"),

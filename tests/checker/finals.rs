@@ -1,10 +1,10 @@
-//! What the replicas held at quiet.
+//! Tests the checks of the replicas' final values.
 
 use causet::checker::{Absence, FinalState, Held, History, Kind, Operation, Outcome, check};
 
-use crate::shorthand::{delete, get, held, history, put, with};
+use crate::shorthand::{delete, final_state, get, history, put, with};
 
-fn ending(operations: &[Operation], states: &[FinalState]) -> History {
+fn with_final_states(operations: &[Operation], states: &[FinalState]) -> History {
     History {
         final_states: states.to_vec(),
         ..history(operations)
@@ -12,12 +12,12 @@ fn ending(operations: &[Operation], states: &[FinalState]) -> History {
 }
 
 fn accept(operations: &[Operation], states: &[FinalState]) {
-    let report = check(&ending(operations, states));
+    let report = check(&with_final_states(operations, states));
     assert!(report.holds(), "{report}");
 }
 
 fn reject(operations: &[Operation], states: &[FinalState], kind: Kind) {
-    let report = check(&ending(operations, states));
+    let report = check(&with_final_states(operations, states));
     assert_eq!(report.violations.len(), 1, "{report}");
     assert!(report.has(kind), "{report}");
 }
@@ -28,57 +28,65 @@ fn chain() -> [Operation; 2] {
 
 #[test]
 fn the_last_of_a_chain_and_any_of_concurrent_writes_are_accepted() {
-    let b = held("B", &[("x", Some("b"))]);
-    accept(&chain(), &[held("A", &[("x", Some("b"))]), b]);
+    let b = final_state("B", &[("x", Some("b"))]);
+    accept(&chain(), &[final_state("A", &[("x", Some("b"))]), b]);
     for value in ["a", "b"] {
         accept(
             &[put(1, "x", "a"), put(2, "x", "b")],
-            &[held("A", &[("x", Some(value))])],
+            &[final_state("A", &[("x", Some(value))])],
         );
     }
     accept(
         &[put(1, "x", "a"), delete(2, "x").after(&[1])],
-        &[held("A", &[])],
+        &[final_state("A", &[])],
     );
 }
 
 #[test]
-fn a_write_without_an_answer_may_be_there_or_not() {
+fn a_write_without_a_response_may_be_present_or_absent() {
     let operations = [
         put(1, "x", "a"),
         with(put(2, "x", "b").after(&[1]), Outcome::Unknown),
     ];
     for value in ["a", "b"] {
-        accept(&operations, &[held("A", &[("x", Some(value))])]);
+        accept(&operations, &[final_state("A", &[("x", Some(value))])]);
     }
     let lost = with(delete(2, "x").after(&[1]), Outcome::Unknown);
-    accept(&[put(1, "x", "a"), lost], &[held("A", &[])]);
+    accept(&[put(1, "x", "a"), lost], &[final_state("A", &[])]);
 }
 
 #[test]
-fn replicas_that_differ() {
+fn replicas_with_different_values_diverge() {
     let states = [
-        held("A", &[("x", Some("a"))]),
-        held("B", &[("x", Some("b"))]),
+        final_state("A", &[("x", Some("a"))]),
+        final_state("B", &[("x", Some("b"))]),
     ];
     reject(
         &[put(1, "x", "a"), put(2, "x", "b")],
         &states,
         Kind::Divergence,
     );
-    let states = [held("A", &[("x", Some("a"))]), held("B", &[])];
-    let report = check(&ending(&[put(1, "x", "a")], &states));
+    let states = [final_state("A", &[("x", Some("a"))]), final_state("B", &[])];
+    let report = check(&with_final_states(&[put(1, "x", "a")], &states));
     assert!(report.has(Kind::Divergence), "{report}");
 }
 
 #[test]
-fn an_overwritten_value() {
-    reject(&chain(), &[held("A", &[("x", Some("a"))])], Kind::LostWrite);
+fn an_overwritten_final_value_is_a_lost_write() {
+    reject(
+        &chain(),
+        &[final_state("A", &[("x", Some("a"))])],
+        Kind::LostWrite,
+    );
 }
 
 #[test]
-fn nothing_where_something_was_acknowledged() {
-    reject(&[put(1, "x", "a")], &[held("A", &[])], Kind::LostWrite);
+fn absence_after_an_acknowledged_write_is_a_lost_write() {
+    reject(
+        &[put(1, "x", "a")],
+        &[final_state("A", &[])],
+        Kind::LostWrite,
+    );
     let initial = Held::Absent(Absence::Initial);
     let state = FinalState {
         replica: "A".to_owned(),
@@ -93,7 +101,7 @@ fn nothing_where_something_was_acknowledged() {
 }
 
 #[test]
-fn a_write_without_an_answer_that_was_read_and_lost() {
+fn a_write_without_a_response_must_survive_once_it_was_read() {
     let operations = [
         put(1, "x", "a"),
         with(put(2, "x", "b").after(&[1]), Outcome::Unknown),
@@ -101,56 +109,56 @@ fn a_write_without_an_answer_that_was_read_and_lost() {
     ];
     reject(
         &operations,
-        &[held("A", &[("x", Some("a"))])],
+        &[final_state("A", &[("x", Some("a"))])],
         Kind::LostWrite,
     );
 }
 
 #[test]
-fn a_winner_that_reads_saw_lose() {
+fn a_final_value_that_a_read_saw_lose_is_a_lost_write() {
     let operations = [
         put(1, "x", "a"),
         put(2, "x", "b"),
         get(3, "x", "b").after(&[1, 2]),
     ];
-    accept(&operations, &[held("A", &[("x", Some("b"))])]);
+    accept(&operations, &[final_state("A", &[("x", Some("b"))])]);
     reject(
         &operations,
-        &[held("A", &[("x", Some("a"))])],
+        &[final_state("A", &[("x", Some("a"))])],
         Kind::LostWrite,
     );
 }
 
 #[test]
-fn a_resurrected_value_at_the_end() {
+fn a_deleted_final_value_is_a_lost_write() {
     let operations = [put(1, "x", "a"), delete(2, "x").after(&[1])];
     reject(
         &operations,
-        &[held("A", &[("x", Some("a"))])],
+        &[final_state("A", &[("x", Some("a"))])],
         Kind::LostWrite,
     );
 }
 
 #[test]
-fn what_nobody_wrote_there() {
+fn a_final_value_never_written_to_its_key_is_out_of_thin_air() {
     reject(
         &[put(1, "x", "a")],
-        &[held("A", &[("x", Some("z"))])],
+        &[final_state("A", &[("x", Some("z"))])],
         Kind::ThinAirFinal,
     );
     reject(
         &[put(1, "x", "a")],
-        &[held("A", &[("x", Some("a")), ("y", Some("a"))])],
+        &[final_state("A", &[("x", Some("a")), ("y", Some("a"))])],
         Kind::ThinAirFinal,
     );
 }
 
 #[test]
-fn forgiven_writes_may_be_gone() {
-    let mut history = ending(&chain(), &[held("A", &[("x", Some("a"))])]);
+fn forgiven_writes_may_be_missing_in_the_end() {
+    let mut history = with_final_states(&chain(), &[final_state("A", &[("x", Some("a"))])]);
     history.forgiven.insert(history.operations[1].id);
     assert!(check(&history).holds());
-    let mut history = ending(&[put(1, "x", "a")], &[held("A", &[])]);
+    let mut history = with_final_states(&[put(1, "x", "a")], &[final_state("A", &[])]);
     history.forgiven.insert(history.operations[0].id);
     assert!(check(&history).holds());
 }

@@ -2,7 +2,7 @@
 
 use causet::checker::{Absence, History, Operation, Outcome, check};
 
-use crate::shorthand::{absent, delete, deleted, get, held, history, put, with};
+use crate::shorthand::{absent, delete, deleted, final_state, get, history, put, with};
 
 fn accept(history: &History) {
     let report = check(history);
@@ -10,7 +10,7 @@ fn accept(history: &History) {
 }
 
 #[test]
-fn nothing_and_one_client_alone() {
+fn the_empty_history_and_a_single_session_are_accepted() {
     accept(&History::default());
     accept(&history(&[
         absent(1, "x", Absence::Initial),
@@ -24,7 +24,7 @@ fn nothing_and_one_client_alone() {
 }
 
 #[test]
-fn who_starts_afresh_or_repeats_old_metadata_may_read_old_values() {
+fn a_client_with_no_metadata_or_old_metadata_may_read_old_values() {
     accept(&history(&[
         put(1, "x", "a"),
         put(2, "x", "b").after(&[1]),
@@ -36,7 +36,7 @@ fn who_starts_afresh_or_repeats_old_metadata_may_read_old_values() {
 }
 
 #[test]
-fn concurrent_writes_may_win_either_way_but_once() {
+fn either_concurrent_write_may_win_if_all_reads_agree() {
     let writes = [put(1, "x", "a"), put(2, "x", "b")];
     for winner in ["a", "b"] {
         let mut operations = writes.to_vec();
@@ -48,8 +48,8 @@ fn concurrent_writes_may_win_either_way_but_once() {
 }
 
 #[test]
-fn two_concurrent_writes_seen_one_after_the_other() {
-    // Without the other write in his past, a reader says nothing about which one wins.
+fn a_session_may_read_two_concurrent_writes_one_after_the_other() {
+    // A read implies an order of two writes only if the other write is in its causal past.
     accept(&history(&[
         put(1, "x", "a"),
         put(2, "x", "b"),
@@ -60,8 +60,8 @@ fn two_concurrent_writes_seen_one_after_the_other() {
 }
 
 #[test]
-fn causes_may_be_unseen_by_those_who_did_not_hear_of_them() {
-    // The answer to y is read without its question by nobody; x alone may be stale for a stranger.
+fn a_reader_that_has_not_seen_an_effect_may_miss_its_cause() {
+    // The session that read y must see x. A session without metadata may still miss x.
     accept(&history(&[
         put(1, "x", "question"),
         get(2, "x", "question"),
@@ -73,7 +73,7 @@ fn causes_may_be_unseen_by_those_who_did_not_hear_of_them() {
 }
 
 #[test]
-fn writes_without_an_answer_may_have_happened_or_not() {
+fn writes_without_a_response_may_or_may_not_take_effect() {
     let unanswered = || with(put(2, "x", "b").after(&[1]), Outcome::Unknown);
     let rest = |value| {
         [
@@ -85,7 +85,7 @@ fn writes_without_an_answer_may_have_happened_or_not() {
         let [one, other] = rest(value);
         accept(&history(&[put(1, "x", "a"), unanswered(), one, other]));
     }
-    // The identity of a delete without an answer shows only in what reads report.
+    // Only reads reveal the identity of a delete that got no response.
     let lost = with(delete(2, "x").after(&[1]), Outcome::Unknown);
     accept(&history(&[
         put(1, "x", "a"),
@@ -96,7 +96,7 @@ fn writes_without_an_answer_may_have_happened_or_not() {
 }
 
 #[test]
-fn refused_operations_count_but_mean_nothing() {
+fn refused_operations_are_counted_but_have_no_effect() {
     let report = check(&history(&[
         put(1, "x", "a"),
         with(get(2, "x", "").after(&[1]), Outcome::Refused),
@@ -109,24 +109,24 @@ fn refused_operations_count_but_mean_nothing() {
 }
 
 #[test]
-fn absence_without_a_name_is_explained_by_any_delete_that_can_be() {
-    let unnamed = |id| absent(id, "x", Absence::Unnamed);
-    // The initial state, for whoever has seen no write; a concurrent delete, for whoever has.
+fn an_unspecified_absence_is_explained_by_any_possible_delete() {
+    let unspecified = |id| absent(id, "x", Absence::Unnamed);
+    // The initial state explains #2, which has seen no write. Either delete explains #5.
     let report = check(&history(&[
         put(1, "x", "a"),
-        unnamed(2),
+        unspecified(2),
         delete(3, "x").after(&[1]),
         delete(4, "x").after(&[1]),
-        unnamed(5).after(&[1]),
+        unspecified(5).after(&[1]),
     ]));
     assert!(report.holds(), "{report}");
     let counts = report.counts;
     assert_eq!((counts.absent_initial, counts.absent_ambiguous), (1, 1));
-    // The same delete cannot be read before it was made; another one can.
+    // A delete without a response can explain an absence too.
     accept(&history(&[
         put(1, "x", "a"),
         with(delete(2, "x").after(&[1]), Outcome::Unknown),
-        unnamed(3).after(&[1]),
+        unspecified(3).after(&[1]),
         put(4, "x", "b").after(&[3]),
         get(5, "x", "b").after(&[4]),
     ]));
@@ -134,49 +134,50 @@ fn absence_without_a_name_is_explained_by_any_delete_that_can_be() {
 
 #[test]
 fn a_delete_that_found_nothing_is_a_read() {
-    let nothing = |by: &str| Outcome::Absent(Absence::By(by.to_owned()));
+    let found_nothing = |by: &str| Outcome::Absent(Absence::By(by.to_owned()));
     accept(&history(&[
         put(1, "x", "a"),
         delete(2, "x").after(&[1]),
-        with(delete(3, "x").after(&[2]), nothing("A#2")),
+        with(delete(3, "x").after(&[2]), found_nothing("A#2")),
     ]));
 }
 
-/// DELETEs that say "absent" and name no delete may have written, if another one came first that they had not seen.
+/// A DELETE that returned "absent" without a reason may have written, if a concurrent DELETE was
+/// applied first.
 #[test]
 fn a_delete_that_another_one_overtook_may_have_written() {
-    let nothing = |id, parents: &[u64]| {
+    let found_nothing = |id, parents: &[u64]| {
         with(delete(id, "x"), Outcome::Absent(Absence::Unnamed)).after(parents)
     };
-    // #4 wrote: it wins over b, though #3 does not, and b comes after #3.
+    // Only #4 can explain #6: b overwrites #3, so #4 must have written and won over b.
     let mut operations = vec![
         put(1, "x", "a"),
         put(2, "y", "c"),
         delete(3, "x").after(&[1, 2]),
-        nothing(4, &[1]),
+        found_nothing(4, &[1]),
         put(5, "x", "b").after(&[3]),
         absent(6, "x", Absence::Unnamed).after(&[5]),
     ];
     let report = check(&history(&operations));
     assert!(report.holds(), "{report}");
     assert_eq!(report.counts.absent_deleted, 1, "{report}");
-    let mut quiet = history(&operations);
-    quiet.final_states = vec![held("A", &[("x", None), ("y", Some("c"))])];
-    accept(&quiet);
-    // What it has not seen of #3 it need not know: not what #3 depends on, either.
+    let mut with_final_state = history(&operations);
+    with_final_state.final_states = vec![final_state("A", &[("x", None), ("y", Some("c"))])];
+    accept(&with_final_state);
+    // #4 did not see #3, so its session need not see the dependencies of #3 either.
     operations.push(absent(7, "y", Absence::Initial).after(&[4]));
     accept(&history(&operations));
 }
 
 #[test]
-fn a_forgiven_write_is_not_missed() {
+fn a_read_may_miss_a_forgiven_write() {
     let operations: [Operation; 3] = [
         put(1, "x", "a"),
         put(2, "x", "b").after(&[1]),
         get(3, "x", "a").after(&[2]),
     ];
     let mut lost = history(&operations);
-    lost.final_states = vec![held("A", &[("x", Some("a"))])];
+    lost.final_states = vec![final_state("A", &[("x", Some("a"))])];
     assert!(!check(&lost).holds());
     lost.forgiven.insert(operations[1].id);
     accept(&lost);

@@ -1,4 +1,5 @@
-//! The checkers of recorded histories: they accept what a correct store can do and reject each thing it cannot.
+//! Tests that the history checker accepts every behavior of a correct store and rejects each kind
+//! of violation.
 
 mod brute_force;
 mod finals;

@@ -1,4 +1,4 @@
-//! A tiny causal store in memory, with the bugs that stores have, and clients that roam over it.
+//! A small in-memory causal store with injectable bugs, and clients that roam among its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,45 +6,46 @@ use causet::checker::{Absence, Action, FinalState, Held, History, Operation, Out
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt as _, SeedableRng as _};
 
-/// What is wrong with the store.
+/// A bug injected into the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Bug {
-    /// Nothing.
+    /// The store is correct.
     None,
-    /// Reads are served whatever they depend on.
+    /// Reads are served without checking their dependencies.
     ReadsUnchecked,
-    /// What a read returns does not cover what it read.
+    /// The metadata returned by a read does not cover the version read.
     ReadForgotten,
-    /// What a write returns does not cover it.
+    /// The metadata returned by a write does not cover that write.
     WriteForgotten,
-    /// Writes are applied before what they depend on. Clients cannot tell: what a read returns names all that
-    /// it depends on, so the next one is refused until that is there.
+    /// Writes are applied before their dependencies. Clients cannot detect this: a read returns
+    /// metadata with all dependencies, so the next request is refused until they have arrived.
     DeliveryUnchecked,
-    /// Reads now and then return an older version.
+    /// Some reads return an older version.
     OlderVersion,
     /// Some writes are acknowledged and dropped.
     WriteLost,
-    /// The winner is not above what it depends on.
+    /// A write's timestamp may be lower than those of its dependencies.
     TimeIgnoresPast,
-    /// The last to arrive wins.
+    /// The last write to arrive at a replica wins.
     ArrivalWins,
-    /// Replicas forget deletes when they apply them.
+    /// Replicas drop a tombstone as soon as they apply it.
     TombstoneDropped,
-    /// Replicas now and then skip a delete that reaches them.
+    /// Replicas ignore some of the deletes that they receive.
     DeleteSkipped,
 }
 
-/// How a run goes.
+/// The parameters of a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) operations: u64,
     pub(crate) keys: usize,
-    /// How likely a write that may be applied at a replica is, between two operations.
+    /// The probability that a given deliverable write reaches a given replica between two
+    /// operations.
     pub(crate) delivery: f64,
     pub(crate) bug: Bug,
-    /// Whether answers name the deletes that they report.
-    pub(crate) named: bool,
+    /// True if a response for an absent key identifies the delete.
+    pub(crate) identifies_deletes: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -65,7 +66,7 @@ struct Metadata {
 #[derive(Debug, Default)]
 struct Replica {
     applied: BTreeSet<usize>,
-    winners: BTreeMap<usize, usize>,
+    current: BTreeMap<usize, usize>,
     time: u64,
 }
 
@@ -75,15 +76,15 @@ struct Run {
     writes: Vec<Write>,
     replicas: Vec<Replica>,
     clients: Vec<Metadata>,
-    /// All metadata ever handed out.
-    old: Vec<Metadata>,
+    /// All metadata that responses have carried so far.
+    issued: Vec<Metadata>,
     history: History,
 }
 
 const REPLICAS: usize = 3;
 const CLIENTS: usize = 4;
 
-/// One run of the store and its clients, the final state included.
+/// Runs the store and its clients, and returns the history with the final states.
 pub(crate) fn run(plan: Plan) -> History {
     let mut run = Run {
         plan,
@@ -91,7 +92,7 @@ pub(crate) fn run(plan: Plan) -> History {
         writes: Vec::new(),
         replicas: (0..REPLICAS).map(|_| Replica::default()).collect(),
         clients: vec![Metadata::default(); CLIENTS],
-        old: vec![Metadata::default()],
+        issued: vec![Metadata::default()],
         history: History::default(),
     };
     for id in 0..plan.operations {
@@ -126,25 +127,25 @@ impl Run {
         let replica = &mut self.replicas[at];
         replica.applied.insert(write);
         replica.time = replica.time.max(version.time.0);
-        let holder = replica
-            .winners
+        let current_time = replica
+            .current
             .get(&version.key)
             .map(|w| self.writes[*w].time);
-        let wins = holder.is_none_or(|time| version.time > time);
+        let wins = current_time.is_none_or(|time| version.time > time);
         let skips = self.plan.bug == Bug::DeleteSkipped && version.value.is_none();
         if skips && self.random.random_bool(0.3) {
             return;
         }
         if wins || self.plan.bug == Bug::ArrivalWins {
-            replica.winners.insert(version.key, write);
+            replica.current.insert(version.key, write);
             if version.value.is_none() && self.plan.bug == Bug::TombstoneDropped {
-                replica.winners.remove(&version.key);
+                replica.current.remove(&version.key);
             }
         }
     }
 
     fn metadata(&mut self, client: usize) -> Metadata {
-        let any = |run: &mut Self| run.old[run.random.random_range(0..run.old.len())].clone();
+        let any = |run: &mut Self| run.issued[run.random.random_range(0..run.issued.len())].clone();
         match self.random.random_range(0..10) {
             0 => Metadata::default(),
             1 => any(self),
@@ -172,11 +173,11 @@ impl Run {
             _ => Action::Delete,
         };
         let lost = self.random.random_bool(0.05);
-        let met = sent.seen.is_subset(&self.replicas[replica].applied);
+        let is_satisfied = sent.seen.is_subset(&self.replicas[replica].applied);
         let unchecked = self.plan.bug == Bug::ReadsUnchecked && action == Action::Get;
-        let mut answer = sent.clone();
-        let outcome = if met || unchecked {
-            self.serve(replica, key, &action, &mut answer)
+        let mut returned = sent.clone();
+        let outcome = if is_satisfied || unchecked {
+            self.serve(replica, key, &action, &mut returned)
         } else {
             Outcome::Refused
         };
@@ -187,9 +188,9 @@ impl Run {
         operation.replica = format!("r{replica}");
         operation.metadata = format!("{:?}", sent.seen);
         if operation.outcome.gives_metadata() {
-            answer.parents = vec![id];
-            self.old.push(answer.clone());
-            self.clients[client] = answer;
+            returned.parents = vec![id];
+            self.issued.push(returned.clone());
+            self.clients[client] = returned;
         }
         self.history.operations.push(operation);
     }
@@ -199,29 +200,29 @@ impl Run {
         replica: usize,
         key: usize,
         action: &Action,
-        answer: &mut Metadata,
+        returned: &mut Metadata,
     ) -> Outcome {
         let found = self.version(replica, key);
         let live = found.is_some_and(|w| self.writes[w].value.is_some());
         match action {
-            Action::Put { value } => self.write(replica, key, Some(value.clone()), answer),
-            Action::Delete if live => self.write(replica, key, None, answer),
-            Action::Delete if self.is_overtaken(found, answer) => {
-                let acknowledged = self.write(replica, key, None, answer);
-                if self.plan.named {
+            Action::Put { value } => self.write(replica, key, Some(value.clone()), returned),
+            Action::Delete if live => self.write(replica, key, None, returned),
+            Action::Delete if self.is_overtaken(found, returned) => {
+                let acknowledged = self.write(replica, key, None, returned);
+                if self.plan.identifies_deletes {
                     acknowledged
                 } else {
                     Outcome::Absent(Absence::Unnamed)
                 }
             }
-            _ => self.read(found, answer),
+            _ => self.read(found, returned),
         }
     }
 
-    /// Whether a DELETE writes though its key is gone: it was there a moment ago, and another DELETE, which the
-    /// client has not seen, came first.
-    fn is_overtaken(&mut self, found: Option<usize>, answer: &Metadata) -> bool {
-        found.is_some_and(|w| !answer.seen.contains(&w)) && self.random.random_bool(0.5)
+    /// True if a DELETE should write although its key is absent. This models a concurrent DELETE
+    /// that was applied between the lookup and the write.
+    fn is_overtaken(&mut self, found: Option<usize>, returned: &Metadata) -> bool {
+        found.is_some_and(|w| !returned.seen.contains(&w)) && self.random.random_bool(0.5)
     }
 
     fn version(&mut self, replica: usize, key: usize) -> Option<usize> {
@@ -229,7 +230,7 @@ impl Run {
             let of_key = |w: &&usize| self.writes[**w].key == key;
             return self.replicas[replica].applied.iter().find(of_key).copied();
         }
-        self.replicas[replica].winners.get(&key).copied()
+        self.replicas[replica].current.get(&key).copied()
     }
 
     fn write(
@@ -237,14 +238,14 @@ impl Run {
         replica: usize,
         key: usize,
         value: Option<String>,
-        answer: &mut Metadata,
+        returned: &mut Metadata,
     ) -> Outcome {
         let number = self.writes.len();
-        let past = self.replicas[replica].time.max(answer.time) + 1;
+        let past = self.replicas[replica].time.max(returned.time) + 1;
         let skewed = self.random.random_range(0..100);
         let ignores = self.plan.bug == Bug::TimeIgnoresPast;
         let time = if ignores { skewed } else { past + skewed / 20 };
-        let mut deps = answer.seen.clone();
+        let mut deps = returned.seen.clone();
         deps.remove(&number);
         self.writes.push(Write {
             key,
@@ -259,33 +260,33 @@ impl Run {
         }
         if self.plan.bug != Bug::WriteForgotten && self.replicas[replica].applied.contains(&number)
         {
-            answer.seen.insert(number);
-            answer.time = time;
+            returned.seen.insert(number);
+            returned.time = time;
         }
         Outcome::Acknowledged {
-            identity: Some(dot(number)),
+            identity: Some(identity_of(number)),
         }
     }
 
-    fn read(&mut self, found: Option<usize>, answer: &mut Metadata) -> Outcome {
+    fn read(&mut self, found: Option<usize>, returned: &mut Metadata) -> Outcome {
         let Some(write) = found else {
-            return Outcome::Absent(self.named(Absence::Initial));
+            return Outcome::Absent(self.identifies_deletes(Absence::Initial));
         };
         if self.plan.bug != Bug::ReadForgotten {
-            answer.seen.insert(write);
-            answer.seen.extend(&self.writes[write].deps);
-            answer.time = answer.time.max(self.writes[write].time.0);
+            returned.seen.insert(write);
+            returned.seen.extend(&self.writes[write].deps);
+            returned.time = returned.time.max(self.writes[write].time.0);
         }
         match &self.writes[write].value {
             Some(value) => Outcome::Found {
                 value: value.clone(),
             },
-            None => Outcome::Absent(self.named(Absence::By(dot(write)))),
+            None => Outcome::Absent(self.identifies_deletes(Absence::By(identity_of(write)))),
         }
     }
 
-    fn named(&self, absence: Absence) -> Absence {
-        if self.plan.named {
+    fn identifies_deletes(&self, absence: Absence) -> Absence {
+        if self.plan.identifies_deletes {
             absence
         } else {
             Absence::Unnamed
@@ -295,22 +296,22 @@ impl Run {
     fn finish(&mut self) {
         while self.deliver(1.0) {}
         for (number, replica) in self.replicas.iter().enumerate() {
-            let held = replica.winners.iter().map(|(key, write)| {
-                let held = match &self.writes[*write].value {
+            let value = replica.current.iter().map(|(key, write)| {
+                let value = match &self.writes[*write].value {
                     Some(value) => Held::Value(value.clone()),
-                    None => Held::Absent(self.named(Absence::By(dot(*write)))),
+                    None => Held::Absent(self.identifies_deletes(Absence::By(identity_of(*write)))),
                 };
-                (format!("k{key}"), held)
+                (format!("k{key}"), value)
             });
             let state = FinalState {
                 replica: format!("r{number}"),
-                held: held.collect(),
+                held: value.collect(),
             };
             self.history.final_states.push(state);
         }
     }
 }
 
-fn dot(write: usize) -> String {
+fn identity_of(write: usize) -> String {
     format!("w#{write}")
 }

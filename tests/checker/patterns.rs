@@ -1,4 +1,4 @@
-//! Each bad pattern, and each error of identity, in the smallest history that has it.
+//! Tests each bad pattern and each identity error with the smallest history that has it.
 
 use causet::checker::{
     Absence, Action, Guarantee, History, Kind, Operation, OperationId, Outcome, check,
@@ -6,7 +6,7 @@ use causet::checker::{
 
 use crate::shorthand::{absent, acknowledged, delete, deleted, get, history, put, with};
 
-/// Exactly one violation, of this kind, shown by these operations.
+/// Asserts exactly one violation, of this kind and with these operations, and returns its text.
 fn reject(history: &History, kind: Kind, operations: &[u64]) -> String {
     let report = check(history);
     assert_eq!(report.violations.len(), 1, "{report}");
@@ -18,8 +18,8 @@ fn reject(history: &History, kind: Kind, operations: &[u64]) -> String {
 }
 
 #[test]
-fn cyclic_co_each_reads_what_was_written_after_it() {
-    let told = reject(
+fn two_reads_of_writes_that_follow_them_are_cyclic_co() {
+    let text = reject(
         &history(&[
             get(1, "x", "a"),
             put(2, "y", "b").after(&[1]),
@@ -30,19 +30,19 @@ fn cyclic_co_each_reads_what_was_written_after_it() {
         &[1, 2, 3, 4],
     );
     assert!(
-        told.contains("↓ its metadata was used by\n    #2 PUT y=b"),
-        "{told}"
+        text.contains("↓ its metadata was used by\n    #2 PUT y=b"),
+        "{text}"
     );
-    assert!(told.contains("↓ was read by\n    #3 GET y"), "{told}");
+    assert!(text.contains("↓ was read by\n    #3 GET y"), "{text}");
 }
 
 #[test]
-fn thin_air_read_of_what_nobody_wrote() {
+fn reading_a_value_that_was_never_written_is_a_thin_air_read() {
     reject(&history(&[get(1, "x", "a")]), Kind::ThinAirRead, &[1]);
 }
 
 #[test]
-fn thin_air_read_of_what_was_refused() {
+fn reading_the_value_of_a_refused_put_is_a_thin_air_read() {
     let refused = with(put(1, "x", "a"), Outcome::Refused);
     reject(
         &history(&[refused, get(2, "x", "a")]),
@@ -52,7 +52,7 @@ fn thin_air_read_of_what_was_refused() {
 }
 
 #[test]
-fn thin_air_read_of_a_delete_that_nobody_made() {
+fn reading_a_delete_that_was_never_made_is_a_thin_air_read() {
     reject(&history(&[deleted(1, "x", 9)]), Kind::ThinAirRead, &[1]);
     reject(
         &history(&[put(1, "x", "a"), deleted(2, "x", 1)]),
@@ -62,7 +62,7 @@ fn thin_air_read_of_a_delete_that_nobody_made() {
 }
 
 #[test]
-fn thin_air_read_of_more_deletes_than_were_asked_for() {
+fn reading_more_deletes_than_were_requested_is_a_thin_air_read() {
     let lost = with(delete(1, "x"), Outcome::Unknown);
     let operations = [lost, deleted(2, "x", 8), deleted(3, "x", 9)];
     let report = check(&history(&operations));
@@ -70,7 +70,7 @@ fn thin_air_read_of_more_deletes_than_were_asked_for() {
 }
 
 #[test]
-fn write_co_init_read_of_a_key_that_the_reader_wrote() {
+fn missing_an_own_write_entirely_is_a_write_co_init_read() {
     let operations = [
         put(1, "x", "a"),
         absent(2, "x", Absence::Initial).after(&[1]),
@@ -79,14 +79,14 @@ fn write_co_init_read_of_a_key_that_the_reader_wrote() {
 }
 
 #[test]
-fn write_co_init_read_where_no_delete_explains_the_absence() {
-    let unnamed = || absent(2, "x", Absence::Unnamed).after(&[1]);
-    let operations = [put(1, "x", "a"), unnamed()];
+fn an_absence_that_no_delete_explains_is_a_write_co_init_read() {
+    let unspecified = || absent(2, "x", Absence::Unnamed).after(&[1]);
+    let operations = [put(1, "x", "a"), unspecified()];
     reject(&history(&operations), Kind::WriteCoInitRead, &[1, 2]);
-    // A delete that comes after the read is no explanation.
-    let operations = [put(1, "x", "a"), unnamed(), delete(3, "x").after(&[2])];
+    // A delete that follows the read cannot explain it.
+    let operations = [put(1, "x", "a"), unspecified(), delete(3, "x").after(&[2])];
     reject(&history(&operations), Kind::WriteCoInitRead, &[1, 2]);
-    // Nor is one that was overwritten by what the reader has seen.
+    // Neither can a delete that a write in the read's causal past has overwritten.
     let operations = [
         delete(1, "x"),
         put(2, "x", "a").after(&[1]),
@@ -95,32 +95,32 @@ fn write_co_init_read_where_no_delete_explains_the_absence() {
     reject(&history(&operations), Kind::WriteCoInitRead, &[2, 3]);
 }
 
-/// A DELETE that says "absent" is no excuse for anybody, unless another DELETE can have come before it.
+/// A DELETE that returned "absent" can have written only if another DELETE is concurrent with it.
 #[test]
-fn write_co_init_read_where_a_delete_found_nothing() {
-    let nothing = |id| with(delete(id, "x"), Outcome::Absent(Absence::Unnamed));
-    let operations = [put(1, "x", "a"), nothing(2).after(&[1])];
+fn a_delete_that_found_nothing_does_not_by_itself_explain_an_absence() {
+    let found_nothing = |id| with(delete(id, "x"), Outcome::Absent(Absence::Unnamed));
+    let operations = [put(1, "x", "a"), found_nothing(2).after(&[1])];
     reject(&history(&operations), Kind::WriteCoInitRead, &[1, 2]);
     let operations = [
         put(1, "x", "a"),
-        nothing(2),
+        found_nothing(2),
         absent(3, "x", Absence::Unnamed).after(&[1]),
     ];
     reject(&history(&operations), Kind::WriteCoInitRead, &[1, 3]);
-    // The other DELETE is in its past: it found nothing, rightly, and wrote nothing.
+    // #2 precedes #3, so #3 correctly found nothing and did not write.
     let operations = [
         put(1, "x", "a"),
         delete(2, "x").after(&[1]),
-        nothing(3).after(&[2]),
+        found_nothing(3).after(&[2]),
         put(4, "x", "b").after(&[2]),
         absent(5, "x", Absence::Unnamed).after(&[3, 4]),
     ];
     reject(&history(&operations), Kind::WriteCoInitRead, &[4, 5]);
-    // It may have written; yet its own answer came before b.
+    // #3 may have written, but b follows it and so overwrites it.
     let operations = [
         put(1, "x", "a"),
         delete(2, "x").after(&[1]),
-        nothing(3).after(&[1]),
+        found_nothing(3).after(&[1]),
         put(4, "x", "b").after(&[2, 3]),
         absent(5, "x", Absence::Unnamed).after(&[4]),
     ];
@@ -128,7 +128,7 @@ fn write_co_init_read_where_a_delete_found_nothing() {
 }
 
 #[test]
-fn resurrection_past_a_delete_that_said_absent_and_must_have_written() {
+fn a_delete_that_returned_absent_but_must_have_written_reveals_a_resurrection() {
     let operations = [
         put(1, "x", "a"),
         delete(2, "x"),
@@ -141,8 +141,8 @@ fn resurrection_past_a_delete_that_said_absent_and_must_have_written() {
 }
 
 #[test]
-fn write_co_read_of_an_overwritten_value() {
-    let told = reject(
+fn reading_an_overwritten_value_is_a_write_co_read() {
+    let text = reject(
         &history(&[
             put(1, "x", "a"),
             put(2, "x", "b").after(&[1]),
@@ -153,11 +153,11 @@ fn write_co_read_of_an_overwritten_value() {
         &[1, 2, 3, 4],
     );
     let first = "WriteCORead (monotonic reads): x was read as a (PUT #1), although b (PUT #2), which came after it";
-    assert!(told.starts_with(first), "{told}");
+    assert!(text.starts_with(first), "{text}");
 }
 
 #[test]
-fn write_co_read_of_a_delete_that_was_overwritten() {
+fn reading_an_overwritten_delete_is_a_write_co_read() {
     let operations = [
         delete(1, "x"),
         put(2, "x", "a").after(&[1]),
@@ -167,7 +167,7 @@ fn write_co_read_of_a_delete_that_was_overwritten() {
 }
 
 #[test]
-fn resurrection_of_a_deleted_value() {
+fn reading_a_deleted_value_is_a_resurrection() {
     let operations = [
         put(1, "x", "a"),
         delete(2, "x").after(&[1]),
@@ -177,7 +177,7 @@ fn resurrection_of_a_deleted_value() {
 }
 
 #[test]
-fn resurrection_past_a_delete_that_only_an_unnamed_absence_shows() {
+fn a_delete_seen_only_through_an_unspecified_absence_reveals_a_resurrection() {
     let operations = [
         put(1, "x", "a"),
         delete(2, "x").after(&[1]),
@@ -188,7 +188,7 @@ fn resurrection_past_a_delete_that_only_an_unnamed_absence_shows() {
 }
 
 #[test]
-fn resurrection_past_a_delete_without_an_answer() {
+fn a_delete_without_a_response_reveals_a_resurrection_once_it_was_read() {
     let operations = [
         put(1, "x", "a"),
         with(delete(2, "x").after(&[1]), Outcome::Unknown),
@@ -199,20 +199,21 @@ fn resurrection_past_a_delete_without_an_answer() {
 }
 
 #[test]
-fn cyclic_cf_of_two_readers_before_whom_different_writes_win() {
+fn two_readers_that_see_different_writes_win_are_cyclic_cf() {
     let operations = [
         put(1, "x", "a"),
         put(2, "x", "b"),
         get(3, "x", "a").after(&[1, 2]),
         get(4, "x", "b").after(&[1, 2]),
     ];
-    let told = reject(&history(&operations), Kind::CyclicCf, &[1, 4, 2, 3]);
-    assert!(told.contains("which saw this win over it"), "{told}");
+    let text = reject(&history(&operations), Kind::CyclicCf, &[1, 4, 2, 3]);
+    assert!(text.contains("which saw it lose to"), "{text}");
 }
 
 #[test]
-fn cyclic_cf_over_two_keys() {
-    // Each of two clients overwrites one key and reads the other as if the other's overwriting had lost.
+fn a_conflict_cycle_across_two_keys_is_cyclic_cf() {
+    // The reads order x2 before x1 and y2 before y1. Causality orders x1 before y2 and y1 before
+    // x2.
     let operations = [
         put(1, "x", "x1"),
         put(2, "y", "y1"),
@@ -226,7 +227,7 @@ fn cyclic_cf_over_two_keys() {
 }
 
 #[test]
-fn cyclic_cf_of_one_lineage_that_goes_back_and_forth() {
+fn a_session_that_alternates_between_two_writes_is_cyclic_cf() {
     let operations = [
         put(1, "x", "a"),
         get(2, "x", "a"),
@@ -240,7 +241,7 @@ fn cyclic_cf_of_one_lineage_that_goes_back_and_forth() {
 }
 
 #[test]
-fn a_value_of_another_key() {
+fn reading_a_write_of_another_key_is_a_foreign_read() {
     let operations = [put(1, "x", "a"), get(2, "y", "a")];
     reject(&history(&operations), Kind::ForeignRead, &[1, 2]);
     let operations = [delete(1, "x"), deleted(2, "y", 1)];
@@ -248,7 +249,7 @@ fn a_value_of_another_key() {
 }
 
 #[test]
-fn an_identity_used_twice() {
+fn two_writes_with_the_same_identity_are_rejected() {
     let again = with(put(2, "y", "b"), acknowledged("A#1"));
     reject(
         &history(&[put(1, "x", "a"), again]),
@@ -258,7 +259,7 @@ fn an_identity_used_twice() {
 }
 
 #[test]
-fn histories_that_cannot_be() {
+fn impossible_histories_are_reported_as_malformed() {
     let malformed: [&[Operation]; 6] = [
         &[put(1, "x", "a"), put(1, "x", "b")],
         &[put(1, "x", "a"), put(2, "x", "a")],
@@ -277,13 +278,13 @@ fn histories_that_cannot_be() {
 }
 
 #[test]
-fn a_report_has_the_metadata_the_clients_and_the_times() {
+fn a_report_shows_the_metadata_the_client_and_the_times() {
     let mut read = get(2, "x", "a");
     read.client = "c7".to_owned();
     read.replica = "10.0.0.1:80".to_owned();
     (read.start_ms, read.end_ms) = (12, Some(15));
     read.metadata = r#"{"clocks":{}}"#.to_owned();
-    let told = check(&history(&[read])).to_string();
+    let text = check(&history(&[read])).to_string();
     let line = r#"#2 GET x by c7 at 10.0.0.1:80 [12–15 ms] → a, sent {"clocks":{}}"#;
-    assert!(told.contains(line), "{told}");
+    assert!(text.contains(line), "{text}");
 }

@@ -1,4 +1,4 @@
-//! Random runs of the model store: accepted if it is correct, rejected soon if it is not.
+//! Random runs of the model store: a correct store is accepted, and each bug is caught quickly.
 
 use causet::checker::{Kind, Report, check};
 use proptest::prelude::*;
@@ -11,20 +11,21 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn a_correct_store_is_never_accused(
+    fn a_correct_store_is_never_rejected(
         seed in any::<u64>(),
         operations in 1..150_u64,
         keys in 1..5_usize,
         delivery in 0.01..0.5,
-        named in any::<bool>(),
+        identifies_deletes in any::<bool>(),
     ) {
-        let report = check(&run(Plan { seed, operations, keys, delivery, bug: Bug::None, named }));
+        let report = check(&run(Plan { seed, operations, keys, delivery, bug: Bug::None, identifies_deletes }));
         prop_assert!(report.holds(), "{report}");
     }
 }
 
-/// Two runs per seed, one on two hot keys and one on many: the reports of those that were rejected, by seed.
-fn caught(bug: Bug, named: bool) -> Vec<Vec<Report>> {
+/// Runs each seed twice, with two hot keys and with many keys. Returns the failing reports of each
+/// seed.
+fn caught(bug: Bug, identifies_deletes: bool) -> Vec<Vec<Report>> {
     let report = |seed, keys, delivery| {
         check(&run(Plan {
             seed,
@@ -32,7 +33,7 @@ fn caught(bug: Bug, named: bool) -> Vec<Vec<Report>> {
             keys,
             delivery,
             bug,
-            named,
+            identifies_deletes,
         }))
     };
     let both = |seed| [report(seed, 2, 0.1), report(seed, 40, 0.05)];
@@ -45,7 +46,7 @@ fn count(caught: &[Vec<Report>]) -> usize {
 }
 
 #[test]
-fn every_bug_of_the_store_that_shows_is_caught_within_a_few_seeds() {
+fn every_observable_bug_is_caught_by_many_seeds() {
     let bugs = [
         (Bug::ReadsUnchecked, 35, 35),
         (Bug::ReadForgotten, 20, 10),
@@ -57,23 +58,24 @@ fn every_bug_of_the_store_that_shows_is_caught_within_a_few_seeds() {
         (Bug::TombstoneDropped, 35, 20),
         (Bug::DeleteSkipped, 35, 35),
     ];
-    for (bug, at_least, at_least_unnamed) in bugs {
-        let (named, unnamed) = (count(&caught(bug, true)), count(&caught(bug, false)));
+    for (bug, at_least, at_least_without_identities) in bugs {
+        let identified = count(&caught(bug, true));
+        let unspecified = count(&caught(bug, false));
         println!(
-            "{bug:?}: caught with {named} of {SEEDS} seeds, {unnamed} if deletes are not named"
+            "{bug:?}: caught by {identified} of {SEEDS} seeds, {unspecified} without delete IDs"
         );
         assert!(
-            named >= at_least && unnamed >= at_least_unnamed,
-            "{bug:?}: {named}, {unnamed}"
+            identified >= at_least && unspecified >= at_least_without_identities,
+            "{bug:?}: {identified}, {unspecified}"
         );
     }
     assert_eq!(count(&caught(Bug::None, true)), 0);
-    // What clients cannot see is no violation: see the bug's own line.
+    // Clients cannot observe this bug, so it is not a violation; see `Bug::DeliveryUnchecked`.
     assert_eq!(count(&caught(Bug::DeliveryUnchecked, true)), 0);
 }
 
 #[test]
-fn what_is_caught_has_the_name_of_the_bug() {
+fn each_bug_is_reported_as_the_expected_kind_of_violation() {
     let has = |bug, kind: Kind| {
         let reports = caught(bug, true);
         let shown = reports.iter().flatten().any(|report| report.has(kind));

@@ -1,4 +1,4 @@
-//! A report says which session guarantee broke.
+//! Tests that a report identifies the broken session guarantee.
 
 use causet::checker::{Absence, Guarantee, Operation, check};
 
@@ -11,7 +11,7 @@ fn breaks(operations: &[Operation], guarantee: Guarantee) {
 }
 
 #[test]
-fn read_your_writes() {
+fn missing_an_own_write_breaks_read_your_writes() {
     breaks(
         &[
             put(1, "x", "a"),
@@ -28,7 +28,7 @@ fn read_your_writes() {
 }
 
 #[test]
-fn read_your_writes_through_metadata_that_was_handed_on_and_merged() {
+fn read_your_writes_extends_over_shared_and_merged_metadata() {
     breaks(
         &[
             put(1, "x", "a"),
@@ -41,7 +41,7 @@ fn read_your_writes_through_metadata_that_was_handed_on_and_merged() {
 }
 
 #[test]
-fn monotonic_reads() {
+fn missing_a_write_that_was_already_read_breaks_monotonic_reads() {
     breaks(
         &[
             put(1, "x", "a"),
@@ -53,7 +53,7 @@ fn monotonic_reads() {
 }
 
 #[test]
-fn monotonic_writes() {
+fn missing_an_earlier_write_of_an_observed_session_breaks_monotonic_writes() {
     breaks(
         &[
             put(1, "x", "a"),
@@ -66,7 +66,7 @@ fn monotonic_writes() {
 }
 
 #[test]
-fn writes_follow_reads() {
+fn missing_a_write_that_an_observed_session_had_read_breaks_writes_follow_reads() {
     breaks(
         &[
             put(1, "x", "question"),
@@ -80,7 +80,7 @@ fn writes_follow_reads() {
 }
 
 #[test]
-fn over_several_lineages_the_first_step_decides() {
+fn a_path_through_several_sessions_is_classified_by_its_first_edge() {
     let chain = |start: &[Operation]| {
         let mut operations = start.to_vec();
         operations.extend([

@@ -1,4 +1,4 @@
-//! Operations in one line each.
+//! Short constructors for operations and histories.
 
 use causet::checker::{Absence, Action, FinalState, Held, History, Operation, Outcome};
 
@@ -22,7 +22,7 @@ pub(crate) fn absent(id: u64, key: &str, absence: Absence) -> Operation {
     Operation::new(id, key, Action::Get, Outcome::Absent(absence))
 }
 
-/// An absent read that names the delete with this operation number.
+/// Returns an absent read that identifies the delete with operation ID `by`.
 pub(crate) fn deleted(id: u64, key: &str, by: u64) -> Operation {
     absent(id, key, Absence::By(format!("A#{by}")))
 }
@@ -45,14 +45,14 @@ pub(crate) fn history(operations: &[Operation]) -> History {
     }
 }
 
-/// What a replica held, key by key; `None` for absent.
-pub(crate) fn held(replica: &str, cells: &[(&str, Option<&str>)]) -> FinalState {
+/// Returns a replica's final state from pairs of key and value; `None` means absent.
+pub(crate) fn final_state(replica: &str, cells: &[(&str, Option<&str>)]) -> FinalState {
     let cell = |(key, value): &(&str, Option<&str>)| {
-        let held = match value {
+        let final_value = match value {
             Some(value) => Held::Value((*value).to_owned()),
             None => Held::Absent(Absence::Unnamed),
         };
-        ((*key).to_owned(), held)
+        ((*key).to_owned(), final_value)
     };
     FinalState {
         replica: replica.to_owned(),

@@ -1,4 +1,4 @@
-//! The text format of Plume and AWDIT.
+//! Tests the conversion to and from the text format of Plume and AWDIT.
 
 use causet::checker::{Absence, Kind, Outcome, check, text};
 use proptest::prelude::*;
@@ -7,7 +7,7 @@ use crate::model::{Bug, Plan, run};
 use crate::shorthand::{absent, delete, deleted, get, history, put, with};
 
 #[test]
-fn each_operation_is_a_transaction_and_each_step_of_metadata_is_seen() {
+fn each_operation_becomes_a_transaction_and_each_metadata_edge_is_encoded() {
     let written = text::write(&history(&[
         put(1, "x", "a"),
         get(2, "x", "a").after(&[1]),
@@ -16,7 +16,8 @@ fn each_operation_is_a_transaction_and_each_step_of_metadata_is_seen() {
         with(put(5, "x", "b"), Outcome::Refused),
         deleted(6, "x", 4).after(&[2]),
     ]));
-    // Keys: 0 is x, 1 is read by all, 2 is the metadata of #1 that #4 used besides that of #3.
+    // Key 0 is x, key 1 is the marker that every session reads, and key 2 is the edge from #1 to
+    // #4.
     let expected = "\
 w(0,1,0,0)
 w(1,2,0,0)
@@ -35,7 +36,7 @@ w(0,8,0,-1)
 }
 
 #[test]
-fn what_others_wrote_is_read_and_checked() {
+fn histories_written_by_other_tools_are_parsed_and_checked() {
     let good = "w(0,1,0,0)\nr(0,1,1,1)\nw(1,1,1,2)\nr(1,1,2,3)\nr(0,1,2,3)\nr(7,0,2,4)\n";
     let report = check(&text::read(good).unwrap());
     assert!(report.holds(), "{report}");
@@ -54,7 +55,7 @@ fn what_others_wrote_is_read_and_checked() {
 }
 
 #[test]
-fn what_is_not_of_the_format_is_refused_with_its_line() {
+fn an_invalid_line_is_rejected_with_its_number() {
     for line in [
         "",
         "x(0,1,2,3)",
@@ -73,12 +74,12 @@ fn what_is_not_of_the_format_is_refused_with_its_line() {
 }
 
 #[test]
-fn a_history_that_cannot_be_is_not_written() {
+fn a_malformed_history_is_not_written() {
     assert!(text::write(&history(&[get(1, "x", "a").after(&[7])])).is_err());
 }
 
 #[test]
-fn the_examples_of_the_documentation_are_what_is_printed() {
+fn the_examples_in_the_documentation_match_the_output() {
     let page = include_str!("../../docs/internals/checkers.md");
     let example = history(&[
         put(1, "x", "a"),
@@ -99,13 +100,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn the_text_of_a_history_is_judged_as_the_history_is(
+    fn a_history_gets_the_same_verdict_after_a_round_trip_through_text(
         seed in any::<u64>(),
         operations in 1..60_u64,
-        named in any::<bool>(),
+        identifies_deletes in any::<bool>(),
         bug in proptest::sample::select(vec![Bug::None, Bug::ReadForgotten, Bug::OlderVersion, Bug::TombstoneDropped]),
     ) {
-        let mut history = run(Plan { seed, operations, keys: 2, delivery: 0.1, bug, named });
+        let mut history = run(Plan { seed, operations, keys: 2, delivery: 0.1, bug, identifies_deletes });
         history.final_states.clear();
         let (direct, text) = (check(&history), text::write(&history));
         let read = check(&text::read(&text.unwrap()).unwrap());

@@ -1,24 +1,26 @@
-//! How operations are told: one line each, and between them why the one precedes the other.
+//! Formats chains of operations for reports: one line per operation, with the causal link between
+//! each two.
 
 use std::fmt::Write as _;
 
-use super::facts::{Role, TracedHistory};
 use super::order::{CausalOrder, Step};
+use super::traced::{Role, TracedHistory};
 
-/// Longer chains are told by their first and last lines.
+/// A longer chain is shortened to its first and last lines.
 const LINES_MAX: usize = 12;
 
-/// Tells a chain of ranks, causes first.
-pub(super) fn chain(facts: &TracedHistory<'_>, order: &CausalOrder, path: &[usize]) -> String {
+/// Formats a path of ranks, causes first.
+pub(super) fn chain(traced: &TracedHistory<'_>, order: &CausalOrder, path: &[usize]) -> String {
     let mut links = Vec::with_capacity(path.len());
     for (position, rank) in path.iter().enumerate() {
         let link = position.checked_sub(1).map(|p| link(order, path[p], *rank));
-        links.push((link.unwrap_or_default(), facts.describe(order.node[*rank])));
+        links.push((link.unwrap_or_default(), traced.describe(order.node[*rank])));
     }
     lines(&links)
 }
 
-/// Tells pairs of (why what was told before precedes this, this); the middle of many is left out.
+/// Formats pairs of (link from the previous operation, operation), omitting the middle of a long
+/// list.
 pub(super) fn lines(links: &[(&str, String)]) -> String {
     let mut text = String::new();
     let (head, tail) = (LINES_MAX / 2, links.len().saturating_sub(LINES_MAX / 2));
@@ -37,7 +39,7 @@ pub(super) fn lines(links: &[(&str, String)]) -> String {
     text
 }
 
-/// Why one rank immediately precedes another.
+/// Describes the edge from `earlier` to `later`.
 pub(super) fn link(order: &CausalOrder, earlier: usize, later: usize) -> &'static str {
     match order.before[later]
         .iter()
@@ -49,16 +51,16 @@ pub(super) fn link(order: &CausalOrder, earlier: usize, later: usize) -> &'stati
     }
 }
 
-/// A version in a few words: its value, or that it is a delete, and the number of its operation.
-pub(super) fn version(facts: &TracedHistory<'_>, node: usize) -> String {
+/// Describes a write briefly: its value or that it is a delete, and its operation ID.
+pub(super) fn version(traced: &TracedHistory<'_>, node: usize) -> String {
     use super::history::Action;
-    let is_delete = facts.nodes[node].role == Role::Delete;
-    match facts.operation(node) {
+    let is_delete = traced.nodes[node].role == Role::Delete;
+    match traced.operation(node) {
         Some(operation) => match &operation.action {
             Action::Put { value } => format!("{value} (PUT {})", operation.id),
             _ => format!("the delete {}", operation.id),
         },
-        None if is_delete => "a delete without an answer".to_owned(),
-        None => "a write without an answer".to_owned(),
+        None if is_delete => "a delete without a response".to_owned(),
+        None => "a write without a response".to_owned(),
     }
 }

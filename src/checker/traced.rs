@@ -1,48 +1,49 @@
-//! The reads of a history traced to what they read from, and the errors that show before any order is looked at:
-//! values out of thin air, of another key, names used twice, histories that cannot be.
+//! Traces each read of a history to the write that it returned.
+//!
+//! Tracing also finds the violations that need no causal order: values that were never written or
+//! belong to another key, identities used twice, and malformed histories.
 
 use std::collections::{HashMap, HashSet};
 
 use super::history::{Absence, Action, History, Operation, OperationId, Outcome};
 use super::report::{Kind, Violation};
 
-/// Where a read got its answer from.
+/// The origin of a read's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadSource {
     /// The state before every write.
     Initial,
-    /// The write that is this node.
+    /// The write with this node index.
     Write(usize),
-    /// Absent, and the answer does not say why.
+    /// The key was absent, and the response does not identify a delete.
     Unspecified,
-    /// Nowhere: reported already, and nothing more follows from it.
+    /// No write can explain the result. This is already reported, and later checks skip the read.
     Invalid,
 }
 
-/// What a node does to its key.
+/// The effect of a node on its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Puts a value in its place.
+    /// Writes a value.
     Put,
-    /// Removes it.
+    /// Writes a tombstone.
     Delete,
-    /// Reads it.
+    /// Reads the key.
     Read(ReadSource),
 }
 
-/// An operation that is part of the causal order: a read that was answered, or a write that was not refused.
+/// A vertex of the causal graph: a read that got a response, or a write that was not refused.
 ///
-/// A delete that a read names, but whose own answer never came, is a node without operation (and without
-/// parents) unless there is only one DELETE that it can be.
+/// A read may identify a delete whose own response never arrived. Unless exactly one DELETE can be
+/// that delete, it becomes a node with no operation and no parents.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
-    /// Its place in the history.
+    /// The operation's index in the history; `None` for a delete that is known only from reads.
     pub(super) operation: Option<usize>,
-    /// Its key, by number.
+    /// The key's index in [`TracedHistory::keys`].
     pub(super) key: usize,
-    /// What it does.
     pub(super) role: Role,
-    /// The nodes whose answers' metadata made its request.
+    /// The nodes whose response metadata this operation's request carried.
     pub(super) parents: Vec<usize>,
 }
 
@@ -52,34 +53,35 @@ impl Node {
     }
 }
 
-/// A history, its reads traced.
+/// A history as a graph of nodes, with each read linked to its source.
 #[derive(Debug)]
 pub(super) struct TracedHistory<'h> {
     pub(super) history: &'h History,
     pub(super) nodes: Vec<Node>,
-    /// Names of the keys by number.
+    /// The names of the keys, by key index.
     pub(super) keys: Vec<&'h str>,
     key_numbers: HashMap<&'h str, usize>,
-    /// The PUTs by value, refused ones only where there is no other.
+    /// The history index of the PUT of each value. A refused PUT counts only if no other PUT has
+    /// that value.
     values: HashMap<&'h str, usize>,
-    /// Places in the history by id.
+    /// The history index of each operation.
     positions: HashMap<OperationId, usize>,
-    /// Nodes by place in the history.
+    /// The node of each history index; `None` for an operation outside the causal order.
     node_at: Vec<Option<usize>>,
-    /// Acknowledged writes (nodes) by identity, and nodes of deletes that only reads name.
+    /// The node of each write identity, from acknowledgements or from reads that identify a delete.
     identities: HashMap<&'h str, usize>,
 }
 
 impl<'h> TracedHistory<'h> {
-    /// Traces the reads; what is wrong with them is added to `violations`.
+    /// Builds the graph, and appends the violations found while tracing reads to `violations`.
     ///
     /// # Errors
-    /// The history cannot be: nothing can be concluded from it but this.
+    /// The history is malformed, so no other check is meaningful.
     pub(super) fn new(
         history: &'h History,
         violations: &mut Vec<Violation>,
     ) -> Result<Self, Vec<Violation>> {
-        let mut facts = Self {
+        let mut traced = Self {
             history,
             nodes: Vec::with_capacity(history.operations.len()),
             keys: Vec::new(),
@@ -90,46 +92,48 @@ impl<'h> TracedHistory<'h> {
             identities: HashMap::new(),
         };
         let mut malformed = Vec::new();
-        for (place, operation) in history.operations.iter().enumerate() {
-            facts.add_operation(place, operation, &mut malformed);
+        for (position, operation) in history.operations.iter().enumerate() {
+            traced.add_operation(position, operation, &mut malformed);
         }
         if !malformed.is_empty() {
             return Err(malformed);
         }
-        facts.index_identities(violations);
-        facts.match_anonymous_deletes();
-        for node in 0..facts.nodes.len() {
-            if let Some(violation) = facts.trace(node) {
+        traced.index_identities(violations);
+        traced.match_anonymous_deletes();
+        for node in 0..traced.nodes.len() {
+            if let Some(violation) = traced.trace(node) {
                 violations.push(violation);
             }
         }
-        Ok(facts)
+        Ok(traced)
     }
 
-    /// The operation that a node is, unless it is a delete known by name alone.
+    /// Returns a node's operation, or `None` for a delete that is known only from reads.
     pub(super) fn operation(&self, node: usize) -> Option<&'h Operation> {
-        let place = self.nodes[node].operation?;
-        Some(&self.history.operations[place])
+        let position = self.nodes[node].operation?;
+        Some(&self.history.operations[position])
     }
 
-    /// The node of the PUT that wrote `value`, with its key; `None` if nobody did, or if all who tried were refused.
+    /// Returns the node of the PUT that wrote `value`; `None` if there was no such PUT or it was
+    /// refused.
     pub(super) fn put_of_value(&self, value: &str) -> Option<usize> {
         self.node_at[*self.values.get(value)?]
     }
 
-    /// The node of the write with this identity.
+    /// Returns the node of the write with this identity.
     pub(super) fn write_with_identity(&self, identity: &str) -> Option<usize> {
         self.identities.get(identity).copied()
     }
 
-    /// The number of a key that the history names.
+    /// Returns the index of a key, if any operation uses that key.
     pub(super) fn key(&self, name: &str) -> Option<usize> {
         self.key_numbers.get(name).copied()
     }
 
-    /// Whether the node is a DELETE that was answered with "absent", and may have written nevertheless: it found a
-    /// value, and before its write was applied, another DELETE was. Nothing but such another one, which it neither
-    /// knew nor can have been known to, makes it write; its answer's metadata then names its own write, not the other.
+    /// True if the node is a DELETE that returned "absent" but may still have written a tombstone.
+    ///
+    /// That happens when the DELETE finds a value and a concurrent DELETE is applied just before
+    /// its own write. The metadata in its response then covers its own write, not the other one.
     pub(super) fn may_have_deleted(&self, node: usize) -> bool {
         self.nodes[node].role == Role::Read(ReadSource::Unspecified)
             && self.operation(node).is_some_and(|o| {
@@ -137,26 +141,26 @@ impl<'h> TracedHistory<'h> {
             })
     }
 
-    /// Whether the node is a DELETE of which nothing tells under what name it wrote, if it did.
+    /// True if the node is a DELETE that wrote, or may have written, under an unknown identity.
     pub(super) fn is_anonymous_delete(&self, node: usize) -> bool {
-        let untold = |o: &Operation| {
+        let has_no_identity = |o: &Operation| {
             matches!(
                 o.outcome,
                 Outcome::Unknown | Outcome::Acknowledged { identity: None }
             )
         };
-        let wrote =
-            self.nodes[node].role == Role::Delete && self.operation(node).is_some_and(untold);
+        let wrote = self.nodes[node].role == Role::Delete
+            && self.operation(node).is_some_and(has_no_identity);
         wrote || self.may_have_deleted(node)
     }
 
-    /// Takes the node for the write that it was found to be.
+    /// Records that the node has turned out to have written a tombstone.
     pub(super) fn mark_as_delete(&mut self, node: usize) {
         self.nodes[node].role = Role::Delete;
     }
 
-    /// Whether the node is a write that the caller gave up for lost.
-    pub(super) fn is_excused(&self, node: usize) -> bool {
+    /// True if the node is a write that the history lists as forgiven.
+    pub(super) fn is_forgiven(&self, node: usize) -> bool {
         let forgiven = &self.history.forgiven;
         !forgiven.is_empty()
             && self
@@ -164,18 +168,18 @@ impl<'h> TracedHistory<'h> {
                 .is_some_and(|o| forgiven.contains(&o.id))
     }
 
-    /// The operations that these nodes are.
+    /// Returns the operation IDs of these nodes, skipping nodes without an operation.
     pub(super) fn ids(&self, nodes: &[usize]) -> Vec<OperationId> {
         let ids = nodes.iter().filter_map(|n| self.operation(*n));
         ids.map(|operation| operation.id).collect()
     }
 
-    /// One line about a node.
+    /// Returns a one-line description of a node for reports.
     pub(super) fn describe(&self, node: usize) -> String {
         match self.operation(node) {
             Some(operation) => operation.to_string(),
             None => format!(
-                "a DELETE {} without an answer",
+                "a DELETE {} without a response",
                 self.keys[self.nodes[node].key]
             ),
         }
@@ -183,43 +187,48 @@ impl<'h> TracedHistory<'h> {
 
     fn add_operation(
         &mut self,
-        place: usize,
+        position: usize,
         operation: &'h Operation,
         malformed: &mut Vec<Violation>,
     ) {
-        let mut wrong = |what: String| malformed.push(report(Kind::Malformed, &[operation], &what));
+        let mut reject =
+            |message: String| malformed.push(violation_of(Kind::Malformed, &[operation], &message));
         if !outcome_fits(&operation.action, &operation.outcome) {
-            wrong("this answer does not fit the request".to_owned());
+            reject("the response does not match the request".to_owned());
         }
-        if self.positions.insert(operation.id, place).is_some() {
-            wrong("an operation before it has the same number".to_owned());
+        if self.positions.insert(operation.id, position).is_some() {
+            reject("an earlier operation has the same ID".to_owned());
         }
         if let Action::Put { value } = &operation.action {
-            let old = self.values.insert(value, place);
+            let old = self.values.insert(value, position);
             if let Some(old) = old.filter(|old| self.node_at[*old].is_some()) {
                 if operation.outcome != Outcome::Refused {
-                    wrong("an operation before it writes the same value".to_owned());
+                    reject("an earlier operation writes the same value".to_owned());
                 }
                 self.values.insert(value, old);
             }
         }
         let mut parents = Vec::with_capacity(operation.parents.len());
         for parent in &operation.parents {
-            match self.positions.get(parent).filter(|parent| **parent < place) {
-                None => wrong(format!("its parent {parent} does not stand before it")),
+            match self
+                .positions
+                .get(parent)
+                .filter(|parent| **parent < position)
+            {
+                None => reject(format!("its parent {parent} is not an earlier operation")),
                 Some(found) if !self.history.operations[*found].outcome.gives_metadata() => {
-                    wrong(format!("its parent {parent} gave no metadata"));
+                    reject(format!("its parent {parent} returned no metadata"));
                 }
                 Some(found) => parents.extend(self.node_at[*found]),
             }
         }
-        let node = self.add_node(place, operation, parents);
+        let node = self.add_node(position, operation, parents);
         self.node_at.push(node);
     }
 
     fn add_node(
         &mut self,
-        place: usize,
+        position: usize,
         operation: &'h Operation,
         parents: Vec<usize>,
     ) -> Option<usize> {
@@ -235,7 +244,7 @@ impl<'h> TracedHistory<'h> {
             (_, false) => return None,
         };
         self.nodes.push(Node {
-            operation: Some(place),
+            operation: Some(position),
             key,
             role,
             parents,
@@ -259,15 +268,16 @@ impl<'h> TracedHistory<'h> {
                     .iter()
                     .filter_map(|n| self.operation(*n))
                     .collect();
-                let what = format!("{identity} names two writes");
-                violations.push(report(Kind::ReusedIdentity, &operations, &what));
+                let message = format!("{identity} identifies two writes");
+                violations.push(violation_of(Kind::ReusedIdentity, &operations, &message));
                 self.identities.insert(identity, first);
             }
         }
     }
 
-    /// Reads may name deletes whose answer was lost, or did not tell its identity. Each such DELETE made one write at
-    /// most, so as many names as there are such DELETEs of that key can be right.
+    /// Accounts for delete identities that appear in reads but in no acknowledgement. Each DELETE
+    /// with an unknown identity made at most one write, so it can account for one such identity of
+    /// its key.
     fn match_anonymous_deletes(&mut self) {
         let mut anonymous: Vec<Vec<usize>> = vec![Vec::new(); self.keys.len()];
         let mut unclaimed: Vec<Vec<&'h str>> = vec![Vec::new(); self.keys.len()];
@@ -277,30 +287,30 @@ impl<'h> TracedHistory<'h> {
                 anonymous[node.key].push(index);
             }
             if let Some(operation) = self.operation(index)
-                && let Outcome::Absent(Absence::By(name)) = &operation.outcome
-                && !self.identities.contains_key(name.as_str())
-                && seen.insert(name.as_str())
+                && let Outcome::Absent(Absence::By(identity)) = &operation.outcome
+                && !self.identities.contains_key(identity.as_str())
+                && seen.insert(identity.as_str())
             {
-                unclaimed[node.key].push(name);
+                unclaimed[node.key].push(identity);
             }
         }
-        for (key, names) in unclaimed.into_iter().enumerate() {
-            match (names.as_slice(), anonymous[key].as_slice()) {
-                ([name], [only]) => {
-                    self.identities.insert(name, *only);
+        for (key, identities) in unclaimed.into_iter().enumerate() {
+            match (identities.as_slice(), anonymous[key].as_slice()) {
+                ([identity], [only]) => {
+                    self.identities.insert(identity, *only);
                     self.mark_as_delete(*only);
                 }
-                (names, candidates) => {
-                    for name in names.iter().take(candidates.len()) {
-                        self.add_inferred_delete(key, name);
+                (identities, candidates) => {
+                    for identity in identities.iter().take(candidates.len()) {
+                        self.add_inferred_delete(key, identity);
                     }
                 }
             }
         }
     }
 
-    fn add_inferred_delete(&mut self, key: usize, name: &'h str) {
-        self.identities.insert(name, self.nodes.len());
+    fn add_inferred_delete(&mut self, key: usize, identity: &'h str) {
+        self.identities.insert(identity, self.nodes.len());
         self.nodes.push(Node {
             operation: None,
             key,
@@ -309,7 +319,7 @@ impl<'h> TracedHistory<'h> {
         });
     }
 
-    /// Sets the source of a read; a violation if it has none.
+    /// Sets the source of a read. Returns a violation if the read has no valid source.
     fn trace(&mut self, node: usize) -> Option<Violation> {
         let Role::Read(_) = self.nodes[node].role else {
             return None;
@@ -318,7 +328,7 @@ impl<'h> TracedHistory<'h> {
         let (source, violation) = match &operation.outcome {
             Outcome::Absent(Absence::Initial) => (ReadSource::Initial, None),
             Outcome::Found { value } => self.trace_value(node, operation, value),
-            Outcome::Absent(Absence::By(name)) => self.trace_delete(node, operation, name),
+            Outcome::Absent(Absence::By(identity)) => self.trace_delete(node, operation, identity),
             _ => (ReadSource::Unspecified, None),
         };
         self.nodes[node].role = Role::Read(source);
@@ -331,25 +341,29 @@ impl<'h> TracedHistory<'h> {
         read: &Operation,
         value: &str,
     ) -> (ReadSource, Option<Violation>) {
-        let wrong = |kind, operations: &[&Operation], what: &str| {
-            (ReadSource::Invalid, Some(report(kind, operations, what)))
+        let reject = |kind, operations: &[&Operation], message: &str| {
+            (
+                ReadSource::Invalid,
+                Some(violation_of(kind, operations, message)),
+            )
         };
-        let Some(place) = self.values.get(value) else {
-            return wrong(Kind::ThinAirRead, &[read], &format!("nobody wrote {value}"));
+        let Some(position) = self.values.get(value) else {
+            let message = format!("no PUT wrote {value}");
+            return reject(Kind::ThinAirRead, &[read], &message);
         };
-        let put = &self.history.operations[*place];
-        match self.node_at[*place] {
-            None => wrong(
+        let put = &self.history.operations[*position];
+        match self.node_at[*position] {
+            None => reject(
                 Kind::ThinAirRead,
                 &[put, read],
                 &format!("the PUT of {value} was refused, so it had no effect"),
             ),
             Some(writer) if self.nodes[writer].key != self.nodes[node].key => {
-                let what = format!(
+                let message = format!(
                     "{value} was written to {} and read from {}",
                     put.key, read.key
                 );
-                wrong(Kind::ForeignRead, &[put, read], &what)
+                reject(Kind::ForeignRead, &[put, read], &message)
             }
             Some(writer) => (ReadSource::Write(writer), None),
         }
@@ -359,23 +373,26 @@ impl<'h> TracedHistory<'h> {
         &self,
         node: usize,
         read: &Operation,
-        name: &str,
+        identity: &str,
     ) -> (ReadSource, Option<Violation>) {
-        let wrong = |kind, operations: &[&Operation], what: &str| {
-            (ReadSource::Invalid, Some(report(kind, operations, what)))
+        let reject = |kind, operations: &[&Operation], message: &str| {
+            (
+                ReadSource::Invalid,
+                Some(violation_of(kind, operations, message)),
+            )
         };
-        let Some(writer) = self.write_with_identity(name) else {
-            let what = format!("no DELETE of {} is, or can be, {name}", read.key);
-            return wrong(Kind::ThinAirRead, &[read], &what);
+        let Some(writer) = self.write_with_identity(identity) else {
+            let message = format!("no DELETE of {} can have the identity {identity}", read.key);
+            return reject(Kind::ThinAirRead, &[read], &message);
         };
         let involved: Vec<&Operation> = self.operation(writer).into_iter().chain([read]).collect();
         if self.nodes[writer].role != Role::Delete {
-            let what = format!("{name} is given as a delete, but names a PUT");
-            return wrong(Kind::ThinAirRead, &involved, &what);
+            let message = format!("{identity} was reported as a delete, but identifies a PUT");
+            return reject(Kind::ThinAirRead, &involved, &message);
         }
         if self.nodes[writer].key != self.nodes[node].key {
-            let what = format!("{name} deleted another key than {}", read.key);
-            return wrong(Kind::ForeignRead, &involved, &what);
+            let message = format!("{identity} deleted a key other than {}", read.key);
+            return reject(Kind::ForeignRead, &involved, &message);
         }
         (ReadSource::Write(writer), None)
     }
@@ -390,13 +407,13 @@ fn outcome_fits(action: &Action, outcome: &Outcome) -> bool {
     }
 }
 
-/// A violation shown by these operations, one line each.
-pub(super) fn report(kind: Kind, operations: &[&Operation], what: &str) -> Violation {
+/// Builds a violation whose explanation is `message` followed by one line per operation.
+pub(super) fn violation_of(kind: Kind, operations: &[&Operation], message: &str) -> Violation {
     let lines: Vec<String> = operations.iter().map(|o| format!("\n    {o}")).collect();
     Violation {
         kind,
         guarantee: None,
         operations: operations.iter().map(|o| o.id).collect(),
-        explanation: format!("{what}{}", lines.concat()),
+        explanation: format!("{message}{}", lines.concat()),
     }
 }
