@@ -244,7 +244,8 @@ fn report_failure(plan: &Plan, report: &RunReport, flags: &str) {
 fn progress(batch: &BatchSummary, elapsed: Duration, total: u64) {
     let seconds = elapsed.as_secs_f64();
     println!(
-        "{:>6.0} s: {} of {total} seeds, {:.1}/s, {:.1} simulated hours, {:.0} simulated seconds per second, {} failed",
+        "{:>6.0} s: {} of {total} seeds, {:.1}/s, {:.1} simulated hours, \
+         {:.0} simulated seconds per second, {} failed",
         seconds,
         batch.seeds,
         batch.seeds as f64 / seconds,

@@ -108,7 +108,7 @@ impl<'a> Attempts<'a> {
                 metadata,
                 body,
             } => {
-                cluster.answered(node);
+                cluster.responded(node);
                 session.context().update(&sent, &metadata);
                 let version = Version::new(&metadata);
                 Ok(Some(Reply {

@@ -53,8 +53,8 @@ impl Cluster {
     }
 
     /// Records that the node completed a request.
-    pub(crate) fn answered(&self, node: usize) {
-        lock(&self.selector).answered(node);
+    pub(crate) fn responded(&self, node: usize) {
+        lock(&self.selector).responded(node);
     }
 
     /// Records that the node failed a request, so that other nodes are preferred for a while.

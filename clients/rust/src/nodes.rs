@@ -88,7 +88,7 @@ impl NodeSelector {
         self.0[node] = Some(now);
     }
 
-    pub(crate) fn answered(&mut self, node: usize) {
+    pub(crate) fn responded(&mut self, node: usize) {
         self.0[node] = None;
     }
 }
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(selector.next(start), (0, start));
         selector.failed(0, start);
         assert_eq!(selector.next(after(1)), (1, after(1)));
-        selector.answered(1);
+        selector.responded(1);
         assert_eq!(selector.next(after(29_999)), (1, after(29_999)));
         assert_eq!(selector.next(after(30_000)), (0, after(30_000)));
     }
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(selector.next(after(20)), (0, after(100)));
         selector.failed(0, after(100));
         assert_eq!(selector.next(after(2_000)), (1, after(2_000)));
-        selector.answered(1);
+        selector.responded(1);
         assert_eq!(selector.next(after(2_001)), (1, after(2_001)));
     }
 
