@@ -44,8 +44,9 @@ pub(crate) struct World {
     pub(crate) members: Vec<Member>,
     /// Each node's side of the current partition. Messages between different sides are dropped.
     pub(crate) partition: Vec<u32>,
-    /// The cluster, 0 or 1, in which each node started. `met` is when the two were introduced.
+    /// The cluster, 0 or 1, in which each node started.
     pub(crate) sides: Vec<u32>,
+    /// When the two clusters were introduced to each other, if they have been.
     pub(crate) introduced_at: Option<Millis>,
     /// The milliseconds by which each node's wall clock is ahead.
     pub(crate) skew: Vec<u64>,

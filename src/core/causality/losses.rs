@@ -1,4 +1,4 @@
-//! How a replica tells a client that writes in its metadata are missing.
+//! Detects and reports writes in a client's metadata that the replica has lost (protocol §7).
 //!
 //! A write is *lost* if the watermark has passed it and the vector clock does not cover it. The
 //! write may still return with a forgotten node or a disk; the clock then covers it, and it is not
@@ -28,7 +28,7 @@ pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
     )
 }
 
-/// How far back the history of a range state reaches.
+/// How far back a range state's record of writes reaches, which decides what it reports as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HistoryBounds {
     /// The first watermark after the slots started empty; zero while there has been none.
@@ -44,7 +44,7 @@ impl HistoryBounds {
         base > Timestamp::ZERO && base <= self.origin
     }
 
-    /// Adds another replica's history of the same slots: the longer history counts, so data that
+    /// Merges another replica's bounds for the same slots. The earlier origin wins, so data that
     /// returns after an empty start is not reported as lost.
     pub fn merge(&mut self, other: Self) {
         let origins = [self.origin, other.origin].into_iter();
@@ -53,7 +53,7 @@ impl HistoryBounds {
         self.untracked_upto = self.untracked_upto.max(other.untracked_upto);
     }
 
-    /// Adds the history of other slots: the shorter history counts, so no loss goes unreported.
+    /// Merges the bounds of other slots. The later origin wins, so that no loss goes unreported.
     pub fn unite(&mut self, other: Self) {
         self.origin = self.origin.max(other.origin);
         self.untracked_upto = self.untracked_upto.max(other.untracked_upto);

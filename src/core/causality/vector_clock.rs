@@ -3,7 +3,7 @@
 //! The clock keeps one entry for each writer that ever wrote, so it grows with every restart. To
 //! keep requests and heartbeats independent of that size, it has two parts:
 //!
-//! - the *recent* part is small, changes with every write, and travels whole;
+//! - the *recent* part is small, changes with every write, and is sent in full;
 //! - the *stable* part holds writers that have ended and whose writes all members have. It is
 //!   immutable and shared, and messages and checkpoints name it by a [`StableId`].
 //!
@@ -22,11 +22,11 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::sharding::slots::SlotSet;
 
-/// Identifies a stable part by its contents. The default identifies the empty one.
+/// Identifies the stable part of a vector clock by its contents. The default is the empty part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct StableId {
     hash: u64,
-    /// The number of entries.
+    /// The number of entries in the stable part.
     pub len: usize,
     /// The largest timestamp of any entry.
     highest: Timestamp,
@@ -37,12 +37,12 @@ pub struct StableId {
 #[serde(from = "StableId", into = "StableId")]
 pub struct StableClock {
     id: StableId,
-    /// Empty while the part is unresolved.
+    /// The entries, or an empty clock while only their ID is known.
     entries: Arc<Clock>,
 }
 
 impl StableClock {
-    /// Computes the ID of these entries.
+    /// Creates a stable part with these entries and computes its ID.
     pub fn new(entries: Clock) -> Self {
         if entries.is_empty() {
             return Self::default();
@@ -62,7 +62,7 @@ impl StableClock {
         self.id
     }
 
-    /// Returns the entries, or none if the part is unresolved.
+    /// Returns the entries, which are empty while only their ID is known.
     pub fn entries(&self) -> &Arc<Clock> {
         &self.entries
     }
@@ -116,7 +116,7 @@ impl fmt::Debug for StableClock {
 /// For each writer, the timestamp up to which its writes were applied.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VectorClock {
-    /// Every entry is larger than the writer's entry in the stable part.
+    /// The entries that are newer than the same writer's entry in the stable part.
     recent: Clock,
     stable: StableClock,
 }
@@ -149,12 +149,12 @@ impl VectorClock {
         }
     }
 
-    /// Returns the recent part.
+    /// Returns the entries that have not been moved into the stable part.
     pub fn recent(&self) -> &Clock {
         &self.recent
     }
 
-    /// Returns the stable part.
+    /// Returns the stable part: the ended writers whose writes all members have.
     pub fn stable(&self) -> &StableClock {
         &self.stable
     }
@@ -198,7 +198,7 @@ impl VectorClock {
         self.covers_entries(&other.recent, slots) && self.covers_stable(&other.stable, slots)
     }
 
-    /// Takes the larger entry of each writer. Both clocks must be resolved.
+    /// Merges `other` by taking the larger entry of each writer. Both clocks must be resolved.
     pub fn merge(&mut self, other: &Self) {
         debug_assert!(self.stable.is_resolved() && other.stable.is_resolved());
         self.stable.merge(&other.stable);

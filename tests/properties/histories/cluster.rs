@@ -288,8 +288,8 @@ impl Cluster {
         for write in writes.filter(|write| is_applied(&write.id())) {
             let id = write.id();
             clock.raise(id.writer, id.timestamp);
-            let winner = current.entry(write.key.clone()).or_insert(id);
-            *winner = id.max(*winner);
+            let latest = current.entry(write.key.clone()).or_insert(id);
+            *latest = id.max(*latest);
         }
         (clock, current)
     }

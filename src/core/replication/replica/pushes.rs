@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_push_is_applied_only_above_the_closed_timestamp() {
-        for (ms, applied) in [(99, 0), (100, 0), (101, 1)] {
+        for (ms, applied) in [(0, 0), (99, 0), (100, 0), (101, 1)] {
             let mut replica = replica(1, &[2]);
             replica.tick(0, wall(100));
             let delivery = replica.deliver(WriteBatch {

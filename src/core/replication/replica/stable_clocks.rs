@@ -21,7 +21,7 @@ use crate::core::wire::{Heartbeat, RepairQuery, RepairRefusal, RepairResponse};
 /// A stable part that no message has named for this long is dropped, and fetched again if needed.
 const UNUSED_MAX_MS: Millis = 10_000;
 
-/// The stable parts in recent use, this replica's own included.
+/// A cache of recently used stable clock parts, including those of this replica.
 #[derive(Debug, Default)]
 pub(super) struct StableClocks {
     /// The stable parts by ID, each with the time of its last use.
@@ -29,7 +29,7 @@ pub(super) struct StableClocks {
     fetch: Option<Fetch>,
 }
 
-/// A stable part that is being fetched.
+/// The progress of fetching a stable clock part from a peer.
 #[derive(Debug)]
 struct Fetch {
     from: Member,
@@ -56,20 +56,21 @@ impl StableClocks {
 }
 
 impl Replica {
-    /// Registers the stable parts that this replica names in its messages.
+    /// Caches the stable parts that this replica names in its messages, so peers can fetch them.
     pub(super) fn register_own_clocks(&mut self, now: Millis) {
-        let saved = self
+        let persisted = self
             .persisted_report
             .iter()
             .flat_map(|report| &report.range_states);
         let held = self.range_states.iter().chain(self.handoff_copies.iter());
-        for range_state in held.chain(saved) {
+        for range_state in held.chain(persisted) {
             let stable = range_state.coverage.clock.stable();
             self.stable_clocks.register(stable, now);
         }
     }
 
-    /// Resolves a peer's clock without fetching anything. Returns whether that succeeded.
+    /// Fills in the stable part of a peer's clock from the cache or from this replica's clocks.
+    /// Returns false if the part has to be fetched.
     pub(super) fn resolve(&mut self, clock: &mut VectorClock, now: Millis) -> bool {
         if clock.stable().is_resolved() {
             return true;

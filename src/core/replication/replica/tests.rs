@@ -1,6 +1,8 @@
 //! Tests of repairs and merges between a few replicas with their stores. Messages are encoded and
 //! decoded, so that stable clock parts have to be resolved.
 
+mod time;
+
 use super::*;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::wall_time::{TimeSupport, WallTime};
@@ -10,10 +12,10 @@ use crate::core::id::writer::WriteId;
 use crate::core::membership::cluster::ForgetDecision;
 use crate::core::sharding::placement::slot_of;
 use crate::core::store::{PageLimits, Store};
-use crate::core::testing::{CONFIG, batch, member, replica, wall, write_after, write_id};
+use crate::core::testing::{
+    CONFIG, batch, heartbeat, member, replica, wall, write_after, write_id,
+};
 use crate::core::wire::{Digest, RepairPage, RepairQuery, RepairResponse, decode, encode};
-
-const DAY_MS: u64 = 86_400_000;
 
 /// A replica and its store. Monotonic time and wall time are the same.
 struct Node {
@@ -377,49 +379,6 @@ fn replicas_with_equal_clocks_and_different_values_report_it_and_repair_once_a_m
 }
 
 #[test]
-fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_its_deadline() {
-    let (mut node, peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
-    let unconfirmed = WallTime {
-        support: TimeSupport::OwnClock,
-        ..wall(DAY_MS)
-    };
-    assert_eq!(
-        node.replica.tick(20, unconfirmed).expire_upto,
-        Timestamp::ZERO
-    );
-    assert_eq!(
-        node.replica.closed_timestamp,
-        Timestamp::ZERO,
-        "no member has checked it"
-    );
-    node.receive_heartbeat(&peer, 30);
-    assert_eq!(
-        node.replica.tick(30, unconfirmed).expire_upto,
-        Timestamp::from_ms(30)
-    );
-    assert_eq!(
-        node.replica.tick(90, unconfirmed).expire_upto,
-        Timestamp::ZERO
-    );
-}
-
-#[test]
-fn a_timestamp_far_ahead_of_a_confirmed_clock_hides_no_value() {
-    let mut node = Node::empty(1, &[2, 3]);
-    let time_for = |node: &Node, timestamp| {
-        let metadata = Metadata {
-            timestamp,
-            ..Metadata::default()
-        };
-        node.replica.time_for(&metadata, wall(20))
-    };
-    let plausible = Timestamp::from_ms(2 * CONFIG.max_drift_ms);
-    assert_eq!(time_for(&node, plausible), plausible);
-    let wrong = node.put("x", DAY_MS).timestamp;
-    assert_eq!(time_for(&node, wrong), Timestamp::from_ms(20));
-}
-
-#[test]
 fn a_missing_write_starts_a_repair_only_after_a_second_heartbeat_reports_it() {
     let (mut node, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
     node.receive_heartbeat(&peer, 12);
@@ -469,5 +428,15 @@ fn stopping_takes_precedence_over_removed_and_both_over_the_bootstrap_state() {
             status_of(is_bootstrapped, true, true),
             ServingStatus::Stopping
         );
+    }
+}
+
+#[test]
+fn a_peer_that_is_still_bootstrapping_is_no_source_and_the_slots_start_empty() {
+    let (mut node, peer) = (newcomer(&[2]), replica(2, &[1]));
+    node.replica.receive_heartbeat(heartbeat(&peer, 5), 5);
+    for (now, is_bootstrapped) in [(9, false), (CONFIG.bootstrap_ms, true)] {
+        assert_eq!(node.replica.next_repair(now), None);
+        assert_eq!(node.replica.is_bootstrapped(), is_bootstrapped);
     }
 }

@@ -1,0 +1,63 @@
+//! Tests of the rules that depend on wall time.
+
+use super::*;
+
+const DAY_MS: u64 = 86_400_000;
+
+#[test]
+fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_its_deadline() {
+    let (mut node, peer) = (Node::empty(1, &[2, 3]), Node::empty(2, &[1, 3]));
+    let unconfirmed = WallTime {
+        support: TimeSupport::OwnClock,
+        ..wall(DAY_MS)
+    };
+    assert_eq!(
+        node.replica.tick(20, unconfirmed).expire_upto,
+        Timestamp::ZERO
+    );
+    assert_eq!(
+        node.replica.closed_timestamp,
+        Timestamp::ZERO,
+        "no member has checked it"
+    );
+    node.receive_heartbeat(&peer, 30);
+    assert_eq!(
+        node.replica.tick(30, unconfirmed).expire_upto,
+        Timestamp::from_ms(30)
+    );
+    assert_eq!(
+        node.replica.tick(90, unconfirmed).expire_upto,
+        Timestamp::ZERO
+    );
+}
+
+#[test]
+fn a_timestamp_far_ahead_of_a_confirmed_clock_hides_no_value() {
+    let mut node = Node::empty(1, &[2, 3]);
+    let time_for = |node: &Node, timestamp| {
+        let metadata = Metadata {
+            timestamp,
+            ..Metadata::default()
+        };
+        node.replica.time_for(&metadata, wall(20))
+    };
+    let plausible = Timestamp::from_ms(2 * CONFIG.max_drift_ms);
+    assert_eq!(time_for(&node, plausible), plausible);
+    let wrong = node.put("x", DAY_MS).timestamp;
+    assert_eq!(time_for(&node, wrong), Timestamp::from_ms(20));
+}
+
+/// A node that restarts empty, with its clock set back by less than the margin, therefore writes
+/// above every tombstone that was collected.
+#[test]
+fn the_closed_timestamp_trails_the_slowest_clock_by_the_margin_and_never_goes_back() {
+    for slow_by_ms in [0, 30_000] {
+        let (mut node, peer) = (replica(1, &[2]), replica(2, &[1]));
+        node.config.margin_ms = 2_000;
+        node.receive_heartbeat(heartbeat(&peer, 100_000 - slow_by_ms), 0);
+        for own_ms in [100_000, 50_000] {
+            node.tick(0, wall(own_ms));
+            assert_eq!(node.closed_timestamp.ms(), 98_000 - slow_by_ms);
+        }
+    }
+}
