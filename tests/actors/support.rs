@@ -172,7 +172,7 @@ macro_rules! sum_of_messages {
         #[derive(Debug)]
         #[allow(dead_code, reason = "some payloads are only printed when a test fails")]
         #[allow(clippy::large_enum_variant, reason = "a probe records few messages")]
-        enum $name {
+        pub(crate) enum $name {
             $($variant($variant),)+
         }
 

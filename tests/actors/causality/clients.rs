@@ -1,0 +1,293 @@
+//! Clients' requests that are served or refused at once (protocol §3).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::Content;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::ShardRange;
+use causet::messages::causality::{
+    ClientOutcome, ClientRefusal, ClientWrite, ConditionConfirmed, Operation, StoreLimitCrossed,
+};
+
+use super::fixtures::{
+    HOUR_MS, address, at, delete, deps, get, id, key, list, metadata, only, put, refusal, unmet,
+    value, write, writer,
+};
+use super::harness::{CONFIG, Harness, Setup, ToBroadcaster, ToStore};
+use crate::support::{answered, in_virtual_time, pass};
+
+fn conditional_put() -> Operation {
+    Operation::Write(ClientWrite {
+        if_unchanged: Some(7),
+        ..ClientWrite::put(key("k"), value())
+    })
+}
+
+#[test]
+fn a_write_gets_the_next_timestamp_and_goes_to_the_store_and_the_peers() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let first = node.put(&[]).await;
+        let second = node.put(&[first.id()]).await;
+        assert_eq!([first.id(), second.id()], [id(1, 501), id(1, 502)]);
+        assert_eq!(*second.version.deps, deps(&[first.id()]));
+        assert_eq!(second.version.content, Content::Value(value()));
+
+        let pushes = take!(node.broadcaster, ToBroadcaster::PushWrite);
+        let chain = pushes.iter().map(|push| &push.pushed);
+        let chain: Vec<_> = chain.map(|it| (it.previous_timestamp, &it.write)).collect();
+        assert_eq!(chain, [(Timestamp::ZERO, &first), (at(501), &second)]);
+        let peers = BTreeSet::from([address(2), address(3)]);
+        assert_eq!(*pushes[0].recipients, peers);
+        assert_eq!(node.metrics.writes_accepted.get(), 2);
+    });
+}
+
+#[test]
+fn a_time_to_live_counts_from_the_time_of_the_write() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let expiring = ClientWrite {
+            ttl_ms: Some(3_000),
+            ..ClientWrite::put(key("k"), value())
+        };
+        let _response = node.submit(Operation::Write(expiring), &[]).await;
+        let write = only(take!(node.store, ToStore::ApplyLocalWrite)).write;
+        assert_eq!(write.version.content, Content::Expiring(value(), at(3_501)));
+    });
+}
+
+#[test]
+fn a_read_with_met_dependencies_is_passed_to_the_store_with_its_reply() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.push(write(id(2, 1), &[])).await;
+        let mut response = node.submit(get(), &[id(2, 1)]).await;
+        assert!(answered(&mut response).is_none(), "the store answers");
+
+        let read = only(take!(node.store, ToStore::ReadKey));
+        assert_eq!((read.key, read.now), (key("k"), at(502)));
+        read.reply.send(ClientOutcome::Absent(None));
+        let response = response.await.unwrap();
+        assert_eq!((response.admitted.now, response.shard), (at(502), None));
+        assert!(!response.admitted.has_losses());
+    });
+}
+
+#[test]
+fn a_list_is_passed_to_the_store() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let _response = node.submit(list(ShardRange::ALL), &[]).await;
+        let read = only(take!(node.store, ToStore::ReadList));
+        assert_eq!((read.shard_range, read.now), (ShardRange::ALL, at(501)));
+        assert_eq!(read.query.prefix, "user/");
+    });
+}
+
+#[test]
+fn a_read_with_unmet_dependencies_is_refused_with_exactly_the_missing_writes() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.push(write(id(2, 1), &[])).await;
+        node.store.borrow_mut().clear();
+        for operation in [get(), list(ShardRange::ALL)] {
+            let refusal = node.refused(operation, &[id(2, 1), id(3, 4)]).await;
+            assert_eq!(refusal, unmet(&[id(3, 4)]));
+        }
+        assert!(node.store.borrow().is_empty());
+        assert_eq!(node.metrics.refused.with_label_values(&["unmet"]).get(), 2);
+    });
+}
+
+#[test]
+fn a_write_with_unmet_dependencies_is_refused_and_leaves_no_gap() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        assert_eq!(node.refused(put(), &[id(2, 1)]).await, unmet(&[id(2, 1)]));
+        node.put(&[]).await;
+        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
+        assert_eq!(push.pushed.previous_timestamp, Timestamp::ZERO);
+    });
+}
+
+#[test]
+fn a_dependency_check_is_answered_without_the_store() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let met = node.submit(Operation::CheckDependencies, &[]).await;
+        let outcome = met.await.unwrap().outcome;
+        assert!(matches!(outcome, ClientOutcome::DependenciesMet));
+        let refusal = node
+            .refused(Operation::CheckDependencies, &[id(2, 1)])
+            .await;
+        assert_eq!(refusal, unmet(&[id(2, 1)]));
+        assert!(node.store.borrow().is_empty());
+    });
+}
+
+#[test]
+fn a_delete_becomes_a_tombstone_once_the_store_confirms_that_the_key_exists() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let mut response = node.submit(delete(), &[]).await;
+        let check = only(take!(node.store, ToStore::CheckCondition));
+        assert_eq!(node.applied(), []);
+
+        node.send(ConditionConfirmed(check)).await;
+        let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
+        assert_eq!(push.pushed.write.version.content, Content::Tombstone);
+        assert_eq!(node.applied(), [push.pushed.write.id()]);
+        assert!(answered(&mut response).is_none(), "the store answers");
+    });
+}
+
+#[test]
+fn a_condition_is_checked_again_if_the_key_was_written_during_the_check() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let _response = node.submit(conditional_put(), &[]).await;
+        let outdated = only(take!(node.store, ToStore::CheckCondition));
+        node.push(write(id(2, 1), &[])).await;
+        node.send(ConditionConfirmed(outdated)).await;
+        assert_eq!(node.applied(), [id(2, 1)]);
+
+        let current = only(take!(node.store, ToStore::CheckCondition));
+        assert_eq!(current.change.if_unchanged, Some(7));
+        node.send(ConditionConfirmed(current)).await;
+        assert_eq!(node.applied(), [id(2, 1), id(1, 504)]);
+    });
+}
+
+#[test]
+fn nothing_is_written_for_a_client_that_has_disconnected() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        drop(node.request(put(), Metadata::default(), None));
+        drop(node.submit(delete(), &[]).await);
+        let check = only(take!(node.store, ToStore::CheckCondition));
+        node.send(ConditionConfirmed(check)).await;
+        assert!(node.store.borrow().is_empty());
+        assert!(node.broadcaster.borrow().is_empty());
+    });
+}
+
+#[test]
+fn a_full_store_refuses_only_puts() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.send(StoreLimitCrossed { full: true }).await;
+        for operation in [put(), conditional_put()] {
+            assert_eq!(node.refused(operation, &[]).await, ClientRefusal::StoreFull);
+        }
+        let _read = node.submit(get(), &[]).await;
+        let _delete = node.submit(delete(), &[]).await;
+        assert!(matches!(
+            node.store.borrow()[..],
+            [ToStore::ReadKey(_), ToStore::CheckCondition(_)]
+        ));
+
+        node.send(StoreLimitCrossed { full: false }).await;
+        node.put(&[]).await;
+    });
+}
+
+#[test]
+fn a_timestamp_beyond_the_allowed_drift_refuses_a_write_but_not_a_read() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let drift_ms = CONFIG.replica.max_drift_ms;
+        let ahead = |ms: u64| Metadata {
+            timestamp: at(501 + ms),
+            ..Metadata::default()
+        };
+        let ahead_ms = drift_ms + 1;
+        let response = node.request(put(), ahead(ahead_ms), None).await.unwrap();
+        assert_eq!(refusal(response), ClientRefusal::ClockSkew { ahead_ms });
+
+        let _read = node.request(get(), ahead(ahead_ms), None);
+        let _put = node.request(put(), ahead(drift_ms), None);
+        pass(1).await;
+        let record = node.store.borrow();
+        let [ToStore::ReadKey(_), ToStore::ApplyLocalWrite(local)] = &record[..] else {
+            panic!("expected a read and a write, got {record:?}");
+        };
+        assert!(local.write.id().timestamp > ahead(drift_ms).timestamp);
+    });
+}
+
+#[test]
+fn a_timestamp_that_the_replica_has_issued_is_accepted_after_its_clock_is_set_back() {
+    in_virtual_time(async {
+        let node = Setup::of_size(1).serve().await;
+        node.wall.set_ahead(HOUR_MS);
+        let first = node.put(&[]).await.id();
+        assert_eq!(first.timestamp, at(HOUR_MS + 501));
+        node.wall.set_ahead(0);
+        assert!(node.put(&[first]).await.id().timestamp > first.timestamp);
+    });
+}
+
+#[test]
+fn requests_are_refused_while_the_mailbox_of_the_store_is_full() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let backlog = node.store_mailbox.fill().await;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::Overloaded);
+        assert_eq!(node.refused(get(), &[]).await, ClientRefusal::Overloaded);
+        drop(backlog);
+        node.put(&[]).await;
+    });
+}
+
+#[test]
+fn requests_are_refused_while_the_mailbox_of_the_broadcaster_is_full() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let backlog = node.broadcaster_mailbox.fill().await;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::Overloaded);
+        drop(backlog);
+        node.put(&[]).await;
+    });
+}
+
+#[test]
+fn after_a_pause_of_the_process_a_write_whose_wait_has_run_out_is_refused() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        // Unlike a sleep, this jumps over the heartbeat ticks, as a suspended process does.
+        tokio::time::advance(Duration::from_secs(5)).await;
+        let impatient = node.request(put(), Metadata::default(), Some(2_000));
+        assert_eq!(refusal(impatient.await.unwrap()), ClientRefusal::Paused);
+
+        let _read = node.request(get(), Metadata::default(), Some(2_000));
+        let _patient = node.request(put(), Metadata::default(), Some(10_000));
+        pass(1).await;
+        assert!(matches!(
+            node.store.borrow()[..],
+            [ToStore::ReadKey(_), ToStore::ApplyLocalWrite(_)]
+        ));
+    });
+}
+
+#[test]
+fn a_dependency_that_the_watermark_has_passed_is_reported_as_lost() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        node.hear_for(12, &[2, 3], &[]).await;
+        let lost = id(2, 900);
+        let response = node.submit(Operation::CheckDependencies, &[lost]).await;
+        let response = response.await.unwrap();
+        assert!(matches!(response.outcome, ClientOutcome::DependenciesMet));
+        let reported = Vec::from_iter(response.admitted.lost.clone());
+        assert_eq!(reported, [(writer(2), (Timestamp::ZERO, at(900)))]);
+        assert_eq!(node.metrics.responses_with_losses.get(), 1);
+
+        let updated = response.updated_metadata(metadata(&[lost]));
+        assert!(updated.deps.clock.is_empty());
+        let write = node.put(&[lost]).await;
+        assert!(write.version.deps.clock.is_empty());
+    });
+}

@@ -1,0 +1,159 @@
+//! Members, writes and metadata for the tests. Node `n` has the address 10.0.0.n:8090.
+
+use std::sync::Arc;
+
+use causet::core::causality::clock::Clock;
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::{Content, Dependencies, Value, Version, Write};
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
+use causet::core::id::{Address, Key};
+use causet::core::membership::cluster::ClusterState;
+use causet::core::sharding::map::ShardMap;
+use causet::core::store::ListQuery;
+use causet::messages::causality::{
+    ClientOutcome, ClientRefusal, ClientResponse, ClientWrite, Operation,
+};
+
+/// The wall time at which every test starts. It is a whole minute, so the scope of a digest does
+/// not change during a test.
+pub(super) const START_MS: u64 = 1_800_000_000_000;
+
+pub(super) const HOUR_MS: u64 = 3_600_000;
+
+/// Returns the timestamp `ms` milliseconds after the start of the test.
+pub(super) fn at(ms: u64) -> Timestamp {
+    Timestamp::from_ms(START_MS + ms)
+}
+
+pub(super) fn address(n: u8) -> Address {
+    format!("10.0.0.{n}:8090").parse().unwrap()
+}
+
+pub(super) fn member(n: u8) -> Member {
+    Member::new(address(n))
+}
+
+pub(super) fn generation(n: u8) -> Generation {
+    Generation::new(START_MS - 1_000 + u64::from(n), 0)
+}
+
+/// Returns a generation that is later than every [`generation`].
+pub(super) fn later_generation() -> Generation {
+    Generation::new(START_MS + 100, 0)
+}
+
+/// Returns node `n` as a writer in a cluster without shards.
+pub(super) fn writer(n: u8) -> Writer {
+    Writer {
+        range: ShardRange::ALL,
+        member: member(n),
+        generation: generation(n),
+    }
+}
+
+/// Returns the state of a cluster of nodes 1 to `size`, all of whose generations are known.
+pub(super) fn cluster(size: u8, map: ShardMap) -> ClusterState {
+    let mut cluster = ClusterState::new(member(1), generation(1), &[], map);
+    for n in 2..=size {
+        cluster.record_generation(member(n), generation(n));
+    }
+    cluster
+}
+
+/// Returns the ID of the write that node `n` made `ms` milliseconds after the start.
+pub(super) fn id(n: u8, ms: u64) -> WriteId {
+    WriteId {
+        timestamp: at(ms),
+        writer: writer(n),
+    }
+}
+
+pub(super) fn clock(ids: &[WriteId]) -> Clock {
+    ids.iter().map(|id| (id.writer, id.timestamp)).collect()
+}
+
+pub(super) fn deps(ids: &[WriteId]) -> Dependencies {
+    Dependencies {
+        base: Timestamp::ZERO,
+        clock: clock(ids),
+    }
+}
+
+/// Returns the metadata of a client that has observed these writes.
+pub(super) fn metadata(ids: &[WriteId]) -> Metadata {
+    Metadata {
+        timestamp: clock(ids).highest(),
+        deps: Arc::new(deps(ids)),
+        ..Metadata::default()
+    }
+}
+
+pub(super) fn key(text: &str) -> Key {
+    Key::new(text).unwrap()
+}
+
+pub(super) fn value() -> Value {
+    Value::new("\"v\"").unwrap()
+}
+
+/// Returns a peer's write of key `k` that depends on `causes`.
+pub(super) fn write(id: WriteId, causes: &[WriteId]) -> Write {
+    let version = Version {
+        id,
+        deps: Arc::new(deps(causes)),
+        content: Content::Value(value()),
+    };
+    Write {
+        key: key("k"),
+        version: Arc::new(version),
+    }
+}
+
+pub(super) fn ids(writes: &[Write]) -> Vec<WriteId> {
+    writes.iter().map(Write::id).collect()
+}
+
+pub(super) fn get() -> Operation {
+    Operation::Get { key: key("k") }
+}
+
+pub(super) fn put() -> Operation {
+    Operation::Write(ClientWrite::put(key("k"), value()))
+}
+
+pub(super) fn delete() -> Operation {
+    Operation::Write(ClientWrite::delete(key("k")))
+}
+
+pub(super) fn list(shard_range: ShardRange) -> Operation {
+    let query = ListQuery {
+        prefix: "user/".to_owned(),
+        after: String::new(),
+        limit: 10,
+        values: false,
+    };
+    Operation::List { query, shard_range }
+}
+
+/// Returns the refusal for a request that depends on these missing writes.
+pub(super) fn unmet(missing: &[WriteId]) -> ClientRefusal {
+    let missing = deps(missing);
+    ClientRefusal::UnmetDependencies { missing }
+}
+
+/// Returns the reason for which a request was refused. Panics if it was not.
+#[track_caller]
+pub(super) fn refusal(response: ClientResponse) -> ClientRefusal {
+    match response.outcome {
+        ClientOutcome::Refused(refusal) => refusal,
+        other => panic!("expected a refusal, got {other:?}"),
+    }
+}
+
+/// Returns the only element. Panics if there are more or none.
+#[track_caller]
+pub(super) fn only<T: std::fmt::Debug>(mut items: Vec<T>) -> T {
+    assert_eq!(items.len(), 1, "expected exactly one of {items:?}");
+    items.remove(0)
+}

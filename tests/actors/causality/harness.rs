@@ -1,0 +1,478 @@
+//! Starts the actor among probes, and sends it what clients, peers and `View` would send.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use actix::{Actor, Handler};
+use causet::actors::causality::{Causality, CausalityConfig, CausalityEdges, CausalityParts};
+use causet::core::causality::buffer::BufferLimits;
+use causet::core::causality::clock::{Clock, Watermark};
+use causet::core::causality::metadata::Metadata;
+use causet::core::causality::range_state::{Coverage, RangeState};
+use causet::core::causality::write::Write;
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Member, WriteId};
+use causet::core::membership::cluster::{ClusterState, NodeIdentity};
+use causet::core::membership::view::MembershipSnapshot;
+use causet::core::replication::persistence::SyncPolicy;
+use causet::core::replication::replica::{ReplicaCheckpoint, ReplicaConfig};
+use causet::core::sharding::map::ShardMap;
+use causet::core::wire::{
+    self, Heartbeat, ProgressReport, PushResponse, RepairPage, RepairPart, RepairResponse,
+    ServingStatus, WriteBatch,
+};
+use causet::messages::causality::{
+    ClientRefusal, ClientReply, ClientRequest, ClientResponse, DeliverBatch, Operation,
+    PeerReported, PersistTick, ReadStatus, RepairFetched,
+};
+use causet::messages::mailbox::Mail;
+use causet::messages::peers::{FetchRepair, PushWrite, SendHeartbeat};
+use causet::messages::store::{
+    AcknowledgePush, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage,
+    ComputeDigest, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
+};
+use causet::messages::view::{BootstrapChanged, ForgetLongestDown, MapReady, ViewChanged};
+use causet::metrics::Metrics;
+use causet::time::{Uptime, WallClock};
+use tokio::sync::oneshot;
+
+use super::fixtures::{START_MS, clock, cluster, ids, member, metadata, only, put, refusal};
+use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_of_messages};
+
+sum_of_messages! {
+    /// The messages to `Store`.
+    ToStore: ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckCondition,
+    ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist
+}
+
+sum_of_messages! {
+    /// The messages to `Store` that heartbeat ticks send. They are recorded apart from the others,
+    /// so that tests can assert the exact sequence of those.
+    Periodic: CollectGarbage, ComputeDigest
+}
+
+sum_of_messages! {
+    /// The messages to `Broadcaster`.
+    ToBroadcaster: PushWrite, SendHeartbeat, FetchRepair
+}
+
+sum_of_messages! {
+    /// The messages to `View`.
+    ToView: BootstrapChanged, MapReady, ForgetLongestDown
+}
+
+/// The product's default times, with small queues.
+pub(super) const CONFIG: CausalityConfig = CausalityConfig {
+    replica: ReplicaConfig {
+        margin_ms: 2_000,
+        bootstrap_ms: 500,
+        silence_ms: 500,
+        repair_timeout_ms: 2_000,
+        max_drift_ms: 60_000,
+        clock_page_entries: 100,
+        buffer: BufferLimits {
+            writes: 2,
+            bytes: 1 << 20,
+        },
+    },
+    parked_max: 100,
+    wait_max_ms: 20_000,
+    wait_default_ms: 0,
+    heartbeat_ms: 250,
+};
+
+/// A wall clock that runs with virtual time and can be set.
+#[derive(Debug)]
+pub(super) struct RunningClock {
+    uptime: Uptime,
+    start_ms: AtomicU64,
+}
+
+impl RunningClock {
+    /// Sets the clock to run `ms` milliseconds ahead of the true time; 0 corrects it.
+    pub(super) fn set_ahead(&self, ms: u64) {
+        self.start_ms.store(START_MS + ms, Ordering::Relaxed);
+    }
+
+    /// Returns the true time, which the peers' clocks show.
+    pub(super) fn true_ms(&self) -> u64 {
+        START_MS + self.uptime.now()
+    }
+}
+
+impl WallClock for RunningClock {
+    fn now_ms(&self) -> u64 {
+        self.start_ms.load(Ordering::Relaxed) + self.uptime.now()
+    }
+}
+
+/// The state that the actor starts with. By default it is one of three nodes, without shards and
+/// without a disk.
+pub(super) struct Setup {
+    pub(super) cluster: ClusterState,
+    pub(super) config: CausalityConfig,
+    pub(super) sync: Option<SyncPolicy>,
+    pub(super) checkpoint: Option<ReplicaCheckpoint>,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self {
+            cluster: cluster(3, ShardMap::unsharded()),
+            config: CONFIG,
+            sync: None,
+            checkpoint: None,
+        }
+    }
+}
+
+impl Setup {
+    /// Returns the default setup for a cluster of `size` nodes.
+    pub(super) fn of_size(size: u8) -> Self {
+        Self {
+            cluster: cluster(size, ShardMap::unsharded()),
+            ..Self::default()
+        }
+    }
+
+    /// Starts the actor and reports all members as up.
+    pub(super) fn start(self) -> Harness {
+        let (store_mailbox, store) = probe_of_many();
+        let (periodic_mailbox, periodic) = probe_of_many();
+        let (broadcaster_mailbox, broadcaster) = probe_of_many();
+        let (view_mailbox, view) = probe_of_many();
+        let (persist_tick, persist_ticks) = probe();
+        let edges = CausalityEdges {
+            apply_local_write: store_mailbox.edge(),
+            apply_writes: store_mailbox.edge(),
+            acknowledge_push: store_mailbox.edge(),
+            apply_page: store_mailbox.edge(),
+            read_key: store_mailbox.edge(),
+            check_condition: store_mailbox.edge(),
+            read_list: store_mailbox.edge(),
+            read_page: store_mailbox.edge(),
+            read_snapshot: store_mailbox.edge(),
+            read_summary: store_mailbox.edge(),
+            release_slots: store_mailbox.edge(),
+            persist: store_mailbox.edge(),
+            collect_garbage: periodic_mailbox.edge(),
+            compute_digest: periodic_mailbox.edge(),
+            persist_tick,
+            push_write: broadcaster_mailbox.edge(),
+            send_heartbeat: broadcaster_mailbox.edge(),
+            fetch_repair: broadcaster_mailbox.edge(),
+            bootstrap_changed: view_mailbox.edge(),
+            map_ready: view_mailbox.edge(),
+            forget_longest_down: view_mailbox.edge(),
+        };
+        let (metrics, uptime) = (Metrics::new(), Uptime::starting());
+        let start_ms = AtomicU64::new(START_MS);
+        let wall = Arc::new(RunningClock { uptime, start_ms });
+        let actor = Causality::new(CausalityParts {
+            own: member(1),
+            generation: self.cluster.generation(member(1)),
+            cluster: Arc::new(self.cluster.clone()),
+            checkpoint: self.checkpoint,
+            sync: self.sync,
+            config: self.config,
+            edges,
+            metrics: metrics.clone(),
+            uptime,
+            wall: wall.clone(),
+        });
+        let harness = Harness {
+            actor: Mailbox::of(actor.start()),
+            cluster: self.cluster,
+            store,
+            store_mailbox,
+            periodic,
+            broadcaster,
+            broadcaster_mailbox,
+            view,
+            persist_ticks,
+            wall,
+            metrics,
+        };
+        let membership = harness.membership();
+        harness.actor.tell(ViewChanged { membership });
+        harness
+    }
+
+    /// Starts the actor and waits until it has found no peer and serves, 501 ms after the start.
+    /// The next heartbeat tick is due at 750 ms.
+    pub(super) async fn serve(self) -> Harness {
+        let harness = self.start();
+        pass(CONFIG.replica.bootstrap_ms + 1).await;
+        assert_eq!(harness.status().await, ServingStatus::Serving);
+        harness.broadcaster.borrow_mut().clear();
+        harness.view.borrow_mut().clear();
+        harness
+    }
+}
+
+/// The running actor and the records of its probes.
+pub(super) struct Harness {
+    pub(super) actor: Mailbox<Causality>,
+    /// The cluster state that `View` and the peers report.
+    pub(super) cluster: ClusterState,
+    pub(super) store: Received<ToStore>,
+    pub(super) store_mailbox: Mailbox<Probe<ToStore>>,
+    pub(super) periodic: Received<Periodic>,
+    pub(super) broadcaster: Received<ToBroadcaster>,
+    pub(super) broadcaster_mailbox: Mailbox<Probe<ToBroadcaster>>,
+    pub(super) view: Received<ToView>,
+    /// The ticks that the actor addresses to itself. They reach it only if a test passes them on.
+    pub(super) persist_ticks: Received<PersistTick>,
+    pub(super) wall: Arc<RunningClock>,
+    pub(super) metrics: Metrics,
+}
+
+impl Harness {
+    /// Returns a serving actor with the default [`Setup`].
+    pub(super) async fn serving() -> Self {
+        Setup::default().serve().await
+    }
+
+    /// Sends a message and waits 1 ms, by which time the probes have received its effects.
+    pub(super) async fn send<M: Send + 'static>(&self, message: M)
+    where
+        Causality: Handler<Mail<M>>,
+    {
+        self.actor.tell(message);
+        pass(1).await;
+    }
+
+    pub(super) async fn status(&self) -> ServingStatus {
+        self.actor.ask(|reply| ReadStatus { reply }).await
+    }
+
+    /// Sends a client's request. Dropping the receiver disconnects the client.
+    pub(super) fn request(
+        &self,
+        operation: Operation,
+        metadata: Metadata,
+        wait_ms: Option<u64>,
+    ) -> oneshot::Receiver<ClientResponse> {
+        self.actor.request(|reply| ClientRequest {
+            operation,
+            metadata,
+            wait_ms,
+            reply: ClientReply::new(reply),
+        })
+    }
+
+    /// Sends a request that does not wait for its dependencies, and lets the actor handle it.
+    pub(super) async fn submit(
+        &self,
+        operation: Operation,
+        deps: &[WriteId],
+    ) -> oneshot::Receiver<ClientResponse> {
+        let response = self.request(operation, metadata(deps), None);
+        pass(1).await;
+        response
+    }
+
+    /// Sends a request that must be refused at once, and returns the reason.
+    pub(super) async fn refused(&self, operation: Operation, deps: &[WriteId]) -> ClientRefusal {
+        let response = self.submit(operation, deps).await.try_recv();
+        refusal(response.expect("the request is answered at once"))
+    }
+
+    /// Sends a PUT that must be accepted, and takes its write from the store's record.
+    pub(super) async fn put(&self, deps: &[WriteId]) -> Write {
+        let _response = self.submit(put(), deps).await;
+        only(take!(self.store, ToStore::ApplyLocalWrite)).write
+    }
+
+    /// Delivers a batch of one writer's writes; `after` is the timestamp of its previous write.
+    pub(super) async fn push_after(
+        &self,
+        after: Timestamp,
+        writes: Vec<Write>,
+    ) -> oneshot::Receiver<PushResponse> {
+        let writer = writes[0].id().writer;
+        let batch = WriteBatch {
+            writer,
+            after,
+            writes,
+        };
+        let response = self.actor.request(|reply| DeliverBatch { batch, reply });
+        pass(1).await;
+        response
+    }
+
+    /// Delivers a writer's first write.
+    pub(super) async fn push(&self, write: Write) -> oneshot::Receiver<PushResponse> {
+        self.push_after(Timestamp::ZERO, vec![write]).await
+    }
+
+    /// Returns the IDs of the local and pushed writes in the store's record, in order.
+    pub(super) fn applied(&self) -> Vec<WriteId> {
+        let record = self.store.borrow();
+        let applied = record.iter().flat_map(|message| match message {
+            ToStore::ApplyWrites(apply) => ids(&apply.writes),
+            ToStore::ApplyLocalWrite(apply) => vec![apply.write.id()],
+            _ => Vec::new(),
+        });
+        applied.collect()
+    }
+
+    /// Returns the membership in which every member of `self.cluster` is up.
+    pub(super) fn membership(&self) -> MembershipSnapshot {
+        let peers = self.cluster.shard_peers(member(1));
+        MembershipSnapshot {
+            generation: self.cluster.generation(member(1)),
+            cluster: Arc::new(self.cluster.clone()),
+            view: self.cluster.members().map(Member::address).collect(),
+            removed: false,
+            links: Vec::new(),
+            shard_peers: peers.into_iter().map(Member::address).collect(),
+        }
+    }
+
+    /// Changes the cluster state and reports it, with every member up.
+    pub(super) async fn change_cluster(&mut self, change: impl FnOnce(&mut ClusterState)) {
+        change(&mut self.cluster);
+        let membership = self.membership();
+        self.send(ViewChanged { membership }).await;
+    }
+
+    /// Reports that exactly these nodes are down.
+    pub(super) async fn set_down(&self, down: &[u8]) {
+        let mut membership = self.membership();
+        let is_down = |address| down.iter().any(|n| member(*n).address() == address);
+        membership.view.retain(|address| !is_down(*address));
+        self.send(ViewChanged { membership }).await;
+    }
+
+    /// Reports that an operator has removed this node, or has added it again.
+    pub(super) async fn set_removed(&self, removed: bool) {
+        let membership = MembershipSnapshot {
+            removed,
+            ..self.membership()
+        };
+        self.send(ViewChanged { membership }).await;
+    }
+
+    /// Returns the report of a healthy peer `n` that has applied these writes. Its closed timestamp
+    /// and its watermark follow the true time by the margin.
+    pub(super) fn report(&self, n: u8, applied: &[WriteId]) -> ProgressReport {
+        let wall_ms = self.wall.true_ms();
+        let closed_timestamp = Timestamp::from_ms(wall_ms - CONFIG.replica.margin_ms);
+        let members = self.cluster.known_members();
+        let watermark: Watermark = members.map(|member| (member, closed_timestamp)).collect();
+        let range_state = RangeState {
+            slots: self.cluster.slots_of(member(n)),
+            coverage: Coverage {
+                watermark: watermark.clone(),
+                clock: clock(applied).into(),
+            },
+            bootstrapped: true,
+            ..RangeState::default()
+        };
+        ProgressReport {
+            status: ServingStatus::Serving,
+            wall_ms,
+            closed_timestamp,
+            watermark,
+            range_states: vec![range_state],
+            ready: true,
+        }
+    }
+
+    /// Returns a heartbeat of peer `n` with this report.
+    pub(super) fn heartbeat(&self, n: u8, report: ProgressReport) -> Heartbeat {
+        Heartbeat {
+            from: NodeIdentity {
+                member: member(n),
+                generation: self.cluster.generation(member(n)),
+            },
+            cluster: Arc::new(self.cluster.clone()),
+            raw_wall_ms: report.wall_ms,
+            report: Arc::new(report),
+            digest: None,
+        }
+    }
+
+    /// Delivers a heartbeat as it arrives from the network, where the stable part of a clock is
+    /// only named by its ID.
+    pub(super) async fn receive(&self, heartbeat: &Heartbeat) {
+        let heartbeat = Arc::new(wire::decode(&wire::encode(heartbeat)).unwrap());
+        self.send(PeerReported { heartbeat }).await;
+    }
+
+    /// Delivers a heartbeat of a healthy peer `n` that has applied these writes.
+    pub(super) async fn hear(&self, n: u8, applied: &[WriteId]) {
+        let heartbeat = self.heartbeat(n, self.report(n, applied));
+        self.receive(&heartbeat).await;
+    }
+
+    /// Runs `rounds` heartbeat periods, at the start of which each of `peers` reports these writes.
+    pub(super) async fn hear_for(&self, rounds: u32, peers: &[u8], applied: &[WriteId]) {
+        for _ in 0..rounds {
+            for peer in peers {
+                self.hear(*peer, applied).await;
+            }
+            pass(CONFIG.heartbeat_ms - peers.len() as u64).await;
+        }
+    }
+
+    /// Takes the heartbeats that the actor has sent.
+    pub(super) fn heartbeats(&self) -> Vec<Heartbeat> {
+        let sent = take!(self.broadcaster, ToBroadcaster::SendHeartbeat);
+        let decode = |sent: &SendHeartbeat| wire::decode(&sent.heartbeat).unwrap();
+        sent.iter().map(decode).collect()
+    }
+
+    /// Takes the heartbeats that the actor has sent, and returns the last.
+    #[track_caller]
+    pub(super) fn last_heartbeat(&self) -> Heartbeat {
+        self.heartbeats().pop().expect("a heartbeat was sent")
+    }
+
+    /// Takes the repair requests that the actor has sent.
+    pub(super) fn fetches(&self) -> Vec<FetchRepair> {
+        take!(self.broadcaster, ToBroadcaster::FetchRepair)
+    }
+
+    /// Lets peer `n` report these writes twice, and takes the repair request that this causes.
+    pub(super) async fn provoke_repair(&self, n: u8, applied: &[WriteId]) -> FetchRepair {
+        self.hear(n, applied).await;
+        self.hear(n, applied).await;
+        only(self.fetches())
+    }
+
+    /// Returns the page with which a peer `n` that has applied `applied` sends `writes`.
+    pub(super) fn page(&self, n: u8, applied: &[WriteId], writes: Vec<Write>) -> RepairPage {
+        let part = RepairPart {
+            range_state: only(self.report(n, applied).range_states),
+            collected: Clock::default(),
+            full: false,
+        };
+        RepairPage {
+            parts: vec![part],
+            writes,
+            ..RepairPage::default()
+        }
+    }
+
+    /// Ends a repair request with this result.
+    pub(super) async fn end_repair(
+        &self,
+        fetch: &FetchRepair,
+        result: Result<Option<RepairResponse>, String>,
+    ) {
+        let fetched = RepairFetched {
+            from: fetch.peer,
+            request_id: (fetch.request.from.generation, fetch.request.number),
+            result,
+        };
+        self.send(fetched).await;
+    }
+
+    /// Answers a repair request with a page.
+    pub(super) async fn answer_repair(&self, fetch: &FetchRepair, page: RepairPage) {
+        let response = RepairResponse::Page(page);
+        self.end_repair(fetch, Ok(Some(response))).await;
+    }
+}

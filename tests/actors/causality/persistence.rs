@@ -1,0 +1,176 @@
+//! Checkpoints, with and without a data directory (protocol §14).
+
+use causet::core::id::writer::WriteId;
+use causet::core::replication::persistence::SyncPolicy;
+use causet::core::wire::{ProgressReport, ServingStatus};
+use causet::messages::causality::{PersistTick, Persisted};
+use causet::messages::store::Persist;
+
+use super::fixtures::{
+    generation, get, id, later_generation, member, metadata, only, unmet, write,
+};
+use super::harness::{CONFIG, Harness, Setup, ToStore};
+use crate::support::{in_virtual_time, pass};
+
+/// Returns a serving actor with a disk, whose first checkpoint is complete.
+async fn serving_with_disk(policy: SyncPolicy) -> Harness {
+    let setup = Setup {
+        sync: Some(policy),
+        ..Setup::default()
+    };
+    let node = setup.serve().await;
+    complete(&node, &only(take!(node.store, ToStore::Persist))).await;
+    node
+}
+
+/// Passes the actor's one pending tick back to it, and takes the request that follows.
+async fn tick(node: &Harness) -> Persist {
+    only(node.persist_ticks.take());
+    node.send(PersistTick).await;
+    only(take!(node.store, ToStore::Persist))
+}
+
+async fn complete(node: &Harness, persist: &Persist) {
+    let report = persist.checkpoint.report.clone();
+    node.send(Persisted { report }).await;
+}
+
+fn covers(report: &ProgressReport, write: WriteId) -> bool {
+    let mut range_states = report.range_states.iter();
+    range_states.any(|it| it.coverage.clock.covers(&write))
+}
+
+/// Waits for the next heartbeat, and returns whether it reports the write.
+async fn is_reported(node: &Harness, write: WriteId) -> bool {
+    pass(CONFIG.heartbeat_ms).await;
+    covers(&node.last_heartbeat().report, write)
+}
+
+#[test]
+fn a_replica_without_a_disk_never_persists() {
+    in_virtual_time(async {
+        let node = Harness::serving().await;
+        let written = node.put(&[]).await.id();
+        node.send(PersistTick).await;
+        let report = node.report(1, &[]).into();
+        node.send(Persisted { report }).await;
+        pass(2_000).await;
+        assert!(node.persist_ticks.borrow().is_empty());
+        assert!(node.store.borrow().is_empty());
+        assert!(is_reported(&node, written).await);
+    });
+}
+
+#[test]
+fn writes_that_arrive_before_the_tick_share_one_checkpoint() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        let local = node.put(&[]).await.id();
+        node.push(write(id(2, 1), &[])).await;
+        let persist = tick(&node).await;
+        assert!(persist.sync);
+        let report = &persist.checkpoint.report;
+        assert!(covers(report, local) && covers(report, id(2, 1)));
+    });
+}
+
+#[test]
+fn a_write_during_a_checkpoint_goes_into_the_next_one() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        node.put(&[]).await;
+        let first = tick(&node).await;
+        let later = node.put(&[]).await.id();
+        assert!(node.persist_ticks.borrow().is_empty());
+        node.send(PersistTick).await;
+        assert!(node.store.borrow().is_empty(), "one checkpoint at a time");
+
+        complete(&node, &first).await;
+        assert!(!covers(&first.checkpoint.report, later));
+        assert!(covers(&tick(&node).await.checkpoint.report, later));
+    });
+}
+
+#[test]
+fn heartbeats_report_a_write_only_after_it_is_persisted() {
+    in_virtual_time(async {
+        for (policy, syncs) in [(SyncPolicy::Always, true), (SyncPolicy::Never, false)] {
+            let node = serving_with_disk(policy).await;
+            let written = node.put(&[]).await.id();
+            let persist = tick(&node).await;
+            assert_eq!(persist.sync, syncs);
+            assert!(!is_reported(&node, written).await, "{policy:?}");
+            complete(&node, &persist).await;
+            assert!(is_reported(&node, written).await, "{policy:?}");
+        }
+    });
+}
+
+#[test]
+fn with_a_sync_interval_a_timer_syncs_the_last_write_and_only_then_it_is_reported() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Interval(800)).await;
+        let written = node.put(&[]).await.id();
+        let unsynced = tick(&node).await;
+        assert!(!unsynced.sync);
+        complete(&node, &unsynced).await;
+        assert!(!is_reported(&node, written).await);
+
+        pass(50).await;
+        let synced = only(take!(node.store, ToStore::Persist));
+        assert!(synced.sync);
+        complete(&node, &synced).await;
+        assert!(is_reported(&node, written).await);
+    });
+}
+
+#[test]
+fn an_idle_replica_persists_its_progress_once_a_second() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        pass(490).await;
+        assert!(node.store.borrow().is_empty());
+        pass(10).await;
+        only(take!(node.store, ToStore::Persist));
+    });
+}
+
+#[test]
+fn a_change_of_the_cluster_state_is_persisted() {
+    in_virtual_time(async {
+        let mut node = serving_with_disk(SyncPolicy::Always).await;
+        node.change_cluster(|it| it.record_generation(member(4), generation(4)))
+            .await;
+        assert_eq!(*tick(&node).await.checkpoint.cluster, node.cluster);
+    });
+}
+
+#[test]
+fn a_replica_that_resumes_from_a_checkpoint_serves_the_persisted_writes_without_a_bootstrap() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        let persisted = node.put(&[]).await.id();
+        let checkpoint = tick(&node).await.checkpoint;
+        let unpersisted = node.put(&[]).await.id();
+
+        let mut cluster = node.cluster.clone();
+        cluster.record_generation(member(1), later_generation());
+        let setup = Setup {
+            cluster,
+            sync: Some(SyncPolicy::Always),
+            checkpoint: Some(checkpoint),
+            ..Setup::default()
+        };
+        let resumed = setup.start();
+        assert_eq!(resumed.status().await, ServingStatus::Serving);
+        // A peer's heartbeat confirms the wall time, for which requests wait after a start.
+        resumed.hear(2, &[]).await;
+        let _read = resumed.request(get(), metadata(&[persisted]), None);
+        let refusal = resumed.refused(get(), &[unpersisted]).await;
+        assert_eq!(refusal, unmet(&[unpersisted]));
+        only(take!(resumed.store, ToStore::ReadKey));
+        let next = resumed.put(&[]).await.id();
+        assert!(next.timestamp > persisted.timestamp);
+        assert_eq!(next.writer.generation, later_generation());
+    });
+}
