@@ -1,9 +1,9 @@
-//! Settings: every default with its unit and reason.
+//! The settings of a node, with their defaults and their validation.
 //!
-//! What an operator wrote arrives as texts ([`Given`]), each with the flag or variable that it came
-//! from, and leaves as [`Settings`] that hold together, or as one [`SettingsError`]. [`SETTINGS`] lists
-//! every setting once; flags, variables, help and validation are all read from it. Pure: nothing here
-//! looks at the environment.
+//! The operator's flags and environment variables arrive as text ([`RawSetting`]). Validation turns
+//! them into consistent [`Settings`], or into one [`SettingsError`]. The table [`SETTINGS`] lists
+//! each setting once; flags, variables, help and validation are all derived from it. This module
+//! does no I/O and does not read the environment.
 
 mod error;
 mod memory;
@@ -24,43 +24,46 @@ use crate::core::id::writer::Member;
 use crate::core::replication::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
 
-/// Stands for all origins.
+/// The entry of `allowed-origins` that allows every origin.
 pub const ANY_ORIGIN: &str = "*";
 
-/// Everything that one replica is told at its start; validated.
+/// The validated settings with which a node starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// `SOCKET_ADDRESS`: by which peers reach this replica.
+    /// `SOCKET_ADDRESS`: the address at which peers reach this node.
     pub address: Address,
-    /// Interface to listen on, TCP and UDP alike, at the port of `address`.
+    /// The interface to listen on, for TCP and UDP. The port is that of `address`.
     pub listen: IpAddr,
-    /// `VIEW`: all replicas at the start, this one included, sorted.
+    /// `VIEW`: the initial members, including this node, sorted.
     pub view: Vec<Address>,
-    /// `SHARD_COUNT`: how many shards the nodes of `view` are dealt to; `None` joins what it finds.
+    /// `SHARD_COUNT`: the number of shards to which the nodes of `view` are assigned. With `None`
+    /// the node starts without shards, and adopts the cluster's shard map if there is one.
     pub shard_count: Option<usize>,
-    /// Links, batches, buffers, joins.
+    /// The settings of links, pushes and repairs.
     pub replication: ReplicationSettings,
-    /// Failure detection.
+    /// The settings of failure detection and membership.
     pub membership: MembershipSettings,
-    /// What clients may use up.
+    /// The limits on the resources that clients can use.
     pub limits: Limits,
-    /// What outlives the process.
+    /// The settings of persistence.
     pub storage: StorageSettings,
-    /// Origins of web pages whose scripts may ask this replica, as browsers name them, or [`ANY_ORIGIN`].
+    /// The web origins whose scripts may call this node (CORS), in the form that browsers send, or
+    /// [`ANY_ORIGIN`].
     pub allowed_origins: Vec<String>,
-    /// What is logged, in the filter syntax of `env_logger`: our own events, and what libraries warn of.
+    /// The log filter, in the syntax of `env_logger`. The default logs causet's own events and the
+    /// warnings of libraries.
     pub log: String,
 }
 
 impl Settings {
-    /// The defaults for a replica at `address` among `view`.
+    /// Returns the default settings for the node at `address`, which is added to `view`.
     pub fn new(address: Address, mut view: Vec<Address>) -> Self {
         view.push(address);
         view.sort_unstable();
         view.dedup();
         Self {
             address,
-            // An IPv6 socket reaches both kinds, and both reach it; but some machines have none.
+            // An IPv6 socket serves both IP versions, but some machines do not support IPv6.
             listen: if view.iter().copied().any(is_ipv6) {
                 Ipv6Addr::UNSPECIFIED.into()
             } else {
@@ -77,10 +80,11 @@ impl Settings {
         }
     }
 
-    /// The shard map that these settings describe; the cluster may have a later one.
+    /// Returns the initial shard map that these settings describe. The cluster may have a later
+    /// one.
     ///
     /// # Errors
-    /// [`TooFewNodes`] if some shard would have fewer than it must; validated settings never fail.
+    /// Fails if a shard would have fewer than two nodes, which validation rules out.
     pub fn shard_map(&self) -> Result<ShardMap, TooFewNodes> {
         match self.shard_count {
             None => Ok(ShardMap::unsharded()),
@@ -93,40 +97,46 @@ fn is_ipv6(address: Address) -> bool {
     address.socket().is_some_and(|socket| socket.is_ipv6())
 }
 
-/// How writes travel between replicas, and how gaps are repaired.
+/// The settings that control how writes are pushed to peers, and how missing writes are repaired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicationSettings {
-    /// Time between heartbeats (report and link probe in one). Half of `link_break_ms`.
+    /// The time between heartbeats, which report progress and test the link. It must be at most
+    /// half of `link_break_ms`.
     pub heartbeat_ms: u64,
-    /// Silence after which a link counts as broken: two heartbeats.
+    /// How long a peer may be silent before its link counts as broken.
     pub link_break_ms: u64,
-    /// An outage of at least this long is followed by the whole `settle_ms`; a shorter one by twice its length.
+    /// After an outage of at least this length, a link settles for the whole `settle_ms`. After a
+    /// shorter outage it settles for twice the outage's length.
     pub outage_long_ms: u64,
-    /// How long a link must answer after a long outage before data flows again (contract §3: 2.5 s).
+    /// How long a link must work after a long outage before it carries data again (contract §3).
     pub settle_ms: u64,
-    /// A link that keeps flapping is joined over all the same, this long after its first answer.
+    /// A link that keeps flapping is used for repairs anyway, this long after its first response.
     pub settle_at_most_ms: u64,
-    /// How long a starting replica waits for a live peer before it serves what it has (contract §3: 500 ms).
+    /// How long a starting replica waits for a live peer before it serves without one (contract
+    /// §3).
     pub bootstrap_ms: u64,
-    /// Longest wait for the answer to a push or a page of a join.
+    /// The longest wait for the response to a push, a repair request or a forwarded request.
     pub call_timeout_ms: u64,
-    /// Writes that wait for one peer; beyond, all are dropped and the peer is repaired by a join.
+    /// The most writes queued for one peer. Beyond it the queue is dropped, and the peer catches up
+    /// by a repair.
     pub outbox_max_writes: usize,
-    /// Their bytes; beyond, as above.
+    /// The most bytes queued for one peer, with the same consequence as `outbox_max_writes`.
     pub outbox_max_bytes: usize,
-    /// Writes in one batch.
+    /// The most writes in one pushed batch.
     pub batch_max_writes: usize,
-    /// Bytes in one batch (one write may be larger and travels alone) and in one page of a join.
+    /// The most bytes in one pushed batch; a larger write is sent alone. The size of a repair page
+    /// is derived from it.
     pub batch_max_bytes: usize,
-    /// Writes parked until what they depend on arrives; beyond, they are dropped and a join asked for.
+    /// The most pushed writes that wait for their dependencies in the causal buffer. Further writes
+    /// are dropped, and a repair fetches them later.
     pub buffer_max_writes: usize,
-    /// Their bytes; beyond, as above.
+    /// The most bytes in the causal buffer, with the same consequence as `buffer_max_writes`.
     pub buffer_max_bytes: usize,
-    /// Has no effect any more.
+    /// Ignored; accepted so that existing configurations still start.
     pub join_sessions_max: usize,
-    /// Has no effect any more.
+    /// Ignored; accepted so that existing configurations still start.
     pub join_session_ms: u64,
-    /// How long a stopping replica tries to hand its outboxes to its peers.
+    /// How long a stopping replica waits for its peers to receive its last writes.
     pub flush_ms: u64,
 }
 
@@ -153,21 +163,23 @@ impl Default for ReplicationSettings {
     }
 }
 
-/// Failure detection by SWIM.
+/// The settings of failure detection (SWIM) and of forgetting members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipSettings {
-    /// Every such period one member is probed.
+    /// The time between probes; each probe goes to one member.
     pub probe_period_ms: u64,
-    /// Wait for a direct answer before others are asked to probe. Smaller than the period.
+    /// How long to wait for a probe's response before other members are asked to probe. It must be
+    /// less than `probe_period_ms`.
     pub probe_rtt_ms: u64,
-    /// How long a suspect has to refute before it counts as down.
+    /// How long a suspected member has to respond before it counts as down.
     pub suspicion_ms: u64,
-    /// How long members never seen yet stay in the view (contract §3: 10 s).
+    /// How long a configured member that has never been seen stays in the view (contract §3).
     pub startup_grace_ms: u64,
-    /// How long a member is down until it is forgotten, 0 for never: what only it holds may be missing for as
-    /// long, and deletes are kept for it. Longer than a long week-end, for which a site may be cut off and take writes.
+    /// How long a member may be down before it is forgotten; 0 means never. Until then, tombstones
+    /// are kept for it, and requests that depend on writes that only it has are refused. The
+    /// default outlasts a long weekend, during which a partitioned site may still accept writes.
     pub forget_after_ms: u64,
-    /// Members and removal marks kept; a PUT of one more is refused.
+    /// The most members and removal marks that are kept. A request to add one more is refused.
     pub members_max: usize,
 }
 
@@ -184,16 +196,16 @@ impl Default for MembershipSettings {
     }
 }
 
-/// Where and how a replica saves.
+/// The settings that control where a node persists its data, and how durably.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StorageSettings {
-    /// In this directory; `None` keeps everything in memory.
+    /// The data directory; `None` keeps all data in memory only.
     pub data_dir: Option<PathBuf>,
     /// The cluster's name in lower case. Peers and a directory with another name are refused.
     pub cluster_name: Option<String>,
-    /// What an answer to a write means.
+    /// How durable a write is when its client gets the response.
     pub sync: SyncMode,
-    /// How often it is made sure that what was saved outlives a power cut, unless each answer waits for that.
+    /// The time between syncs to disk with [`SyncMode::Interval`].
     pub sync_interval_ms: u64,
 }
 
@@ -209,7 +221,7 @@ impl Default for StorageSettings {
 }
 
 impl StorageSettings {
-    /// When saves are to outlive a power cut.
+    /// Returns the sync policy that `sync` and `sync_interval_ms` describe.
     pub fn sync(&self) -> SyncPolicy {
         match self.sync {
             SyncMode::Always => SyncPolicy::Always,
@@ -219,19 +231,19 @@ impl StorageSettings {
     }
 }
 
-/// What an answer to a write means where a replica saves.
+/// How durable a write is when its client gets the response, on a node with a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncMode {
-    /// The disk has it.
+    /// The write has been synced to disk, and survives a power failure.
     Always,
-    /// The operating system has it, and the disk soon.
+    /// The write survives a crash of the process, and is synced to disk within the sync interval.
     Interval,
-    /// The operating system has it.
+    /// The write survives a crash of the process; the operating system decides when to sync it.
     Never,
 }
 
 impl SyncMode {
-    /// All of them, by name.
+    /// Every mode with its name in the `sync` setting.
     pub const NAMED: [(&str, Self); 3] = [
         ("always", Self::Always),
         ("interval", Self::Interval),
@@ -239,34 +251,39 @@ impl SyncMode {
     ];
 }
 
-/// What clients may use up; each with an answer beyond it.
+/// The limits on the resources that clients can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Open client and peer connections; beyond, new ones wait to be accepted.
+    /// The most open connections of clients and peers. Further connections wait to be accepted.
     pub connections_max: usize,
-    /// Longest body of a client's request in bytes; beyond: 413.
+    /// The largest body of a client's request. A larger one gets 413.
     pub body_max_bytes: usize,
-    /// Bytes of clients' bodies held at once, parked requests included, and as much again for peers';
-    /// beyond: 503. A PUT's value is held twice while it is parked.
+    /// The most bytes of clients' request bodies held at once, including parked requests; further
+    /// requests get 503. Peers have a separate budget of the same size. The value of a parked PUT
+    /// is held twice.
     pub bodies_max_bytes: usize,
-    /// How long a client may take over its head, and again over its body; beyond: the connection ends (408).
+    /// How long a client may take to send a request's head, and again its body. A slower client
+    /// gets 408, and its connection is closed.
     pub client_timeout_ms: u64,
-    /// Bytes of keys, values and their metadata; beyond: 507 for PUT alone.
+    /// The most bytes of keys, values and their metadata. Beyond it PUTs get 507.
     pub store_max_bytes: u64,
-    /// Tombstones from which members that are down are forgotten, the one first that has been down for longest: some 400 bytes each by
-    /// the store's estimate, so a tenth of it.
+    /// The number of tombstones at which down members are forgotten, starting with the one that has
+    /// been down longest. At about 400 bytes each, the default is a tenth of the default
+    /// `store_max_bytes`.
     pub tombstones_max: u64,
-    /// Replicas that are to have a write before its client is answered, unless that says otherwise.
+    /// How many replicas must have a write before its client gets the response, unless the request
+    /// specifies another number.
     pub replicas: usize,
-    /// Requests parked until their dependencies arrive; beyond: 503 at once.
+    /// The most requests that wait for their dependencies. Further ones get 503 at once.
     pub parked_max: usize,
-    /// Longest wait that a client may ask for (`Prefer: wait=`); more is cut to this.
+    /// The longest wait that a client can request with `Prefer: wait=`; longer ones are shortened.
     pub wait_max_ms: u64,
-    /// Wait of requests that ask for none; 0 answers at once.
+    /// How long a request that specifies no wait may wait for its dependencies; 0 means not at all.
     pub wait_default_ms: u64,
-    /// How far ahead of the wall clock a stamp may be that a client brings; beyond: 503, clock skew.
+    /// How far a timestamp in a client's metadata may be ahead of the wall clock before its write
+    /// gets 503. Also how far wall clocks may differ and still count as agreeing.
     pub max_drift_ms: u64,
-    /// Messages waiting in one actor's mailbox; beyond: 503, overloaded.
+    /// The most messages that wait in one actor's mailbox. Beyond it requests get 503.
     pub mailbox_max: usize,
 }
 

@@ -1,14 +1,26 @@
-//! `Causality`: the one ordering point. Stamps writes, admits peers' writes, decides every 503.
+//! The `Causality` actor: the node's single ordering point.
 //!
-//! A shell around [`Replica`]. It tells `Store` what to apply before it lets any request see that the clock covers it, and both
-//! go over edges of one kind into one mailbox, so a read that the clock admits finds its writes. It
-//! parks replies, never itself.
+//! It assigns timestamps to local writes, delivers peers' writes in causal order, and decides
+//! whether a client's dependencies are met. It also runs the heartbeat tick, which advances
+//! watermarks and starts repairs. The protocol's rules are in [`Replica`]; this actor feeds it
+//! messages and the time, and carries out its decisions.
+//!
+//! Invariants:
+//! - A write is sent to `Store` before any request that depends on it. Both go into the same
+//!   mailbox, so a read that the vector clock admits finds the write.
+//! - No handler awaits anything. A request that cannot be answered yet is parked together with its
+//!   reply channel, and the actor goes on to the next message.
+//!
+//! The actor holds no values (`Store` does) and decides nothing about membership (`View` does).
 
 mod clients;
 mod copies;
+mod maintenance;
 mod merging;
+mod parking;
 mod peers;
-mod saving;
+mod persistence;
+mod repair;
 mod waiting;
 mod wall_time;
 
@@ -25,6 +37,7 @@ use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;
+use crate::core::membership::view::MembershipSnapshot;
 use crate::core::replication::pauses::PauseDetector;
 use crate::core::replication::persistence::{PersistSchedule, SyncPolicy};
 use crate::core::replication::replica::{Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
@@ -41,146 +54,152 @@ use crate::messages::view::{BootstrapChanged, ForgetLongestDown, MapReady, ViewC
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::{Uptime, WallClock};
 
-/// Limits and times of [`Causality`].
+/// The limits and intervals of the [`Causality`] actor.
 #[derive(Debug, Clone, Copy)]
 pub struct CausalityConfig {
-    /// Those of the protocol.
+    /// The configuration of the protocol state machine.
     pub replica: ReplicaConfig,
-    /// Requests parked at once.
+    /// The most requests that may wait for dependencies at once. The same limit applies,
+    /// separately, to requests that wait for the wall time.
     pub parked_max: usize,
-    /// Longest wait of a parked request, in milliseconds.
+    /// The longest time that a request may be parked, in milliseconds.
     pub wait_max_ms: u64,
-    /// Wait of requests that ask for none; 0 refuses at once.
+    /// The wait of a request that specifies none, in milliseconds; 0 refuses it at once.
     pub wait_default_ms: u64,
-    /// Time between heartbeats; half of it while starting.
+    /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
     pub heartbeat_ms: u64,
 }
 
-/// Edges from [`Causality`].
+/// The edges on which the [`Causality`] actor sends.
 #[derive(Debug)]
 pub struct CausalityEdges {
-    /// To `Store`.
+    /// Has `Store` apply a client's write and answer the client.
     pub apply_local_write: Edge<ApplyLocalWrite>,
-    /// To `Store`.
+    /// Has `Store` apply peers' writes.
     pub apply_writes: Edge<ApplyWrites>,
-    /// To `Store`.
+    /// Has `Store` acknowledge a peer's batch once it is persisted.
     pub acknowledge_push: Edge<AcknowledgePush>,
-    /// To `Store`.
+    /// Has `Store` apply a page of a repair.
     pub apply_page: Edge<ApplyPage>,
-    /// To `Store`.
+    /// Has `Store` answer a GET.
     pub read_key: Edge<ReadKey>,
-    /// To `Store`.
+    /// Has `Store` check the condition of a DELETE or a conditional PUT.
     pub check_condition: Edge<CheckCondition>,
-    /// To `Store`.
+    /// Has `Store` answer a list request.
     pub read_list: Edge<ReadList>,
-    /// To `Store`.
+    /// Has `Store` answer a peer's repair request.
     pub read_page: Edge<ReadPage>,
-    /// To `Store`.
+    /// Has `Store` answer an export with a snapshot.
     pub read_snapshot: Edge<ReadSnapshot>,
-    /// To `Store`.
+    /// Has `Store` complete a digest report and send it.
     pub read_summary: Edge<ReadSummary>,
-    /// To `Store`.
+    /// Has `Store` remove expired values and old tombstones.
     pub collect_garbage: Edge<CollectGarbage>,
-    /// To `Store`.
+    /// Has `Store` drop handoff copies that their new owners have.
     pub release_slots: Edge<ReleaseSlots>,
-    /// To `Store`.
+    /// Has `Store` compute the digest that replicas compare.
     pub compute_digest: Edge<ComputeDigest>,
-    /// To `Store`.
+    /// Has `Store` write its changes and a checkpoint to disk.
     pub persist: Edge<Persist>,
-    /// To itself.
+    /// Leads back to this actor, to start a checkpoint after the messages already queued.
     pub persist_tick: Edge<PersistTick>,
-    /// To `Broadcaster`.
+    /// Has `Broadcaster` push a local write to the other owners.
     pub push_write: Edge<PushWrite>,
-    /// To `Broadcaster`.
+    /// Has `Broadcaster` send a heartbeat to all peers.
     pub send_heartbeat: Edge<SendHeartbeat>,
-    /// To `Broadcaster`.
+    /// Has `Broadcaster` send a repair request to one peer.
     pub fetch_repair: Edge<FetchRepair>,
-    /// To `View`.
+    /// Notifies `View` when the replica becomes bootstrapped, or stops being so.
     pub bootstrap_changed: Edge<BootstrapChanged>,
-    /// To `View`.
+    /// Notifies `View` that a pending shard map can be activated.
     pub map_ready: Edge<MapReady>,
-    /// To `View`.
+    /// Asks `View` to forget a down member that holds back too many tombstones.
     pub forget_longest_down: Edge<ForgetLongestDown>,
 }
 
-/// What a [`Causality`] is made of.
+/// The arguments of [`Causality::new`].
 #[derive(Debug)]
 pub struct CausalityParts {
     /// This node.
     pub own: Member,
-    /// The life that it starts.
+    /// The generation in which the node starts.
     pub generation: Generation,
-    /// The cluster as its settings have it, or as it knew it.
+    /// The initial cluster state, from the settings or from the checkpoint.
     pub cluster: Arc<ClusterState>,
-    /// What it knew when it last saved.
+    /// The checkpoint to resume from; `None` if the node starts empty.
     pub checkpoint: Option<ReplicaCheckpoint>,
-    /// When its saves are to outlive a power cut, if it saves.
+    /// When checkpoints are synced to disk; `None` if the node has no data directory.
     pub sync: Option<SyncPolicy>,
-    /// Its limits.
+    /// The actor's limits and intervals.
     pub config: CausalityConfig,
-    /// Its neighbours.
+    /// The edges to the other actors.
     pub edges: CausalityEdges,
-    /// Where it counts.
+    /// The node's metrics.
     pub metrics: Metrics,
-    /// Monotonic time.
+    /// The monotonic clock, for deadlines and timeouts.
     pub uptime: Uptime,
-    /// Wall time.
+    /// The wall clock, for timestamps and expiry.
     pub wall: Arc<dyn WallClock>,
 }
 
-/// The actor; see the module.
+/// The actor that orders all writes and admits or refuses clients' requests.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a state of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Causality {
     replica: Replica,
     generation: Generation,
-    /// Each with its deadline, which stays if it has to be parked again.
+    /// Requests that wait for dependencies. Each keeps its deadline if it is parked again.
     parking: ParkingLot<(ClientRequest, Millis)>,
     /// Requests that wait until the wall time is no longer pending.
     awaiting_time: Vec<ClientRequest>,
-    /// The peers that are reported as holding other values.
+    /// The peers that the metrics currently show as holding different values.
     differing_peers: BTreeSet<Member>,
     waiters: Waiters,
-    /// Clients that want several replicas to have what they have written.
+    /// Requests that wait for a write to reach a number of replicas.
     copy_waiters: Vec<AwaitCopies>,
     removed: bool,
     stopping: bool,
-    /// Whether `View` was told that this replica has what there is to have.
+    /// The value of the last `BootstrapChanged` sent to `View`.
     reported_bootstrapped: bool,
     store_full: bool,
-    /// Whether there are as many tombstones as are kept for members that are down.
+    /// True while the store holds `tombstones-max` tombstones or more.
     tombstones_full: bool,
-    /// Since when that is so, and some member holds them back.
+    /// Since when the tombstone limit has been reached while a member is down; `None` otherwise.
     tombstones_blocked_since: Option<Millis>,
-    /// Who was said to hold tombstones back.
+    /// The down member that the metrics currently show as holding back tombstone collection.
     gc_blocker: Option<Member>,
-    /// Who is waited for, and not in the view.
+    /// The members that the metrics currently show as down.
     down_members: BTreeSet<Member>,
-    /// Those that get this node's writes.
+    /// The peers to which this node pushes its writes.
     shard_peers: Arc<BTreeSet<Address>>,
-    /// Up to which stamp the store was told to collect.
+    /// The latest GC horizon sent to `Store`. It never decreases.
     gc_horizon: Timestamp,
     pauses: PauseDetector,
-    /// When parked requests are looked at next; `None` while none is parked.
+    /// The timer for the earliest deadline of a waiting request, and the time at which it fires.
     deadline_timer: Option<(Millis, SpawnHandle)>,
-    /// When it saves, if it does.
+    /// The schedule of checkpoints; `None` if the node has no data directory.
     persistence: Option<PersistSchedule>,
     parts: CausalityParts,
 }
 
 impl Causality {
-    /// A replica that is starting.
+    /// Creates the actor. It resumes from the checkpoint if there is one; otherwise it has to
+    /// bootstrap before it serves.
     pub fn new(mut parts: CausalityParts) -> Self {
-        let (cluster, rules, now) = (
+        let (cluster, config, now) = (
             parts.cluster.clone(),
             parts.config.replica,
             parts.uptime.now(),
         );
         let mut replica = match parts.checkpoint.take() {
-            Some(memory) => {
-                Replica::resume(&memory, (parts.own, parts.generation), cluster, rules, now)
-            }
-            None => Replica::new(parts.own, parts.generation, cluster, rules, now),
+            Some(checkpoint) => Replica::resume(
+                &checkpoint,
+                (parts.own, parts.generation),
+                cluster,
+                config,
+                now,
+            ),
+            None => Replica::new(parts.own, parts.generation, cluster, config, now),
         };
         if parts.sync.is_some() {
             replica.enable_persistence();
@@ -218,7 +237,7 @@ impl Causality {
         status_of(self.replica.is_bootstrapped(), self.removed, self.stopping)
     }
 
-    /// Why no client is answered now, if so.
+    /// Returns the refusal that clients get in the current status, or `None` while serving.
     fn status_refusal(&self) -> Option<ClientRefusal> {
         match self.status() {
             ServingStatus::Serving => None,
@@ -228,6 +247,7 @@ impl Causality {
         }
     }
 
+    /// Does the periodic work, sends a heartbeat, and schedules the next tick.
     fn heartbeat_tick(&mut self, ctx: &mut Context<Self>) {
         self.pauses.tick(self.now());
         self.advance_watermarks();
@@ -244,7 +264,7 @@ impl Causality {
         ctx.run_later(period, Self::heartbeat_tick);
     }
 
-    /// Says to everybody what this replica has and knows.
+    /// Sends this replica's status, clocks and cluster state to all peers.
     fn send_heartbeat(&mut self) {
         let wall = self.wall_time();
         let heartbeat = wire::encode(&self.replica.heartbeat(self.status(), wall));
@@ -253,29 +273,57 @@ impl Causality {
         });
     }
 
-    /// To be called when the replica may have got what it lacked, or lack something anew.
+    /// Notifies `View` and the peers if the replica has become bootstrapped or has stopped being
+    /// so. Call it after anything that may change the bootstrap state.
     fn report_bootstrap_state(&mut self) {
-        let joined = self.replica.is_bootstrapped();
-        if std::mem::replace(&mut self.reported_bootstrapped, joined) != joined {
-            self.parts.edges.bootstrap_changed.tell(BootstrapChanged {
-                bootstrapped: joined,
-            });
-            if joined {
-                log::info!("serving as {}", self.generation_name());
+        let bootstrapped = self.replica.is_bootstrapped();
+        if std::mem::replace(&mut self.reported_bootstrapped, bootstrapped) != bootstrapped {
+            let changed = BootstrapChanged { bootstrapped };
+            self.parts.edges.bootstrap_changed.tell(changed);
+            if bootstrapped {
+                log::info!("serving as {}@{}", self.parts.own, self.generation);
             }
             self.send_heartbeat();
         }
     }
 
-    fn generation_name(&self) -> String {
-        format!("{}@{}", self.parts.own, self.generation)
-    }
-
-    /// Continues in the later generation that `View` has taken.
+    /// Continues, with all its data, in the later generation that `View` has chosen.
     fn rejoin(&mut self, generation: Generation) {
         self.parts.metrics.rejoins.inc();
         self.replica.renew(generation);
         self.generation = generation;
+    }
+
+    /// Adopts the membership that `View` reports, and refuses the parked requests that it makes
+    /// pointless.
+    fn apply_membership(&mut self, membership: MembershipSnapshot) {
+        let metrics = &self.parts.metrics;
+        metrics.members_up.set(as_gauge(membership.view.len()));
+        self.removed = membership.removed;
+        self.shard_peers = Arc::new(membership.shard_peers);
+        if membership.generation != self.generation {
+            self.rejoin(membership.generation);
+        }
+        if membership.removed {
+            self.refuse_parked();
+        }
+        let cluster_changed = *membership.cluster != **self.replica.cluster();
+        let previous_map = self.replica.cluster().active_map().id();
+        let up = membership.view.into_iter().map(Member::new).collect();
+        self.replica.set_cluster(membership.cluster, up, self.now());
+        self.update_down_gauges();
+        self.update_map_gauges();
+        if self.replica.cluster().active_map().id() != previous_map {
+            self.refuse_parked_as_moved();
+        }
+        self.report_bootstrap_state();
+        self.answer_waiters();
+        if cluster_changed {
+            self.schedule_persist();
+            // Watermarks stand still until the members agree on the cluster state, so the new state
+            // is sent without waiting for the next tick.
+            self.send_heartbeat();
+        }
     }
 }
 
@@ -292,33 +340,7 @@ impl Handler<Mail<ViewChanged>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ViewChanged>, _: &mut Context<Self>) {
-        let known = mail.open().membership;
-        let metrics = &self.parts.metrics;
-        metrics.members_up.set(as_gauge(known.view.len()));
-        self.removed = known.removed;
-        self.shard_peers = Arc::new(known.shard_peers);
-        if known.generation != self.generation {
-            self.rejoin(known.generation);
-        }
-        if known.removed {
-            self.refuse_parked();
-        }
-        let is_news = *known.cluster != **self.replica.cluster();
-        let before = self.replica.cluster().active_map().id();
-        let up = known.view.into_iter().map(Member::new).collect();
-        self.replica.set_cluster(known.cluster, up, self.now());
-        self.update_down_gauges();
-        self.update_map_gauges();
-        if self.replica.cluster().active_map().id() != before {
-            self.refuse_parked_as_moved();
-        }
-        self.report_bootstrap_state();
-        self.answer_waiters();
-        if is_news {
-            self.schedule_persist();
-            // Who is waited for by this has to hear it soon.
-            self.send_heartbeat();
-        }
+        self.apply_membership(mail.open().membership);
     }
 }
 

@@ -1,14 +1,23 @@
-//! The actors: shells that decode a message, call the core, perform its effects.
+//! The actors. Each one decodes a message, calls the protocol logic in `core`, and carries out the
+//! effects.
 //!
 //! ```text
-//! client ──▶ http ──▶ Causality ──▶ Store
-//!              │        │   ▲
-//!              │        ▼   │ deliveries, heartbeats, joins
-//!              │    Broadcaster ──▶ PeerLink (one per member) ──▶ peers
-//!              └──▶ View ◀──▶ peers (SWIM)
+//! client ──▶ http ──▶ service ──▶ Causality ◀──▶ Store ──▶ disk
+//!                        │         ▲     ▲
+//!                        ▼         │     │
+//!                      View ◀──────┘     ▼
+//!                        └─────────▶ Broadcaster ──▶ PeerLink (one per peer) ──▶ peers
 //! ```
 //!
-//! No actor file imports another: an actor knows its neighbours as edges, which `node` ties.
+//! - [`causality`] orders all writes, and admits, parks or refuses clients' requests.
+//! - [`store`] holds the current version of each key, and persists it.
+//! - [`view`] owns the membership and the shard map.
+//! - [`broadcaster`] starts one [`peer_link`] for each peer, and routes messages to them.
+//! - [`peer_link`] sends pushes, heartbeats and repair requests to one peer, and reports the
+//!   results to `Causality` and `View`.
+//!
+//! No actor's module imports another's. An actor knows its neighbours only as edges, which `node`
+//! connects.
 
 pub mod broadcaster;
 pub mod causality;

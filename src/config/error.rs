@@ -1,11 +1,11 @@
-//! What can be wrong with what an operator wrote, each in one line.
+//! Errors in the settings. Each prints as one line that names the flag or variable to correct.
 
 use std::fmt;
 
-/// Where a value came from, as the operator would look for it.
+/// The flag or environment variable from which a value came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SettingSource {
-    /// A flag, with its dashes.
+    /// A flag. The name is stored without the leading dashes, and printed with them.
     Flag(&'static str),
     /// An environment variable.
     Variable(&'static str),
@@ -20,50 +20,51 @@ impl fmt::Display for SettingSource {
     }
 }
 
-/// Settings that cannot be used; nothing was started. Prints as one line, whatever was in the value.
+/// An invalid configuration; the node does not start. It prints as one line, because control
+/// characters in the value are escaped.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
-    /// A value that says nothing to its setting.
+    /// A value that is not valid for its setting.
     #[error("{from}: {value} {problem}; expected {expected}")]
     BadValue {
         /// The flag or variable.
         from: SettingSource,
-        /// The value or the wrong part of it, quoted and shortened.
+        /// The value or its invalid part, quoted and shortened.
         value: String,
-        /// What is wrong with it.
+        /// The fault, as a phrase such as "is not an address".
         problem: String,
-        /// What would be right.
+        /// A description of the valid values.
         expected: String,
     },
-    /// A value that is right by itself but not beside another one.
-    #[error("{from}: {value} does not fit {other} = {other_value}; expected {expected}")]
+    /// A value that is valid by itself, but conflicts with another setting.
+    #[error("{from}: {value} conflicts with {other} = {other_value}; expected {expected}")]
     Conflict {
-        /// The flag or variable given (of two given, the first in the order of the help).
+        /// The flag or variable that the operator set. If both were set, the first in the help.
         from: SettingSource,
         /// Its value, quoted.
         value: String,
-        /// The other setting: its flag or variable as given, its flag where it has its default.
+        /// The other setting: the flag or variable that set it, or its flag if it has its default.
         other: SettingSource,
-        /// The value of that.
+        /// The other setting's value.
         other_value: String,
-        /// The rule between the two.
+        /// The rule that the two values break.
         expected: &'static str,
     },
-    /// A replica without an address of its own.
+    /// `SOCKET_ADDRESS` is not set.
     #[error(
-        "SOCKET_ADDRESS is not set{because}; expected the IP:PORT by which peers reach this replica, \
+        "SOCKET_ADDRESS is not set{because}; expected the IP:PORT at which peers reach this replica, \
          such as SOCKET_ADDRESS=10.10.0.2:8090 (or --socket-address)"
     )]
     NoAddress {
-        /// Empty, or ", but VIEW is".
+        /// ", but VIEW is" if a view was given; otherwise empty.
         because: String,
     },
 }
 
-/// `text` in quotes, control characters escaped, at most 80 characters of it.
+/// Returns at most 80 characters of `text` in quotes, with control characters escaped.
 pub(super) fn quoted(text: &str) -> String {
-    const SHOWN: usize = 80;
-    let shown: String = text.chars().take(SHOWN).collect();
-    let more = if shown.len() < text.len() { "…" } else { "" };
-    format!("{shown:?}{more}")
+    const CHARS_MAX: usize = 80;
+    let start: String = text.chars().take(CHARS_MAX).collect();
+    let ellipsis = if start.len() < text.len() { "…" } else { "" };
+    format!("{start:?}{ellipsis}")
 }

@@ -1,28 +1,28 @@
-//! Limits in bytes that fit into the memory that there is: a replica that the system kills for want of memory takes along
-//! all that it holds.
+//! Fits the byte limits to the available memory. A node that exceeds it is killed by the operating
+//! system, and loses all data that it has not persisted.
 
 use super::error::SettingSource;
 use super::validate::{find, number_setting};
 use super::{RawSetting, SETTINGS, SettingKind, Settings, Unit};
 
-/// What a replica takes that holds nothing, with a thousand connections.
+/// The memory that an empty node with a thousand connections uses.
 const BASELINE_BYTES: u64 = 24 << 20;
 
-/// How much of the memory a limit has at most that nobody gave, as its help says it.
+/// Returns the help text for the share of memory that caps a setting's default, if it has one.
 pub(super) fn memory_share(flag: &str) -> Option<&'static str> {
     Some(match flag {
         "body-max-bytes" | "buffer-max-bytes" => "at most 1/32 of memory",
         "batch-max-bytes" => "at most 1/256 of memory",
         "outbox-max-bytes" => "at most 1/16 of memory for all peers",
         "bodies-max-bytes" => "at most 1/16 of memory",
-        "store-max-bytes" => "at most 3/8 of the memory that others leave",
+        "store-max-bytes" => "at most 3/8 of the memory left by the other limits",
         _ => return None,
     })
 }
 
 impl Settings {
-    /// Lowers the limits in bytes that are not among `given` to their share of `memory`. Returns those that it lowered,
-    /// with their values.
+    /// Lowers each byte limit that the operator has not set to its share of `memory` bytes. Returns
+    /// the flags and new values of the lowered limits.
     pub fn fit_to_memory(&mut self, memory: u64, given: &[RawSetting]) -> Vec<(&'static str, u64)> {
         let mut lowered = Vec::new();
         let mut lower = |settings: &mut Self, flag, share: u64| {
@@ -35,7 +35,7 @@ impl Settings {
         lower(self, "body-max-bytes", memory / 32);
         lower(self, "batch-max-bytes", memory / 256);
         let (body, batch) = (self.bytes("body-max-bytes"), self.bytes("batch-max-bytes"));
-        // Whatever holds writes must hold the largest, and what peers send may be twice as large.
+        // Every queue must hold the largest write, which with its metadata may be twice a body.
         let write = body.max(batch);
         lower(self, "buffer-max-bytes", write.max(memory / 32));
         lower(
@@ -53,7 +53,8 @@ impl Settings {
         lowered
     }
 
-    /// What speaks against running with these settings in so much `memory`, if anything.
+    /// Returns a warning if all limits together could use more than `memory` bytes. It names the
+    /// byte limits that the operator has set.
     pub fn memory_warning(&self, memory: u64, given: &[RawSetting]) -> Option<String> {
         let needed = self.bytes_needed_outside_store() + self.bytes("store-max-bytes") / 3 * 8;
         if needed <= memory {
@@ -63,39 +64,40 @@ impl Settings {
             SettingKind::Number(number) => number.unit == Unit::Bytes,
             _ => false,
         });
-        let blamed = in_bytes.filter_map(|setting| find(given, setting.flag));
-        let mut blamed: Vec<String> = blamed
+        let culprits = in_bytes.filter_map(|setting| find(given, setting.flag));
+        let mut culprits: Vec<String> = culprits
             .map(|given| format!("{} = {}", given.source, given.text))
             .collect();
-        if blamed.is_empty() {
+        if culprits.is_empty() {
             let store = self.bytes("store-max-bytes");
-            blamed.push(format!(
+            culprits.push(format!(
                 "{} = {store}",
                 SettingSource::Flag("store-max-bytes")
             ));
         }
-        let (needed, memory, blamed) = (needed >> 20, memory >> 20, blamed.join(", "));
+        let (needed, memory, culprits) = (needed >> 20, memory >> 20, culprits.join(", "));
         Some(format!(
-            "{blamed}: all limits together may take {needed} MiB, and there are {memory} MiB of memory; beyond that the system kills this replica with all that it holds"
+            "{culprits}: all limits together may take {needed} MiB, but only {memory} MiB of memory are available; if it uses more, the operating system will kill this replica"
         ))
     }
 
-    /// Bodies of clients and peers are there twice while they are taken apart.
+    /// Returns the most memory that everything but the store can use. Clients and peers each have a
+    /// budget for bodies, and a body is held twice while it is parsed.
     fn bytes_needed_outside_store(&self) -> u64 {
-        /// Answers to joins that may be on their way at once.
-        const JOINS: u64 = 4;
+        /// The number of repair responses assumed to be in flight at once.
+        const REPAIRS: u64 = 4;
         BASELINE_BYTES
             + 4 * self.bytes("bodies-max-bytes")
             + self.bytes("buffer-max-bytes")
             + self.peer_count() * self.bytes("outbox-max-bytes")
-            + 2 * JOINS * self.bytes("batch-max-bytes")
+            + 2 * REPAIRS * self.bytes("batch-max-bytes")
     }
 
     fn bytes(&self, flag: &str) -> u64 {
         number_setting(flag).get(self)
     }
 
-    /// Two at least: whoever starts alone may be joined.
+    /// Returns the number of peers to plan for: at least two, because a single node may get peers.
     fn peer_count(&self) -> u64 {
         (self.view.len() as u64 - 1).max(2)
     }

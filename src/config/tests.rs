@@ -1,4 +1,4 @@
-//! What operators write, and what they are told.
+//! Parsing and validation of the settings, and the wording of their errors.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,8 @@ mod limits;
 
 const ADDRESS: (&str, &str) = ("SOCKET_ADDRESS", "10.10.0.2:8090");
 
-/// Texts by the name of their flag (with dashes) or variable.
+/// Returns raw settings for pairs of a name and a value. A name is a variable, or a flag with
+/// dashes.
 fn given(texts: &[(&str, &str)]) -> Vec<RawSetting> {
     let given = texts.iter().map(|(name, text)| {
         let by_flag = |setting: &&Setting| name.strip_prefix("--") == Some(setting.flag);
@@ -29,15 +30,15 @@ fn validated(texts: &[(&str, &str)]) -> Result<Settings, SettingsError> {
     Settings::validated(&given(texts))
 }
 
-/// What is said to `texts` beside a good address.
+/// Returns the error message for `texts`, given together with a valid address.
 fn refusal(texts: &[(&str, &str)]) -> String {
     let texts = [&[ADDRESS], texts].concat();
-    let error = validated(&texts).expect_err("these texts are wrong");
+    let error = validated(&texts).expect_err("these values are invalid");
     error.to_string()
 }
 
 #[test]
-fn an_address_alone_is_a_replica_alone_with_every_default() {
+fn with_only_an_address_the_node_is_alone_and_has_all_defaults() {
     let address = ADDRESS.1.parse().unwrap();
     let settings = validated(&[ADDRESS]).unwrap();
     assert_eq!(settings, Settings::new(address, vec![]));
@@ -45,7 +46,7 @@ fn an_address_alone_is_a_replica_alone_with_every_default() {
 }
 
 #[test]
-fn the_view_is_sorted_holds_this_replica_and_each_address_once() {
+fn the_view_is_sorted_deduplicated_and_includes_this_node() {
     let view = "10.10.0.10:8090, 10.10.0.9:8090,10.10.0.10:8090";
     let settings = validated(&[ADDRESS, ("VIEW", view)]).unwrap();
     let texts: Vec<String> = settings.view.iter().map(ToString::to_string).collect();
@@ -56,7 +57,7 @@ fn the_view_is_sorted_holds_this_replica_and_each_address_once() {
 }
 
 #[test]
-fn values_are_taken_as_they_are_meant() {
+fn whitespace_quotes_and_url_syntax_around_values_are_ignored() {
     let view = "10.10.0.2:8090,10.10.0.3:8090";
     let plain = validated(&[
         ADDRESS,
@@ -88,12 +89,12 @@ fn values_are_taken_as_they_are_meant() {
     }
     let url = validated(&[("SOCKET_ADDRESS", "http://10.10.0.2:8090")]);
     assert_eq!(url.unwrap().address, plain.address);
-    let loud = validated(&[ADDRESS, ("CAUSET_LOG", "WARN, causet=DEBUG,")]);
-    assert_eq!(loud.unwrap().log, "WARN,causet=DEBUG");
+    let upper_case = validated(&[ADDRESS, ("CAUSET_LOG", "WARN, causet=DEBUG,")]);
+    assert_eq!(upper_case.unwrap().log, "WARN,causet=DEBUG");
 }
 
 #[test]
-fn shards_are_dealt_to_the_nodes_of_the_view_if_there_are_enough() {
+fn a_shard_count_assigns_the_nodes_of_the_view_to_shards() {
     let view = (
         "VIEW",
         "10.10.0.2:8090,10.10.0.3:8090,10.10.0.4:8090,10.10.0.5:8090",
@@ -108,7 +109,7 @@ fn shards_are_dealt_to_the_nodes_of_the_view_if_there_are_enough() {
 }
 
 #[test]
-fn a_replica_needs_an_address_and_a_view_does_not_give_it_one() {
+fn an_address_is_required_even_if_a_view_is_given() {
     let alone = validated(&[]).unwrap_err().to_string();
     assert!(
         alone.starts_with("SOCKET_ADDRESS is not set; expected the IP:PORT"),
@@ -144,7 +145,7 @@ fn a_bad_address_is_quoted() {
 }
 
 #[test]
-fn an_address_may_be_that_of_a_host() {
+fn an_address_may_have_a_host_name() {
     let settings = validated(&[
         ("SOCKET_ADDRESS", "Alice:8090"),
         ("VIEW", "alice:8090,http://bob:8090/,10.10.0.2:8090"),
@@ -155,7 +156,7 @@ fn an_address_may_be_that_of_a_host() {
 }
 
 #[test]
-fn of_a_view_the_wrong_entry_is_quoted() {
+fn the_error_for_a_view_quotes_the_invalid_entry() {
     let table = [
         ("10.10.0.2:8090,nonsense,10.10.0.4:8090", "nonsense"),
         (
@@ -172,7 +173,7 @@ fn of_a_view_the_wrong_entry_is_quoted() {
 }
 
 #[test]
-fn numbers_are_whole_within_their_bounds_and_bare() {
+fn an_invalid_value_is_reported_with_its_source_and_the_expected_form() {
     let table = [
         (
             "CAUSET_HEARTBEAT_MS",
@@ -243,9 +244,9 @@ fn numbers_are_whole_within_their_bounds_and_bare() {
         ),
         ("--log", "causet=loud", "is not a log filter; expected"),
     ];
-    for (name, text, said) in table {
+    for (name, text, expected) in table {
         let error = refusal(&[(name, text)]);
-        let start = format!("{name}: {text:?} {said}");
+        let start = format!("{name}: {text:?} {expected}");
         assert!(
             error.starts_with(&start),
             "{error}\nshould start with\n{start}"
@@ -254,7 +255,7 @@ fn numbers_are_whole_within_their_bounds_and_bare() {
 }
 
 #[test]
-fn a_replica_with_an_ipv6_address_in_its_view_listens_for_both_kinds() {
+fn a_node_with_an_ipv6_address_in_its_view_listens_on_both_ip_versions() {
     let view = |view| [ADDRESS, ("VIEW", view)];
     let listens = |given: &[(&str, &str)]| validated(given).unwrap().listen.to_string();
     assert_eq!(listens(&view("10.10.0.3:8090")), "0.0.0.0");
@@ -268,15 +269,15 @@ fn a_replica_with_an_ipv6_address_in_its_view_listens_for_both_kinds() {
 }
 
 #[test]
-fn more_shards_than_there_are_nodes_for_are_refused() {
+fn a_shard_count_too_large_for_the_view_is_refused() {
     let view = "10.10.0.2:8090,10.10.0.3:8090,10.10.0.4:8090,10.10.0.5:8090";
     let error = refusal(&[("VIEW", view), ("SHARD_COUNT", "3")]);
-    let said = "SHARD_COUNT: \"3\" shards need two nodes each, and VIEW has 4 nodes; expected at most 2, or a longer VIEW";
-    assert_eq!(error, said);
+    let expected = "SHARD_COUNT: \"3\" shards need two nodes each, and VIEW has 4 nodes; expected at most 2, or a longer VIEW";
+    assert_eq!(error, expected);
 }
 
 #[test]
-fn a_log_directive_that_the_logger_would_pass_over_is_refused() {
+fn a_log_directive_that_the_logger_would_ignore_is_refused() {
     for directive in ["causet=debug=info", "a/b=info"] {
         let refused = refusal(&[("--log", directive)]);
         assert!(refused.contains("is not a log filter"), "{refused}");
@@ -284,68 +285,68 @@ fn a_log_directive_that_the_logger_would_pass_over_is_refused() {
 }
 
 #[test]
-fn of_several_log_directives_the_wrong_one_is_quoted() {
+fn the_error_for_a_log_filter_quotes_the_invalid_directive() {
     assert!(validated(&[ADDRESS, ("--log", "warn,causet=DEBUG,actix_web=off")]).is_ok());
     assert!(refusal(&[("--log", "warn,causet")]).starts_with("--log: \"causet\" is not"));
 }
 
 #[test]
-fn numbers_that_do_not_fit_together_are_told_with_both_names() {
+fn a_conflict_is_reported_with_the_names_of_both_settings() {
     let table: &[(&[(&str, &str)], &str)] = &[
         (
             &[("--heartbeat-ms", "251")],
-            "--heartbeat-ms: \"251\" does not fit --link-break-ms = 500",
+            "--heartbeat-ms: \"251\" conflicts with --link-break-ms = 500",
         ),
         (
             &[("CAUSET_LINK_BREAK_MS", "499")],
-            "CAUSET_LINK_BREAK_MS: \"499\" does not fit --heartbeat-ms = 250",
+            "CAUSET_LINK_BREAK_MS: \"499\" conflicts with --heartbeat-ms = 250",
         ),
         (
             &[("CAUSET_HEARTBEAT_MS", "100"), ("--link-break-ms", "199")],
-            "CAUSET_HEARTBEAT_MS: \"100\" does not fit --link-break-ms = 199",
+            "CAUSET_HEARTBEAT_MS: \"100\" conflicts with --link-break-ms = 199",
         ),
         (
             &[("--settle-ms", "5001")],
-            "--settle-ms: \"5001\" does not fit --settle-at-most-ms = 5000",
+            "--settle-ms: \"5001\" conflicts with --settle-at-most-ms = 5000",
         ),
         (
             &[("--batch-max-writes", "10001")],
-            "--batch-max-writes: \"10001\" does not fit --outbox-max-writes = 10000",
+            "--batch-max-writes: \"10001\" conflicts with --outbox-max-writes = 10000",
         ),
         (
             &[("--outbox-max-bytes", "1000000")],
-            "--outbox-max-bytes: \"1000000\" does not fit --batch-max-bytes",
+            "--outbox-max-bytes: \"1000000\" conflicts with --batch-max-bytes",
         ),
         (
             &[("--buffer-max-bytes", "2000000")],
-            "--buffer-max-bytes: \"2000000\" does not fit --body-max-bytes",
+            "--buffer-max-bytes: \"2000000\" conflicts with --body-max-bytes",
         ),
         (
             &[("--body-max-bytes", "67108865")],
-            "--body-max-bytes: \"67108865\" does not fit --outbox-max-bytes",
+            "--body-max-bytes: \"67108865\" conflicts with --outbox-max-bytes",
         ),
         (
             &[("--store-max-bytes", "8388607")],
-            "--store-max-bytes: \"8388607\" does not fit --body-max-bytes",
+            "--store-max-bytes: \"8388607\" conflicts with --body-max-bytes",
         ),
         (
             &[("--probe-rtt-ms", "250")],
-            "--probe-rtt-ms: \"250\" does not fit --probe-period-ms = 250",
+            "--probe-rtt-ms: \"250\" conflicts with --probe-period-ms = 250",
         ),
         (
             &[("--suspicion-ms", "249")],
-            "--suspicion-ms: \"249\" does not fit --probe-period-ms",
+            "--suspicion-ms: \"249\" conflicts with --probe-period-ms",
         ),
         (
             &[("CAUSET_WAIT_DEFAULT_MS", "20001")],
-            "CAUSET_WAIT_DEFAULT_MS: \"20001\" does not fit --wait-max-ms",
+            "CAUSET_WAIT_DEFAULT_MS: \"20001\" conflicts with --wait-max-ms",
         ),
     ];
-    for (texts, said) in table {
+    for (texts, expected) in table {
         let error = refusal(texts);
         assert!(
-            error.starts_with(said),
-            "{error}\nshould start with\n{said}"
+            error.starts_with(expected),
+            "{error}\nshould start with\n{expected}"
         );
         assert!(error.contains("; expected "), "{error}");
     }
@@ -361,8 +362,8 @@ fn a_view_of_more_members_than_allowed_is_refused() {
 }
 
 #[test]
-fn whatever_is_in_a_value_it_is_told_in_one_short_line() {
-    let nasty = format!("a\u{7}b\u{1b}[31m{}", "x".repeat(100_000));
+fn an_error_is_one_short_line_for_any_value() {
+    let unprintable = format!("a\u{7}b\u{1b}[31m{}", "x".repeat(100_000));
     for setting in SETTINGS {
         let error = Settings::validated(&[
             RawSetting {
@@ -373,10 +374,10 @@ fn whatever_is_in_a_value_it_is_told_in_one_short_line() {
             RawSetting {
                 flag: setting.flag,
                 source: SettingSource::Variable(setting.variable),
-                text: nasty.clone(),
+                text: unprintable.clone(),
             },
         ]);
-        // The first text given for a setting counts, so the address itself is fine here.
+        // The first value of a setting counts, so the address stays valid.
         let Err(error) = error else {
             assert_eq!(setting.flag, "socket-address");
             continue;
@@ -394,9 +395,9 @@ fn whatever_is_in_a_value_it_is_told_in_one_short_line() {
 }
 
 #[test]
-fn every_field_of_the_settings_is_in_the_table_and_goes_to_its_own_place() {
+fn every_field_has_a_row_in_the_table_and_every_row_sets_its_own_field() {
     let defaults = validated(&[ADDRESS]).unwrap();
-    let shown = format!("{defaults:#?}");
+    let printed = format!("{defaults:#?}");
     let groups = [
         "address",
         "view",
@@ -405,7 +406,7 @@ fn every_field_of_the_settings_is_in_the_table_and_goes_to_its_own_place() {
         "limits",
         "storage",
     ];
-    let fields = shown
+    let fields = printed
         .lines()
         .filter_map(|line| line.trim().split_once(": "));
     let fields = fields.map(|(name, _)| name.replace('_', "-"));
@@ -441,8 +442,8 @@ fn names_follow_one_rule_and_defaults_are_within_bounds() {
     let defaults = validated(&[ADDRESS]).unwrap();
     for setting in SETTINGS {
         let capitals = setting.flag.replace('-', "_").to_uppercase();
-        let of_the_contract = ["socket-address", "view", "shard-count"].contains(&setting.flag);
-        let prefix = if of_the_contract { "" } else { "CAUSET_" };
+        let is_unprefixed = ["socket-address", "view", "shard-count"].contains(&setting.flag);
+        let prefix = if is_unprefixed { "" } else { "CAUSET_" };
         assert_eq!(setting.variable, format!("{prefix}{capitals}"));
         if let SettingKind::Number(number) = &setting.kind {
             assert!(
@@ -455,11 +456,11 @@ fn names_follow_one_rule_and_defaults_are_within_bounds() {
 }
 
 #[test]
-fn origins_are_kept_as_browsers_spell_them() {
+fn origins_are_normalized_to_the_form_that_browsers_send() {
     let origins = |text| validated(&[ADDRESS, ("CAUSET_ALLOWED_ORIGINS", text)]);
-    let taken = origins("https://Example.org:443/ http://[::1]:8080,").unwrap();
+    let parsed = origins("https://Example.org:443/ http://[::1]:8080,").unwrap();
     assert_eq!(
-        taken.allowed_origins,
+        parsed.allowed_origins,
         ["https://example.org", "http://[::1]:8080"]
     );
     assert_eq!(origins("*").unwrap().allowed_origins, ["*"]);

@@ -1,4 +1,4 @@
-//! From texts to settings that hold together.
+//! Parses the operator's raw values, and checks that the resulting settings are consistent.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -13,38 +13,34 @@ use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
-/// A text that an operator gave for a setting. A setting not given has its default.
+/// The unparsed value that an operator gave for one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawSetting {
-    /// The flag of the setting, without its dashes, whatever way it was given.
+    /// The setting's flag without the leading dashes, even if the value came from a variable.
     pub flag: &'static str,
-    /// The flag or the variable.
+    /// The flag or variable from which the value came.
     pub source: SettingSource,
-    /// As it was meant.
+    /// The value, trimmed by [`trim_value`].
     pub text: String,
 }
 
-/// `text` without what comes along where people copy, quote or save what they mean: blanks, line ends, quotes and
-/// byte order marks around it. `docker run --env-file` hands over all of these.
+/// Removes the whitespace, quotes and byte order marks around a value. They are left by copying and
+/// by editors, and `docker run --env-file` passes all of them on.
 pub fn trim_value(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}'))
 }
 
 impl RawSetting {
-    /// What `text`, as it was written, gives for the setting with this flag.
-    pub fn new(flag: &'static str, from: SettingSource, text: &str) -> Self {
+    /// Returns the raw setting for `flag`, with `text` trimmed.
+    pub fn new(flag: &'static str, source: SettingSource, text: &str) -> Self {
         let text = trim_value(text).to_owned();
-        Self {
-            flag,
-            source: from,
-            text,
-        }
+        Self { flag, source, text }
     }
 
-    /// The whole number that it is.
+    /// Parses the value as a whole number.
     ///
     /// # Errors
-    /// Other texts, and numbers out of `range`.
+    /// Fails if it is not a whole number within `range`.
     pub fn number(&self, unit: Unit, range: &RangeInclusive<u64>) -> Result<u64, SettingsError> {
         let expected = || format!("{} from {} to {}", unit.name(), range.start(), range.end());
         let bad = |problem: &str| self.invalid(&self.text, problem, expected());
@@ -56,19 +52,19 @@ impl RawSetting {
         }
     }
 
-    /// The port that it is.
+    /// Parses the value as a port.
     ///
     /// # Errors
-    /// Other texts, and 0.
+    /// Fails if it is not a number from 1 to 65535.
     pub fn port(&self) -> Result<u16, SettingsError> {
         let port = self.number(Unit::Count("a port"), &(1..=u16::MAX.into()))?;
         Ok(u16::try_from(port).unwrap_or(u16::MAX))
     }
 
-    /// The IP address to listen on that it is.
+    /// Parses the value as an IP address to listen on.
     ///
     /// # Errors
-    /// Other texts.
+    /// Fails if it is not an IP address.
     pub fn ip(&self) -> Result<IpAddr, SettingsError> {
         const EXPECTED: &str =
             "an IP address of this machine, such as 127.0.0.1, or 0.0.0.0 for all";
@@ -76,18 +72,20 @@ impl RawSetting {
         parsed.map_err(|_| self.invalid(&self.text, "is not an IP address", EXPECTED))
     }
 
-    /// The address that `part` of it is, also as the beginning of a URL.
+    /// Parses `part` of the value as a node's address. A leading `http://` and a trailing `/` are
+    /// ignored.
     ///
     /// # Errors
-    /// Other texts.
+    /// Fails if it is not of the form `IP:PORT` or `HOST:PORT`.
     pub fn address(&self, part: &str) -> Result<Address, SettingsError> {
-        const EXPECTED: &str = "IP:PORT or HOST:PORT as peers reach it, such as 10.10.0.2:8090";
+        const EXPECTED: &str =
+            "IP:PORT or HOST:PORT at which peers reach the node, such as 10.10.0.2:8090";
         let address = trim_value(part).trim_start_matches("http://");
         let parsed = address.trim_end_matches('/').parse();
         parsed.map_err(|_| self.invalid(part, "is not an address", EXPECTED))
     }
 
-    /// What is wrong with `part` of it, and what is expected instead.
+    /// Returns the error for an invalid `part` of the value.
     pub fn invalid(
         &self,
         part: &str,
@@ -104,10 +102,11 @@ impl RawSetting {
 }
 
 impl Settings {
-    /// The settings that `given` asks for: at most one text for each setting of [`SETTINGS`].
+    /// Builds the settings from the raw values in `given`; the others keep their defaults. If a
+    /// setting is given twice, the first value counts.
     ///
     /// # Errors
-    /// The first thing wrong, in the order of [`SETTINGS`]; then what does not fit together.
+    /// Returns the first invalid value in the order of [`SETTINGS`], or else the first conflict.
     pub fn validated(given: &[RawSetting]) -> Result<Self, SettingsError> {
         let address = match find(given, "socket-address") {
             Some(text) => text.address(&text.text)?,
@@ -136,7 +135,7 @@ fn no_address(given: &[RawSetting]) -> SettingsError {
     }
 }
 
-/// Address and view, already in the settings, are passed over.
+/// Parses one value into `settings`. The address and the view are skipped: they are already set.
 fn apply(
     settings: &mut Settings,
     setting: &Setting,
@@ -158,7 +157,8 @@ fn apply(
     Ok(())
 }
 
-/// Commas, blanks and line ends divide alike. One comma too many is a slip; nothing but commas says that all names are missing.
+/// Parses a list of addresses separated by commas or whitespace. Extra commas are ignored, but a
+/// list of nothing but commas is an error: it suggests unset shell variables.
 fn parse_view(given: &RawSetting) -> Result<Vec<Address>, SettingsError> {
     let parts = given.text.split(|c: char| c == ',' || c.is_whitespace());
     let mut entries = parts.filter(|part| !part.is_empty()).peekable();
@@ -168,7 +168,7 @@ fn parse_view(given: &RawSetting) -> Result<Vec<Address>, SettingsError> {
     entries.map(|entry| given.address(entry)).collect()
 }
 
-/// In the spelling of browsers, which is what they are compared with.
+/// Parses a list of origins, and normalizes each to the form that browsers send.
 fn parse_origins(given: &RawSetting) -> Result<Vec<String>, SettingsError> {
     const EXPECTED: &str =
         "SCHEME://HOST or SCHEME://HOST:PORT of a web page, such as https://example.org, or *";
@@ -176,13 +176,16 @@ fn parse_origins(given: &RawSetting) -> Result<Vec<String>, SettingsError> {
     let origin = |part: &str| {
         let origin = part.trim_end_matches('/').to_ascii_lowercase();
         let (scheme, host) = origin.split_once("://").unwrap_or_default();
-        // Browsers leave out the port that the scheme has anyway.
-        let usual = match scheme {
+        // Browsers omit the scheme's default port.
+        let default_port = match scheme {
             "http" => ":80",
             "https" => ":443",
             _ => "",
         };
-        let origin = origin.strip_suffix(usual).unwrap_or(&origin).to_owned();
+        let origin = origin
+            .strip_suffix(default_port)
+            .unwrap_or(&origin)
+            .to_owned();
         let is_origin = !host.is_empty() && !host.contains(['/', '*', '?', '#', '@', ' ']);
         (is_origin || origin == ANY_ORIGIN)
             .then_some(origin)
@@ -191,7 +194,8 @@ fn parse_origins(given: &RawSetting) -> Result<Vec<String>, SettingsError> {
     parts.filter(|part| !part.is_empty()).map(origin).collect()
 }
 
-/// Peers and clients come by the address's own protocol; IPv6 sockets take both.
+/// Parses the interface to listen on. An IPv4 interface is refused if any member has an IPv6
+/// address, because only an IPv6 socket serves both IP versions.
 fn listen(given: &RawSetting, settings: &Settings) -> Result<IpAddr, SettingsError> {
     let listen = given.ip()?;
     let mut addresses = settings.view.iter();
@@ -202,11 +206,12 @@ fn listen(given: &RawSetting, settings: &Settings) -> Result<IpAddr, SettingsErr
     Ok(listen)
 }
 
-/// An empty one would have a replica lose what its operator wants to be kept: a shell variable that is not set.
+/// Parses the data directory. An empty value is refused: it suggests an unset shell variable, and
+/// running without a directory would lose data that the operator meant to keep.
 fn directory(given: &RawSetting) -> Result<PathBuf, SettingsError> {
     let text = &given.text;
     if text.is_empty() || text.chars().any(char::is_control) {
-        return Err(given.invalid(text, "is no path", "that of a directory"));
+        return Err(given.invalid(text, "is not a path", "the path of a directory"));
     }
     Ok(PathBuf::from(text))
 }
@@ -214,7 +219,7 @@ fn directory(given: &RawSetting) -> Result<PathBuf, SettingsError> {
 fn cluster_name(given: &RawSetting) -> Result<String, SettingsError> {
     let text = &given.text;
     if text.is_empty() || text.chars().any(char::is_control) {
-        return Err(given.invalid(text, "is no name", "one line of text, such as staging"));
+        return Err(given.invalid(text, "is not a name", "one line of text, such as staging"));
     }
     Ok(text.to_lowercase())
 }
@@ -226,13 +231,13 @@ fn sync_mode(given: &RawSetting) -> Result<SyncMode, SettingsError> {
     mode.ok_or_else(|| {
         given.invalid(
             &given.text,
-            "says nothing about syncing",
+            "is not a sync mode",
             "always, interval or never",
         )
     })
 }
 
-/// Every shard needs its nodes, and those of VIEW are all that there are.
+/// Parses the number of shards, and checks that `VIEW` has enough nodes for them.
 fn shard_count(given: &RawSetting, settings: &Settings) -> Result<usize, SettingsError> {
     const EXPECTED: &str = "a whole number of at least 1";
     let text = &given.text;
@@ -243,11 +248,11 @@ fn shard_count(given: &RawSetting, settings: &Settings) -> Result<usize, Setting
     match ShardMap::initial(nodes, count) {
         Ok(_) => Ok(count),
         Err(error) => {
-            let most = error.nodes / REPLICAS_MIN;
-            let expected = if most == 0 {
+            let max = error.nodes / REPLICAS_MIN;
+            let expected = if max == 0 {
                 "no SHARD_COUNT, or a longer VIEW".to_owned()
             } else {
-                format!("at most {most}, or a longer VIEW")
+                format!("at most {max}, or a longer VIEW")
             };
             let nodes = error.nodes;
             let problem = format!("shards need two nodes each, and VIEW has {nodes} nodes");
@@ -256,8 +261,9 @@ fn shard_count(given: &RawSetting, settings: &Settings) -> Result<usize, Setting
     }
 }
 
-/// Stricter than `env_logger`, which takes a misspelt level for the name of a module, passes over a directive with
-/// two `=`, and takes what follows a `/` for a pattern: all of these log nothing.
+/// Parses a log filter more strictly than `env_logger`, which would silently log nothing: it takes
+/// a misspelt level for a module name, ignores a directive with two `=`, and treats the text after
+/// a `/` as a pattern.
 fn parse_log(given: &RawSetting) -> Result<String, SettingsError> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     const EXPECTED: &str = "LEVEL or MODULE=LEVEL, comma-separated, with a level of off, error, warn, info, debug, trace";
@@ -281,13 +287,13 @@ fn parse_log(given: &RawSetting) -> Result<String, SettingsError> {
     Ok(directives.join(","))
 }
 
-/// Digits alone: no sign, no blank, no unit. What does not fit into 64 bits saturates.
+/// Parses decimal digits without a sign, space or unit. A number beyond 64 bits saturates.
 fn whole_number(text: &str) -> Option<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().unwrap_or(u64::MAX))
 }
 
-/// What must hold between the numbers of two settings.
+/// A constraint between two numeric settings, which are named by their flags.
 struct Rule {
     left: &'static str,
     right: &'static str,
@@ -313,9 +319,9 @@ fn at_most(left: u64, right: u64) -> bool {
     left <= right
 }
 
-#[rustfmt::skip] // One row each, as a table.
+#[rustfmt::skip] // One rule per line, so that it reads as a table.
 static RULES: &[Rule] = &[
-    rule("heartbeat-ms", "link-break-ms", |beat, silence| beat.saturating_mul(2) <= silence, "two heartbeats within --link-break-ms, or one late answer breaks a link"),
+    rule("heartbeat-ms", "link-break-ms", |beat, silence| beat.saturating_mul(2) <= silence, "two heartbeats within --link-break-ms, or one late response breaks a link"),
     rule("settle-ms", "settle-at-most-ms", at_most, "--settle-ms of at most --settle-at-most-ms"),
     rule("batch-max-writes", "outbox-max-writes", at_most, "an outbox that holds a batch"),
     rule("batch-max-bytes", "outbox-max-bytes", at_most, "an outbox that holds a batch"),
@@ -325,9 +331,9 @@ static RULES: &[Rule] = &[
     rule("buffer-max-bytes", "body-max-bytes", |buffer, body| body <= buffer, "a buffer that holds the largest write"),
     rule("body-max-bytes", "bodies-max-bytes", at_most, "a budget that holds the largest body"),
     rule("body-max-bytes", "store-max-bytes", at_most, "a store that holds the largest write"),
-    rule("probe-period-ms", "probe-rtt-ms", |period, rtt| rtt < period, "--probe-rtt-ms below --probe-period-ms, or there is no time to ask others"),
+    rule("probe-period-ms", "probe-rtt-ms", |period, rtt| rtt < period, "--probe-rtt-ms below --probe-period-ms, to leave time for indirect probes"),
     rule("probe-period-ms", "suspicion-ms", at_most, "--suspicion-ms of at least one --probe-period-ms"),
-    rule("wait-max-ms", "wait-default-ms", |most, default| default <= most, "--wait-default-ms of at most --wait-max-ms"),
+    rule("wait-max-ms", "wait-default-ms", |max, default| default <= max, "--wait-default-ms of at most --wait-max-ms"),
 ];
 
 fn check_rules(settings: &Settings, given: &[RawSetting]) -> Result<(), SettingsError> {
@@ -345,12 +351,13 @@ fn check_rules(settings: &Settings, given: &[RawSetting]) -> Result<(), Settings
             ));
         }
     }
-    let (members, most) = (settings.view.len(), settings.membership.members_max);
-    if members > most {
+    let (members, max) = (settings.view.len(), settings.membership.members_max);
+    if members > max {
         let problem =
-            format!("names {members} replicas with this one, more than --members-max = {most}");
+            format!("names {members} replicas including this one, more than --members-max = {max}");
         let text = find(given, "view").or_else(|| find(given, "members-max"));
-        let text = text.expect("a view above the limit was given, or the limit was");
+        let text =
+            text.expect("the defaults are within the limit, so the view or the limit was given");
         return Err(text.invalid(
             &text.text,
             problem,
@@ -360,16 +367,17 @@ fn check_rules(settings: &Settings, given: &[RawSetting]) -> Result<(), Settings
     Ok(())
 }
 
-/// The setting with this flag, which is a number.
+/// Returns the numeric setting with this flag. Panics if there is none.
 pub(super) fn number_setting(flag: &str) -> &'static NumberSetting {
     let kind = SETTINGS.iter().find(|s| s.flag == flag).map(|s| &s.kind);
     match kind {
         Some(SettingKind::Number(number)) => number,
-        _ => unreachable!("--{flag} is no number"),
+        _ => unreachable!("--{flag} is not a numeric setting"),
     }
 }
 
-/// Blames what was given; the defaults fit together.
+/// Returns the error for a broken rule. It is attributed to a setting that the operator gave, since
+/// the defaults break no rule.
 fn conflict(
     left: (&'static str, u64),
     right: (&'static str, u64),

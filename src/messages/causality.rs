@@ -1,4 +1,4 @@
-//! To `Causality`, the ordering point.
+//! The messages that the `Causality` actor receives, and the types of their replies.
 
 use std::sync::Arc;
 
@@ -21,22 +21,23 @@ use crate::core::wire::{
     WriteBatch,
 };
 
-/// http → `Causality`: a client's request. Answered exactly once, by whichever actor decides it. If the client has gone before it is its turn,
-/// nothing is done.
+/// Service → `Causality`: a client's request. It is answered once, by `Causality` or by `Store`. If
+/// the client has disconnected before the request is handled, nothing is done.
 #[derive(Debug)]
 pub struct ClientRequest {
-    /// What is asked for.
+    /// The operation that the client requests.
     pub operation: Operation,
-    /// What the client has observed.
+    /// The client's causal metadata: the writes that the request depends on.
     pub metadata: Metadata,
-    /// How long the request may be parked when that is not met here, in milliseconds; `None` takes
-    /// the server's default, 0 refuses at once.
+    /// How long the request may wait for missing dependencies, in milliseconds. `None` means the
+    /// server's default; 0 means that it is refused at once.
     pub wait_ms: Option<u64>,
-    /// Gets the outcome.
+    /// Receives the response.
     pub reply: ClientReply,
 }
 
-/// Where a client's outcome goes.
+/// The reply channel of a [`ClientRequest`]. It travels with the request to the actor that decides
+/// the outcome, and carries the data from the request's admission that the response needs.
 #[derive(Debug)]
 pub struct ClientReply {
     sender: Reply<ClientResponse>,
@@ -44,28 +45,28 @@ pub struct ClientReply {
     shard: Option<ShardId>,
 }
 
-/// What a client is answered by.
+/// The response to a [`ClientRequest`].
 #[derive(Debug)]
 pub struct ClientResponse {
-    /// What became of its request.
+    /// The result of the operation.
     pub outcome: ClientOutcome,
-    /// What the replica knew when it admitted the request.
+    /// The replica's state when it admitted the request; the default value if it never did.
     pub admitted: Admission,
-    /// The shard of the key by the map that the replica went by; `None` without shards.
+    /// The replica's shard at admission; `None` without shards, or if it was not admitted.
     pub shard: Option<ShardId>,
 }
 
 impl ClientReply {
-    /// A reply to whoever has the other end.
-    pub fn new(to: Reply<ClientResponse>) -> Self {
+    /// Wraps the sending end of a reply channel, for a request that is not admitted yet.
+    pub fn new(sender: Reply<ClientResponse>) -> Self {
         Self {
-            sender: to,
+            sender,
             admitted: Admission::default(),
             shard: None,
         }
     }
 
-    /// The request was admitted by a replica that knows this, and keeps this shard.
+    /// Stores the result of the admission and the replica's shard, to be sent with the response.
     pub fn record_admission(&mut self, admitted: Admission, shard: Option<ShardId>) {
         self.admitted = admitted;
         self.shard = shard;
@@ -76,7 +77,8 @@ impl ClientReply {
         self.admitted.now
     }
 
-    /// Answers. A client that has gone by now misses its answer; what was done stays.
+    /// Sends the response. If the client has disconnected, the response is dropped, but a write
+    /// that was made stays.
     pub fn send(self, outcome: ClientOutcome) {
         let _ = self.sender.send(ClientResponse {
             outcome,
@@ -85,62 +87,65 @@ impl ClientReply {
         });
     }
 
-    /// Whether the client has gone.
+    /// True if the client has disconnected or has stopped waiting.
     pub fn is_closed(&self) -> bool {
         self.sender.is_closed()
     }
 }
 
 impl ClientResponse {
-    /// The client's new metadata, after the one that it `sent`.
+    /// Returns the metadata to give back to the client: the metadata that it `sent`, plus the
+    /// versions that it has just read or written, minus stable and lost entries.
     #[must_use]
     pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
-        let seen = self.outcome.observed_version().map(AsRef::as_ref);
+        let observed = self.outcome.observed_version().map(AsRef::as_ref);
         let mut sent = sent;
         if let ClientOutcome::Listed(page) = &self.outcome {
             sent.merge(&page.observed);
         }
-        self.admitted.response_metadata(sent, seen)
+        self.admitted.response_metadata(sent, observed)
     }
 }
 
-/// What a client asks for.
+/// An operation that a client can request.
 #[derive(Debug, Clone)]
 pub enum Operation {
-    /// Write, or delete.
+    /// Puts or deletes a key.
     Write(ClientWrite),
-    /// Read.
+    /// Reads a key.
     Get {
-        /// Where.
+        /// The key to read.
         key: Key,
     },
-    /// Name the keys that this replica keeps.
+    /// Lists a page of the keys in this replica's shard.
     List {
-        /// Which.
+        /// The prefix, start and size of the page.
         query: ListQuery,
-        /// Of which shard the client's node takes it to be a member.
+        /// The shard range that the caller expects this replica to own. If it owns another one, the
+        /// request is refused with [`ClientRefusal::Moved`].
         shard_range: ShardRange,
     },
-    /// Nothing but the check of the metadata: for a request that will be refused for another reason,
-    /// which the contract reports only after this one.
+    /// Only checks that the dependencies are met. It is used for a request that will fail for
+    /// another reason, because the contract reports unmet dependencies first.
     CheckDependencies,
 }
 
-/// A client's write.
+/// A client's PUT or DELETE.
 #[derive(Debug, Clone)]
 pub struct ClientWrite {
-    /// Where.
+    /// The key to write.
     pub key: Key,
-    /// What is to be there; nothing by a DELETE.
+    /// The new value; `None` deletes the key.
     pub value: Option<Value>,
-    /// How long, in milliseconds, if not for ever.
+    /// The value's time to live in milliseconds; `None` if it never expires.
     pub ttl_ms: Option<u64>,
-    /// What the key has to have still, by [`reading`](crate::core::causality::metadata::reading), if that matters.
+    /// For a conditional write, the [`read_token`](crate::core::causality::metadata::read_token) of
+    /// the version that the key must still have. `None` writes unconditionally.
     pub if_unchanged: Option<u64>,
 }
 
 impl ClientWrite {
-    /// A DELETE, whatever the key has.
+    /// Returns an unconditional DELETE.
     pub fn delete(key: Key) -> Self {
         Self {
             key,
@@ -150,7 +155,7 @@ impl ClientWrite {
         }
     }
 
-    /// A PUT, whatever the key has.
+    /// Returns an unconditional PUT of a value that never expires.
     pub fn put(key: Key, value: Value) -> Self {
         Self {
             value: Some(value),
@@ -160,7 +165,7 @@ impl ClientWrite {
 }
 
 impl Operation {
-    /// What it is about.
+    /// Returns the keys against which the request's dependencies are checked.
     pub fn subject(&self) -> RequestScope<'_> {
         match self {
             Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
@@ -170,39 +175,41 @@ impl Operation {
     }
 }
 
-/// What became of a [`ClientRequest`], with the version that the client has read or made, and so depends on from now on.
+/// The result of a [`ClientRequest`]. It holds the version that the client has read or written, on
+/// which the client depends from now on.
 #[derive(Debug)]
 pub enum ClientOutcome {
-    /// PUT of a key that did not exist.
+    /// A PUT created the key.
     Created(Arc<Version>),
-    /// PUT of a key that existed.
+    /// A PUT replaced the key's value.
     Replaced(Arc<Version>),
-    /// DELETE of a key that existed.
+    /// A DELETE removed the key; the version is the new tombstone.
     Deleted(Arc<Version>),
-    /// GET of a key that exists.
+    /// A GET found the key.
     Found(Arc<Version>),
-    /// GET or DELETE of a key that does not exist; with its tombstone, if there is one.
+    /// A GET or DELETE found no value. Holds the tombstone or expired version, if one is stored.
     Absent(Option<Arc<Version>>),
-    /// PUT or DELETE of a key that is not as the client has read it; with what it has now. Nothing was done.
+    /// A conditional write found that the key has changed since the client read it. Holds the key's
+    /// current version, if any. Nothing was written.
     Conflict(Option<Arc<Version>>),
-    /// A page of keys.
+    /// A list returned this page of keys.
     Listed(ListResult),
-    /// The answer to [`Operation::Check`].
+    /// The dependencies of an [`Operation::CheckDependencies`] are met.
     DependenciesMet,
-    /// Nothing was done.
+    /// The request was refused; nothing was written.
     Refused(ClientRefusal),
 }
 
 impl ClientOutcome {
-    /// The version that the client has read or made.
+    /// Returns the version that the client has read or written, if there is one.
     pub fn observed_version(&self) -> Option<&Arc<Version>> {
         match self {
-            Self::Created(seen)
-            | Self::Replaced(seen)
-            | Self::Deleted(seen)
-            | Self::Found(seen)
-            | Self::Absent(Some(seen))
-            | Self::Conflict(Some(seen)) => Some(seen),
+            Self::Created(version)
+            | Self::Replaced(version)
+            | Self::Deleted(version)
+            | Self::Found(version)
+            | Self::Absent(Some(version))
+            | Self::Conflict(Some(version)) => Some(version),
             Self::Absent(None)
             | Self::Conflict(None)
             | Self::Listed(_)
@@ -215,202 +222,212 @@ impl ClientOutcome {
 /// Why a request was refused. In every case nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientRefusal {
-    /// This replica has not seen these writes, of which the client has.
+    /// The client depends on writes that this replica has not applied.
     UnmetDependencies {
-        /// What it lacks.
+        /// The dependencies that are missing.
         missing: Dependencies,
     },
-    /// Not caught up yet.
+    /// The replica has not finished its bootstrap, or a list arrived during a repair.
     Starting,
-    /// An operator took this replica out of the view.
+    /// An operator has removed this replica from the view.
     Removed,
-    /// On its way out.
+    /// The replica is shutting down.
     Stopping,
-    /// It had stood still for longer than the client waits, which may have written anew by now.
+    /// The process was suspended for longer than the client waits. The client may have given up and
+    /// made later writes, which this write must not overtake.
     Paused,
-    /// The key is not of this replica's shard by the map that it goes by; whoever routed the request goes by another one.
+    /// This replica does not own the key under its shard map, or its active map changed while the
+    /// request was parked. The caller has to route the request again.
     Moved,
-    /// The stamp in a write's metadata is further ahead of the wall clock than allowed.
+    /// A timestamp in the client's metadata is further ahead of the wall clock than `max-drift-ms`
+    /// allows.
     ClockSkew {
-        /// By how much it is ahead, in milliseconds.
+        /// The timestamp's lead over the wall clock, in milliseconds.
         ahead_ms: u64,
     },
-    /// The store is over its byte limit (PUT alone).
+    /// The store has reached its byte limit, or its disk is full. Only PUTs are refused for this.
     StoreFull,
-    /// Too much waits.
+    /// A mailbox is full, or too many requests are waiting for the wall time to be confirmed.
     Overloaded,
 }
 
 impl From<AdmitError> for ClientRefusal {
-    fn from(unready: AdmitError) -> Self {
-        match unready {
+    fn from(error: AdmitError) -> Self {
+        match error {
             AdmitError::NotOwner => Self::Moved,
             AdmitError::Unmet(missing) => Self::UnmetDependencies { missing },
         }
     }
 }
 
-/// `PeerLink` → `Causality`: a batch came in over a steady link. After the answer its writes are
-/// applied, parked, known or dropped ([`PushAnswer::Admitted`]), or none was taken.
+/// `PeerLink` → `Causality`: delivers a batch of writes that a peer pushed over a steady link.
+///
+/// [`PushResponse::Admitted`] means that each write was applied, buffered, already known, or
+/// dropped and left to a repair. After a refusal none of them was processed.
 #[derive(Debug)]
 pub struct DeliverBatch {
-    /// The writes.
+    /// The writes, all of one writer and in timestamp order.
     pub batch: WriteBatch,
-    /// Gets the answer for the peer.
+    /// Receives the response for the peer.
     pub reply: Reply<PushResponse>,
 }
 
-/// `View` → `Causality`: a heartbeat came in, of a node that is to be heeded.
+/// `View` → `Causality`: a peer's heartbeat has arrived, and `View` has accepted its sender.
 #[derive(Debug)]
 pub struct PeerReported {
-    /// It.
+    /// The heartbeat, with the peer's clocks, watermark and wall time.
     pub heartbeat: Arc<Heartbeat>,
 }
 
-/// `PeerLink` → `Causality`: the join that was asked for has ended.
+/// `PeerLink` → `Causality`: a repair request that `Causality` sent with `FetchRepair` has ended.
 #[derive(Debug)]
 pub struct RepairFetched {
-    /// From whom.
+    /// The peer that was asked.
     pub from: Address,
-    /// By which request, of which life.
+    /// This node's generation and the request's number, which together identify the request.
     pub request_id: (Generation, u64),
-    /// What it has brought, or in words why nothing. None if nobody was asked, since the link to it is not steady yet.
+    /// The peer's response, or a description of the failure. `Ok(None)` means that the request was
+    /// not sent, because the link to the peer is not steady yet.
     pub result: Result<Option<RepairResponse>, String>,
 }
 
-/// http → `Causality` → `Store`: a peer asks for what it lacks.
+/// Service → `Causality` → `Store`: a peer requests the writes that it lacks.
 #[derive(Debug)]
 pub struct ReadRepair {
     /// The peer's request.
     pub request: RepairRequest,
-    /// Gets the answer for the peer.
+    /// Receives the response for the peer.
     pub reply: Reply<RepairResponse>,
 }
 
-/// http → `Causality` → `Store`: what this replica has, for tests and tools.
+/// Service → `Causality` → `Store`: requests a summary of the replica's data, for tests and tools.
 #[derive(Debug)]
 pub struct ReadDigest {
-    /// Gets the report, of one consistent cut.
+    /// Receives the report. Its clocks and its summary describe the same set of writes.
     pub reply: Reply<DigestReport>,
 }
 
-/// Answer to [`ReadDigest`].
+/// The response to [`ReadDigest`].
 #[derive(Debug, Clone)]
 pub struct DigestReport {
-    /// In which stream it writes, if it keeps anything.
+    /// The writer under which this node makes writes; `None` if it owns no shard.
     pub writer: Option<Writer>,
-    /// What it has, of what it is to keep and of what it keeps no longer, too.
+    /// The states of all slots that it holds, including handoff copies and slots of a pending map.
     pub range_states: Vec<RangeState>,
-    /// What it keeps.
+    /// The slots that it owns under the active shard map.
     pub owned_slots: SlotSet,
     /// Its merge mark, if a merge is pending.
     pub merge_mark: Option<Timestamp>,
-    /// Sizes and fingerprint of the winners there.
+    /// The counts, size and hash of the current versions in the owned slots.
     pub summary: StoreSummary,
 }
 
-/// http → `Causality` → `Store`: all that this replica keeps. Dropped unanswered while it lacks something.
+/// Service → `Causality` → `Store`: requests a snapshot of all slots that this replica owns. The
+/// reply is dropped unanswered while the replica is not serving or is in the middle of a repair.
 #[derive(Debug)]
 pub struct ExportSnapshot {
-    /// Gets it.
+    /// Receives the snapshot.
     pub reply: Reply<StoreSnapshot>,
 }
 
-/// http → `Causality`: what this replica does for clients.
+/// Service → `Causality`: asks whether the replica is starting, serving, removed or stopping.
 #[derive(Debug)]
 pub struct ReadStatus {
-    /// Gets the status.
+    /// Receives the status.
     pub reply: Reply<ServingStatus>,
 }
 
-/// `Store` → `Causality`: the key has what this write wants it to have, so it is to be made.
+/// `Store` → `Causality`: the condition of a write holds, so `Causality` is to make the write.
 #[derive(Debug)]
 pub struct ConditionConfirmed(pub CheckCondition);
 
-/// `Store` → `Causality`: the store has gone over its byte limit, or is below it again.
+/// `Store` → `Causality`: the store has become full, or has room again.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreLimitCrossed {
-    /// Whether it is over.
+    /// True while the byte limit is reached or the disk is full. PUTs are then refused.
     pub full: bool,
 }
 
-/// `Causality` → `Causality`: what has changed by now is to be saved.
+/// `Causality` → `Causality`: starts a checkpoint. The tick queues behind the messages that are
+/// already in the mailbox, so their writes share that checkpoint.
 #[derive(Debug, Clone, Copy)]
 pub struct PersistTick;
 
-/// `Store` → `Causality`: the digest that `ComputeDigest` asked for.
+/// `Store` → `Causality`: the digest that a `ComputeDigest` requested.
 #[derive(Debug, Clone, Copy)]
 pub struct DigestComputed(pub Digest);
 
-/// `Store` → `Causality`: the save that was asked for is done.
+/// `Store` → `Causality`: the checkpoint that a `Persist` requested has been written.
 #[derive(Debug, Clone)]
 pub struct Persisted {
-    /// What the replica has and has promised by that.
+    /// The progress report in that checkpoint.
     pub report: Arc<ProgressReport>,
 }
 
-/// `Store` → `Causality`: there are as many tombstones as are kept for members that are down, or fewer again.
+/// `Store` → `Causality`: the number of tombstones has reached `tombstones-max`, or has fallen
+/// below it again.
 #[derive(Debug, Clone, Copy)]
 pub struct TombstoneLimitCrossed {
-    /// Whether there are as many.
+    /// True if the limit is reached.
     pub full: bool,
 }
 
-/// http or node → `Causality`: to be told once something is so of all nodes in the view.
+/// Service or node → `Causality`: waits until a condition holds on all members that are up.
 #[derive(Debug)]
 pub struct AwaitCondition {
-    /// What.
+    /// The condition to wait for.
     pub condition: ClusterCondition,
-    /// Told then. Dropped where too many wait already.
+    /// Answered once the condition holds. Dropped unanswered if too many requests are waiting.
     pub reply: Reply<()>,
 }
 
-/// `PeerLink` → `Causality`: a peer has all of a stream of this node up to there.
+/// `PeerLink` → `Causality`: a peer has acknowledged this node's writes up to a timestamp.
 #[derive(Debug, Clone, Copy)]
 pub struct PushAcknowledged {
-    /// Who.
+    /// The peer that sent the acknowledgement.
     pub peer: Address,
-    /// Which stream.
+    /// The writer of the acknowledged writes.
     pub writer: Writer,
-    /// Up to where.
+    /// The peer has applied all of the writer's writes up to and including this timestamp.
     pub upto: Timestamp,
 }
 
-/// http → `Causality`: to be told how many replicas have a write that was made here.
+/// Service → `Causality`: reports how many replicas have a write that this node made, as that
+/// number grows.
 #[derive(Debug)]
 pub struct AwaitCopies {
-    /// Where.
+    /// The key that was written; its owners are the replicas that count.
     pub key: Key,
-    /// Which.
+    /// The ID of the write.
     pub write_id: WriteId,
-    /// How many are enough; then, or when there are no more to come, the other end is dropped.
+    /// The number of copies to wait for, including this node's.
     pub wanted: usize,
-    /// Told each time that there are more.
+    /// Receives the count whenever it changes. It is dropped once `wanted` replicas, or all owners,
+    /// have the write.
     pub copies: watch::Sender<usize>,
 }
 
-/// What an [`Await`] waits for.
+/// A condition that an [`AwaitCondition`] waits for. Members that are down are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClusterCondition {
-    /// Each has been heard since now.
+    /// Every peer has sent a heartbeat since the request arrived.
     AllHeardFrom,
-    /// This map, or a later one, is in force.
+    /// This shard map, or a later one, is active on every member.
     MapActive(MapId),
-    /// They have all that this node has written.
+    /// Every peer has all writes that this node has, in the slots that both hold.
     WritesReplicated,
 }
 
-/// http → `Causality`: how far the others are.
+/// Service → `Causality`: asks for each member's liveness, active shard map and readiness.
 #[derive(Debug)]
 pub struct ReadMemberProgress {
-    /// Gets the report, this node included, sorted by address.
+    /// Receives one entry for each member, including this node, sorted by address.
     pub reply: Reply<Vec<MemberProgress>>,
 }
 
-/// node → `Causality`: answer no more clients. After the answer all parked requests are answered
-/// and no write will be made.
+/// Node → `Causality`: stops serving, as the first step of a shutdown.
 #[derive(Debug)]
 pub struct Drain {
-    /// Answered when that holds.
+    /// Answered once all parked requests are refused. No write is made after that.
     pub reply: Reply<()>,
 }

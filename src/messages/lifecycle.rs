@@ -1,6 +1,6 @@
-//! To every actor.
+//! The message that every actor receives.
 
-/// node → every actor: end at once, answering nothing more, as a crash would end it. The actors hold
-/// edges to each other, so they do not end by themselves.
+/// Node → every actor: stops the actor at once and leaves its requests unanswered, as a crash
+/// would. Actors hold edges to each other, so they would never stop by themselves.
 #[derive(Debug, Clone, Copy)]
 pub struct Halt;

@@ -1,13 +1,15 @@
-//! Edges between actors: one type per edge, bounded and measured.
+//! Bounded, measured message passing between actors.
 //!
-//! Every message travels as a [`Mail`], which counts itself in its mailbox's [`Depth`] from the
-//! moment it is sent until a handler opens it. An [`Edge`] is the sending end. It has one primitive
-//! for each kind of edge, and a given edge uses only one of them, since mixing two reorders:
+//! An [`Edge`] is the sending end for one message type and one receiving actor. Every message
+//! travels in a [`Mail`], which counts towards the receiver's [`MailboxDepth`] from the moment it
+//! is sent until a handler opens it. There are two ways to send:
 //!
-//! - [`Edge::offer`] where work enters the node (HTTP, peers, datagrams): refused when full.
-//! - [`Edge::tell`] between actors of the node: always accepted. What actors tell each other is a
-//!   bounded multiple of what was offered, so bounding the entrances bounds the inside; the state
-//!   actor at the entrance asks [`Edge::has_room`] before it takes on new work.
+//! - [`Edge::offer`] is for work that enters the node (HTTP requests, peer calls, datagrams). It
+//!   fails while the mailbox is full.
+//! - [`Edge::tell`] is for messages between the node's actors, and ignores the limit. Each offered
+//!   message causes a bounded number of these, so limiting the offers limits every mailbox,
+//!   provided that an actor checks [`Edge::has_room`] on its outgoing edges before it accepts new
+//!   work.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,10 +19,11 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message, Recipient};
 use tokio::sync::oneshot;
 
-/// Where an answer goes. Dropped unanswered, it tells the asker that the actor is gone.
+/// The sending end of a reply. If it is dropped unanswered, the requester gets an error.
 pub type Reply<T> = oneshot::Sender<T>;
 
-/// How many messages wait in one actor's mailbox, and how many may.
+/// Counts the messages that wait in one actor's mailbox, and holds their limit. All edges to the
+/// actor share one counter.
 #[derive(Debug, Clone)]
 pub struct MailboxDepth {
     waiting: Arc<AtomicUsize>,
@@ -28,7 +31,7 @@ pub struct MailboxDepth {
 }
 
 impl MailboxDepth {
-    /// A mailbox that refuses offers while `limit` messages wait.
+    /// Returns the counter of an empty mailbox that refuses offers while `limit` messages wait.
     pub fn with_limit(limit: usize) -> Self {
         Self {
             waiting: Arc::new(AtomicUsize::new(0)),
@@ -36,7 +39,7 @@ impl MailboxDepth {
         }
     }
 
-    /// Messages that wait now.
+    /// Returns the number of messages that have been sent but not opened.
     pub fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
     }
@@ -54,7 +57,7 @@ impl MailboxDepth {
     }
 }
 
-/// A message on its way; counts in its mailbox's depth until opened or dropped.
+/// A message in transit. It counts towards its mailbox's depth until it is opened or dropped.
 #[derive(Debug)]
 pub struct Mail<M> {
     message: M,
@@ -62,12 +65,13 @@ pub struct Mail<M> {
 }
 
 impl<M> Mail<M> {
-    /// Takes the message out; it no longer counts as waiting.
+    /// Returns the message, which no longer counts as waiting.
     pub fn open(self) -> M {
         self.message
     }
 
-    /// Takes the message out, which counts as waiting until the other one is dropped.
+    /// Returns the message and a guard. The message counts as waiting until the guard is dropped,
+    /// so work that an actor defers still takes up room in its mailbox.
     pub fn open_with_guard(self) -> (M, DepthGuard) {
         (self.message, self.guard)
     }
@@ -77,7 +81,7 @@ impl<M: 'static> Message for Mail<M> {
     type Result = ();
 }
 
-/// A message that counts as waiting.
+/// Counts one message towards a mailbox's depth until it is dropped.
 #[derive(Debug)]
 pub struct DepthGuard(Arc<AtomicUsize>);
 
@@ -87,25 +91,25 @@ impl Drop for DepthGuard {
     }
 }
 
-/// Why a message was not accepted, or a question not answered.
+/// Why a message was not accepted, or a request was not answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum MailboxError {
-    /// The mailbox is at its limit, and nothing was done; later there may be room.
+    /// The mailbox is full. The message was not sent, and a retry may succeed.
     #[error("overloaded")]
     Full,
-    /// The actor has stopped, perhaps after it has done what was asked for.
+    /// The actor has stopped or has dropped the reply. It may have carried out the request first.
     #[error("stopped")]
     Stopped,
 }
 
-/// The sending end of one edge of the actor graph.
+/// The sending end for messages of type `M` to one actor.
 pub struct Edge<M: Send + 'static> {
     recipient: Recipient<Mail<M>>,
     depth: MailboxDepth,
 }
 
 impl<M: Send + 'static> Edge<M> {
-    /// An edge to `actor`, whose mailbox is measured by `depth`.
+    /// Returns an edge to `actor`. Messages sent over it count towards `depth`.
     pub fn new<A>(actor: &Addr<A>, depth: &MailboxDepth) -> Self
     where
         A: Actor + Handler<Mail<M>>,
@@ -117,10 +121,10 @@ impl<M: Send + 'static> Edge<M> {
         }
     }
 
-    /// Sends unless the mailbox is at its limit. For the entrances of the node.
+    /// Sends a message unless the mailbox is full. Use it for work that enters the node.
     ///
     /// # Errors
-    /// [`Refused`]; nothing was sent then.
+    /// Fails if the mailbox is full or the actor has stopped; the message is dropped.
     pub fn offer(&self, message: M) -> Result<(), MailboxError> {
         if !self.depth.has_room() {
             return Err(MailboxError::Full);
@@ -128,22 +132,22 @@ impl<M: Send + 'static> Edge<M> {
         self.send(message)
     }
 
-    /// Sends whatever waits there already. For edges inside the node. A stopped actor takes nothing,
-    /// which happens only while the node ends.
+    /// Sends a message even if the mailbox is full. Use it between the node's actors. If the actor
+    /// has stopped, which happens only during shutdown, the message is dropped.
     pub fn tell(&self, message: M) {
         if self.send(message).is_err() {
             log::debug!("a message to a stopped actor was dropped");
         }
     }
 
-    /// Whether an offer would be accepted now.
+    /// True if the mailbox is below its limit.
     pub fn has_room(&self) -> bool {
         self.depth.has_room()
     }
 
     #[expect(
         clippy::disallowed_methods,
-        reason = "the one place: the limit is the depth's, checked by offer"
+        reason = "the only call of do_send; offer enforces the limit"
     )]
     fn send(&self, message: M) -> Result<(), MailboxError> {
         if !self.recipient.connected() {
@@ -169,5 +173,93 @@ impl<M: Send + 'static> fmt::Debug for Edge<M> {
             .field("message", &std::any::type_name::<M>())
             .field("waiting", &self.depth.waiting())
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use actix::{ActorContext, Context};
+
+    use super::*;
+
+    /// Passes its mail on unopened, and stops at the number 0.
+    struct Relay(tokio::sync::mpsc::UnboundedSender<Mail<u32>>);
+
+    impl Actor for Relay {
+        type Context = Context<Self>;
+    }
+
+    impl Handler<Mail<u32>> for Relay {
+        type Result = ();
+
+        fn handle(&mut self, mail: Mail<u32>, ctx: &mut Context<Self>) {
+            if mail.message == 0 {
+                ctx.terminate();
+            } else {
+                self.0.send(mail).unwrap();
+            }
+        }
+    }
+
+    fn relay(depth: &MailboxDepth) -> (Edge<u32>, tokio::sync::mpsc::UnboundedReceiver<Mail<u32>>) {
+        let (sender, received) = tokio::sync::mpsc::unbounded_channel();
+        (Edge::new(&Relay(sender).start(), depth), received)
+    }
+
+    #[test]
+    fn mail_counts_as_waiting_until_it_is_opened_or_dropped() {
+        let depth = MailboxDepth::with_limit(10);
+        let (opened, dropped) = (depth.mail(1), depth.mail(2));
+        assert_eq!(depth.waiting(), 2);
+        assert_eq!((opened.open(), depth.waiting()), (1, 1));
+        drop(dropped);
+        assert_eq!(depth.waiting(), 0);
+    }
+
+    #[test]
+    fn a_guard_keeps_opened_mail_counted() {
+        let depth = MailboxDepth::with_limit(10);
+        let (message, guard) = depth.mail(1).open_with_guard();
+        assert_eq!((message, depth.waiting()), (1, 1));
+        drop(guard);
+        assert_eq!(depth.waiting(), 0);
+    }
+
+    #[actix_rt::test]
+    async fn an_offer_fails_on_every_edge_while_the_mailbox_is_full() {
+        let depth = MailboxDepth::with_limit(2);
+        let (edge, mut received) = relay(&depth);
+        let other = edge.clone();
+        assert_eq!((edge.offer(1), other.offer(2)), (Ok(()), Ok(())));
+        assert!(!edge.has_room());
+        assert_eq!(other.offer(3), Err(MailboxError::Full));
+
+        assert_eq!(received.recv().await.unwrap().open(), 1);
+        assert_eq!(edge.offer(4), Ok(()));
+        for expected in [2, 4] {
+            assert_eq!(received.recv().await.unwrap().open(), expected);
+        }
+    }
+
+    #[actix_rt::test]
+    async fn tell_ignores_the_limit_and_keeps_the_order() {
+        let depth = MailboxDepth::with_limit(2);
+        let (edge, mut received) = relay(&depth);
+        (1..=100).for_each(|number| edge.tell(number));
+        assert_eq!(depth.waiting(), 100);
+        for expected in 1..=100 {
+            assert_eq!(received.recv().await.unwrap().open(), expected);
+        }
+    }
+
+    #[actix_rt::test]
+    async fn a_stopped_actor_accepts_nothing_and_leaves_nothing_counted() {
+        let depth = MailboxDepth::with_limit(10);
+        let (edge, mut received) = relay(&depth);
+        edge.tell(0);
+        assert!(received.recv().await.is_none());
+        assert_eq!(edge.offer(1), Err(MailboxError::Stopped));
+        edge.tell(2);
+        assert_eq!(depth.waiting(), 0);
     }
 }

@@ -1,10 +1,10 @@
-//! What the actors say to each other: types only.
+//! The messages that actors exchange, and the means of sending them.
 //!
-//! Commands are imperative, queries are `Read*`, events are past tense. Each message says who sends
-//! it and what holds after its answer. Requests that await an answer carry a
-//! [`Reply`](mailbox::Reply) and go down the ranks only (http → causality → store); events go up
-//! and await nothing, so no cycle of waits can form. A reply travels with its message: whoever
-//! decides answers, and nobody in between waits.
+//! Commands are named in the imperative, queries `Read*`, events in the past tense, and timers
+//! `*Tick`. A request carries a [`Reply`](mailbox::Reply) channel and flows only downwards (service
+//! → `Causality` → `Store`). Events flow upwards and expect no reply, so actors cannot wait for
+//! each other in a cycle. The reply channel travels with its request: the actor that decides the
+//! outcome answers directly, and no actor in between waits.
 
 pub mod causality;
 pub mod lifecycle;

@@ -1,14 +1,14 @@
-//! A value that one shows to all threads, always the latest.
+//! A value that one task updates and any thread can read or wait for.
 
 use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use tokio::sync::Notify;
 
-/// See the module. All clones show the same.
+/// A shared cell that holds the latest value of type `T`. All clones refer to the same cell.
 ///
-/// Whoever waits goes on in the order in which they began to. Tokio's `watch` wakes them in random order, and by that
-/// simulated runs of one seed would differ.
+/// Waiting tasks are woken in the order in which they began to wait. Tokio's `watch` channel wakes
+/// them in random order, which would make simulated runs of one seed differ.
 #[derive(Debug)]
 pub struct SharedValue<T>(Arc<(RwLock<Arc<T>>, Notify)>);
 
@@ -19,32 +19,32 @@ impl<T> Clone for SharedValue<T> {
 }
 
 impl<T> SharedValue<T> {
-    /// Shows this at first.
-    pub fn new(first: T) -> Self {
-        Self(Arc::new((RwLock::new(Arc::new(first)), Notify::new())))
+    /// Returns a cell that holds `initial`.
+    pub fn new(initial: T) -> Self {
+        Self(Arc::new((RwLock::new(Arc::new(initial)), Notify::new())))
     }
 
-    /// What is shown now.
+    /// Returns the current value.
     pub fn get(&self) -> Arc<T> {
-        let (shown, _) = &*self.0;
-        shown.read().unwrap_or_else(PoisonError::into_inner).clone()
+        let (value, _) = &*self.0;
+        value.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Shows this from now on, and wakes those who wait.
+    /// Replaces the value, and wakes the waiting tasks.
     pub fn set(&self, next: T) {
-        let (shown, changed) = &*self.0;
-        *shown.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        let (value, changed) = &*self.0;
+        *value.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
         changed.notify_waiters();
     }
 
-    /// Waits until what is shown is as wanted; for ever, if it never is.
-    pub async fn wait_for(&self, is_wanted: impl Fn(&T) -> bool) {
+    /// Waits until the value satisfies `condition`. There is no timeout.
+    pub async fn wait_for(&self, condition: impl Fn(&T) -> bool) {
         let (_, changed) = &*self.0;
         let mut change = pin!(changed.notified());
         loop {
-            // Told from here on, so that no change is missed between the look and the wait.
+            // Subscribing before the check ensures that no change between check and wait is missed.
             change.as_mut().enable();
-            if is_wanted(&self.get()) {
+            if condition(&self.get()) {
                 return;
             }
             change.as_mut().await;
@@ -61,27 +61,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_who_wait_go_on_in_their_order_once_what_they_want_is_shown() {
+    fn waiting_tasks_resume_in_order_once_their_condition_holds() {
         actix_rt::System::new().block_on(async {
-            let (latest, went_on) = (SharedValue::new(0), Rc::new(RefCell::new(Vec::new())));
+            let (shared, resumed) = (SharedValue::new(0), Rc::new(RefCell::new(Vec::new())));
             let waits = (0..50).map(|n| {
-                let (latest, went_on) = (latest.clone(), went_on.clone());
+                let (shared, resumed) = (shared.clone(), resumed.clone());
                 actix_rt::spawn(async move {
-                    latest.wait_for(|shown| *shown >= 2).await;
-                    went_on.borrow_mut().push(n);
+                    shared.wait_for(|value| *value >= 2).await;
+                    resumed.borrow_mut().push(n);
                 })
             });
             let waits: Vec<_> = waits.collect();
-            for shown in 1..=2 {
+            for value in 1..=2 {
                 tokio::task::yield_now().await;
-                assert!(went_on.borrow().is_empty());
-                latest.set(shown);
+                assert!(resumed.borrow().is_empty());
+                shared.set(value);
             }
             for wait in waits {
                 wait.await.unwrap();
             }
-            assert_eq!(*went_on.borrow(), (0..50).collect::<Vec<_>>());
-            latest.wait_for(|shown| *shown == 2).await;
+            assert_eq!(*resumed.borrow(), (0..50).collect::<Vec<_>>());
+            shared.wait_for(|value| *value == 2).await;
         });
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that want several replicas to have what they write.
+//! Counts the replicas that have a write, for clients that wait for more than one copy.
 
 use actix::{Context, Handler};
 
@@ -8,17 +8,18 @@ use crate::messages::causality::{AwaitCopies, PushAcknowledged};
 use crate::messages::mailbox::Mail;
 
 impl Causality {
-    /// Tells them how many have it by now.
+    /// Sends each waiting request its current count, and drops the requests that are satisfied or
+    /// abandoned.
     pub(super) fn update_copy_waiters(&mut self) {
         let replica = &self.replica;
-        self.copy_waiters.retain(|awaited| {
-            let (have, all) = replica.count_copies(&awaited.key, &awaited.write_id);
-            awaited.copies.send_if_modified(|known| {
-                let is_news = *known != have;
-                *known = have;
-                is_news
+        self.copy_waiters.retain(|waiter| {
+            let (copies, owners) = replica.count_copies(&waiter.key, &waiter.write_id);
+            waiter.copies.send_if_modified(|reported| {
+                let changed = *reported != copies;
+                *reported = copies;
+                changed
             });
-            have < awaited.wanted.min(all) && !awaited.copies.is_closed()
+            copies < waiter.wanted.min(owners) && !waiter.copies.is_closed()
         });
     }
 }
@@ -36,12 +37,9 @@ impl Handler<Mail<PushAcknowledged>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<PushAcknowledged>, _: &mut Context<Self>) {
-        let PushAcknowledged {
-            peer: by,
-            writer: stream,
-            upto,
-        } = mail.open();
-        self.replica.record_push_ack(Member::new(by), stream, upto);
+        let PushAcknowledged { peer, writer, upto } = mail.open();
+        self.replica
+            .record_push_ack(Member::new(peer), writer, upto);
         if !self.copy_waiters.is_empty() {
             self.update_copy_waiters();
         }

@@ -8,7 +8,8 @@ use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Shows whether a merge is under way; `has_merged` is true if one has just completed.
+    /// Updates the merge and clock-size gauges, and logs the start and end of a merge. `has_merged`
+    /// is true if a merge has just completed, which is then persisted.
     pub(super) fn report_merge(&mut self, has_merged: bool) {
         let (metrics, is_pending) = (&self.parts.metrics, self.replica.pending_merge().is_some());
         if is_pending && metrics.merge_pending.get() == 0 {
@@ -24,7 +25,7 @@ impl Causality {
         }
     }
 
-    /// Shows the peers whose digests differ from this replica's.
+    /// Logs each peer whose digest has begun to differ from this replica's, and updates the gauge.
     pub(super) fn report_differences(&mut self) {
         let (metrics, differing) = (&self.parts.metrics, self.replica.differing_peers());
         let gauge = &metrics.replica_differs;

@@ -1,4 +1,5 @@
-//! Who waits for something to be so of all nodes in the view, and how far these are.
+//! Requests that wait for a condition on all members that are up, and the report of each member's
+//! progress.
 
 use actix::{Context, Handler};
 
@@ -6,43 +7,31 @@ use super::Causality;
 use crate::core::Millis;
 use crate::messages::causality::{AwaitCondition, ClusterCondition, ReadMemberProgress};
 use crate::messages::mailbox::{Mail, Reply};
-use crate::metrics::as_gauge;
 
-/// Requests that wait at once; of more, the replies are dropped.
+/// The most requests that may wait at once. The reply of a further request is dropped unanswered.
 const WAITERS_MAX: usize = 64;
 
-/// What is waited for, and since when.
+/// The waiting requests: each one's condition, arrival time and reply channel.
 #[derive(Debug, Default)]
 pub(super) struct Waiters(Vec<(ClusterCondition, Millis, Reply<()>)>);
 
 impl Causality {
-    /// Tells those who wait for what is so by now.
+    /// Answers the waiting requests whose condition now holds, and drops the abandoned ones.
     pub(super) fn answer_waiters(&mut self) {
         let waiting = std::mem::take(&mut self.waiters.0);
-        for (what, since, reply) in waiting {
-            let is_so = match what {
+        for (condition, since, reply) in waiting {
+            let holds = match condition {
                 ClusterCondition::AllHeardFrom => {
-                    self.replica.all_up(|heard| heard.received_at >= since)
+                    self.replica.all_up(|peer| peer.received_at >= since)
                 }
                 ClusterCondition::MapActive(map) => self.replica.is_map_active_everywhere(map),
                 ClusterCondition::WritesReplicated => self.replica.is_replicated_everywhere(),
             };
-            if is_so {
+            if holds {
                 let _ = reply.send(());
             } else if !reply.is_closed() {
-                self.waiters.0.push((what, since, reply));
+                self.waiters.0.push((condition, since, reply));
             }
-        }
-    }
-
-    pub(super) fn update_map_gauges(&self) {
-        let (map, metrics) = (self.replica.cluster().active_map(), &self.parts.metrics);
-        metrics.map_epoch.set(as_gauge(map.id().epoch()));
-        metrics.shards.set(i64::from(map.shard_count()));
-        metrics.shard.reset();
-        if let Some(shard) = self.replica.shard() {
-            let gauge = metrics.shard.with_label_values(&[&shard.to_string()]);
-            gauge.set(1);
         }
     }
 }
@@ -51,13 +40,10 @@ impl Handler<Mail<AwaitCondition>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<AwaitCondition>, _: &mut Context<Self>) {
-        let AwaitCondition {
-            condition: what,
-            reply,
-        } = mail.open();
+        let AwaitCondition { condition, reply } = mail.open();
         self.waiters.0.retain(|(.., reply)| !reply.is_closed());
         if self.waiters.0.len() < WAITERS_MAX {
-            self.waiters.0.push((what, self.now(), reply));
+            self.waiters.0.push((condition, self.now(), reply));
         }
         self.answer_waiters();
     }

@@ -1,17 +1,24 @@
-//! Reads the wall time that the node goes by, and holds requests back while it is pending.
+//! Reads the wall time, and delays requests while that time is pending: after a start or a clock
+//! jump, until peers' heartbeats confirm or overrule it (protocol §15).
+
+use std::time::Duration;
 
 use super::Causality;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
 use crate::messages::causality::{ClientRefusal, ClientRequest};
+use crate::metrics::as_gauge;
 
 impl Causality {
+    /// Returns the node's own wall clock, or the majority's time if that overrules it.
     pub(super) fn wall_time(&mut self) -> WallTime {
         self.replica.wall_time(self.parts.wall.now_ms(), self.now())
     }
 
-    /// Returns the time by which values count as expired for a reader without metadata.
+    /// Returns the time against which expiry is checked for a reader without metadata. It is zero
+    /// while the wall time is pending, so that no value counts as expired.
     pub(super) fn expiry_time(&mut self) -> Timestamp {
         match self.wall_time() {
             wall if wall.support == TimeSupport::Pending => Timestamp::ZERO,
@@ -19,7 +26,7 @@ impl Causality {
         }
     }
 
-    /// Holds a request back until the wall time is known, which takes at most 500 ms.
+    /// Delays a request until the wall time is no longer pending, which takes at most 500 ms.
     pub(super) fn await_time(&mut self, request: ClientRequest) {
         if self.awaiting_time.len() >= self.parts.config.parked_max {
             return self.refuse(request.reply, ClientRefusal::Overloaded);
@@ -28,6 +35,7 @@ impl Causality {
         self.update_parked_gauge();
     }
 
+    /// Handles the delayed requests if the wall time is no longer pending.
     pub(super) fn release_awaiting_time(&mut self) {
         if self.awaiting_time.is_empty() || self.wall_time().support == TimeSupport::Pending {
             return;
@@ -41,7 +49,8 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Shows whether a majority overrules this node's clock.
+    /// Updates the gauge that shows by how much a majority overrules this node's clock, and logs
+    /// when that begins or ends.
     pub(super) fn report_clock_overruled(&self, wall: WallTime) {
         let ahead_ms = wall.overruled_by_ms();
         let seconds = ahead_ms.signum() * (ahead_ms.abs() / 1_000).max(1);
@@ -50,11 +59,31 @@ impl Causality {
         if seconds != 0 && !was_overruled {
             let direction = if seconds > 0 { "ahead of" } else { "behind" };
             log::warn!(
-                "this node's clock is {} s {direction} most members' clocks; it goes by their time",
+                "this node's clock is {} s {direction} most members' clocks; using their time",
                 seconds.abs()
             );
         } else if seconds == 0 && was_overruled {
-            log::info!("this node goes by its own clock again");
+            log::info!("this node uses its own clock again");
+        }
+    }
+
+    /// Records the largest lead that a peer's wall clock has had over this node's, and warns when
+    /// it first exceeds the allowed drift.
+    pub(super) fn update_clock_gauges(&self, peer: Member, peer_wall_ms: u64) {
+        let ahead = peer_wall_ms.saturating_sub(self.parts.wall.now_ms());
+        let (peer, metrics) = (peer.to_string(), &self.parts.metrics);
+        let seconds = metrics.clock_ahead.with_label_values(&[&peer]);
+        let millis = metrics.clock_ahead_ms.with_label_values(&[&peer]);
+        let ahead_ms = as_gauge(ahead);
+        if ahead_ms > millis.get() {
+            let limit = as_gauge(self.parts.config.replica.max_drift_ms);
+            if ahead_ms > limit && millis.get() <= limit {
+                log::warn!(
+                    "the clock of {peer} is {ahead_ms} ms ahead of this node's, more than max-drift-ms allows"
+                );
+            }
+            millis.set(ahead_ms);
+            seconds.set(Duration::from_millis(ahead).as_secs_f64());
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Limits in bytes and the memory that there is.
+//! Fitting the byte limits to the available memory.
 
 use super::*;
 
 const MEBIBYTE: u64 = 1 << 20;
 
-/// A replica among so many others, as it is told.
-fn among(peers: usize) -> Vec<RawSetting> {
+/// Returns the raw settings of a node with this number of peers.
+fn with_peers(peers: usize) -> Vec<RawSetting> {
     let peers = (0..peers).map(|peer| format!("10.10.1.{}:8090", peer + 1));
     given(&[
         ADDRESS,
@@ -17,9 +17,9 @@ fn among(peers: usize) -> Vec<RawSetting> {
 }
 
 #[test]
-fn where_there_is_memory_for_all_limits_every_default_stays() {
+fn with_enough_memory_no_default_is_lowered() {
     for peers in [0, 2, 11] {
-        let settings = Settings::validated(&among(peers)).unwrap();
+        let settings = Settings::validated(&with_peers(peers)).unwrap();
         let mut fitted = settings.clone();
         assert_eq!(fitted.fit_to_memory(16_384 * MEBIBYTE, &[]), []);
         assert_eq!(fitted, settings);
@@ -28,7 +28,7 @@ fn where_there_is_memory_for_all_limits_every_default_stays() {
 }
 
 #[test]
-fn in_little_memory_the_default_limits_fit_together() {
+fn with_little_memory_the_lowered_limits_fit_and_stay_consistent() {
     for (memory, peers) in [
         (64, 2),
         (128, 11),
@@ -38,12 +38,12 @@ fn in_little_memory_the_default_limits_fit_together() {
         (8_192, 2),
     ] {
         let memory = memory * MEBIBYTE;
-        let given = among(peers);
+        let given = with_peers(peers);
         let mut settings = Settings::validated(&given).unwrap();
         let lowered = settings.fit_to_memory(memory, &given);
         assert!(lowered.iter().any(|(flag, _)| *flag == "store-max-bytes"));
         assert_eq!(settings.memory_warning(memory, &given), None);
-        // What was lowered could as well have been given: it holds together.
+        // The lowered limits pass validation when they are given explicitly.
         let lowered = lowered
             .iter()
             .map(|(flag, value)| (format!("--{flag}"), value.to_string()));
@@ -52,22 +52,22 @@ fn in_little_memory_the_default_limits_fit_together() {
             .iter()
             .map(|(flag, text)| (&**flag, &**text))
             .collect();
-        let told = Settings::validated(&[given, super::given(&lowered)].concat());
-        assert_eq!(told.unwrap(), settings);
+        let explicit = Settings::validated(&[given, super::given(&lowered)].concat());
+        assert_eq!(explicit.unwrap(), settings);
     }
 }
 
 #[test]
-fn a_limit_that_is_given_stays_and_is_named_where_it_does_not_fit() {
+fn an_explicit_limit_is_kept_and_named_in_the_warning_if_it_is_too_large() {
     let memory = 256 * MEBIBYTE;
     let given = given(&[ADDRESS, ("CAUSET_STORE_MAX_BYTES", "1073741824")]);
     let mut settings = Settings::validated(&given).unwrap();
     settings.fit_to_memory(memory, &given);
     assert_eq!(settings.limits.store_max_bytes, 1 << 30);
-    let said = settings.memory_warning(memory, &given).unwrap();
+    let warning = settings.memory_warning(memory, &given).unwrap();
     assert!(
-        said.starts_with("CAUSET_STORE_MAX_BYTES = 1073741824: all limits together may take 28"),
-        "{said}"
+        warning.starts_with("CAUSET_STORE_MAX_BYTES = 1073741824: all limits together may take 28"),
+        "{warning}"
     );
-    assert!(said.contains("256 MiB of memory"), "{said}");
+    assert!(warning.contains("256 MiB of memory"), "{warning}");
 }

@@ -1,4 +1,4 @@
-//! Has all that has changed saved, together with what this replica knows at that point.
+//! Decides when `Store` writes a checkpoint. Without a data directory nothing here has any effect.
 
 use std::time::Duration;
 
@@ -11,19 +11,22 @@ use crate::messages::mailbox::Mail;
 use crate::messages::store::Persist;
 
 impl Causality {
-    /// Something has changed that is to be saved. To be called after the store was told of it.
+    /// Marks the state as changed, and schedules a checkpoint unless one is scheduled or in
+    /// progress. Call it after the change has been sent to `Store`.
     pub(super) fn schedule_persist(&mut self) {
         if self
             .persistence
             .as_mut()
             .is_some_and(PersistSchedule::mark_dirty)
         {
-            // After all that waits here already, which is saved along with it.
+            // The tick queues behind the waiting messages, so one checkpoint covers them all.
             self.parts.edges.persist_tick.tell(PersistTick);
         }
     }
 
-    /// Others wait for what this replica says of itself, while there is anything that not everybody has.
+    /// Persists the replica's progress at a heartbeat tick. Heartbeats report only persisted
+    /// progress, and peers wait for it while any write is not stable, so it is then persisted at
+    /// every tick. Otherwise about once a second is enough.
     pub(super) fn persist_progress(&mut self) {
         if self.replica.is_fully_stable() {
             self.persist_if_due();
@@ -32,30 +35,27 @@ impl Causality {
         }
     }
 
-    /// Saves, if it is time.
+    /// Sends a checkpoint to `Store` if the schedule says that one is due.
     pub(super) fn persist_if_due(&mut self) {
         let now = self.now();
         let Some(sync) = self
             .persistence
             .as_mut()
-            .and_then(|saving| saving.begin(now))
+            .and_then(|schedule| schedule.begin(now))
         else {
             return;
         };
         let wall_ms = self.wall_time().ms;
-        let memory = self.replica.checkpoint(self.status(), wall_ms);
-        self.parts.edges.persist.tell(Persist {
-            checkpoint: memory,
-            sync,
-        });
+        let checkpoint = self.replica.checkpoint(self.status(), wall_ms);
+        self.parts.edges.persist.tell(Persist { checkpoint, sync });
     }
 
-    /// What was saved last must not wait for the next change to be synced.
+    /// With `sync = interval`, starts the timer that syncs the last writes even if no more follow.
     pub(super) fn start_sync_timer(&self, ctx: &mut Context<Self>) {
-        if let Some(SyncPolicy::Interval(every)) = self.parts.sync {
-            // So that hardly more than that goes by.
-            let every = Duration::from_millis((every / 4).max(1));
-            ctx.run_interval(every, |causality, _| causality.persist_if_due());
+        if let Some(SyncPolicy::Interval(interval_ms)) = self.parts.sync {
+            // Checking four times per interval makes a sync at most a quarter of it late.
+            let period = Duration::from_millis((interval_ms / 4).max(1));
+            ctx.run_interval(period, |causality, _| causality.persist_if_due());
         }
     }
 }
@@ -65,14 +65,14 @@ impl Handler<Mail<Persisted>> for Causality {
 
     fn handle(&mut self, mail: Mail<Persisted>, _: &mut Context<Self>) {
         let report = mail.open().report;
-        let Some(saving) = &mut self.persistence else {
+        let Some(schedule) = &mut self.persistence else {
             return;
         };
-        let (is_safe, is_due) = saving.finish();
-        if is_safe {
+        let (is_durable, is_dirty) = schedule.finish();
+        if is_durable {
             self.replica.mark_persisted(report);
         }
-        if is_due {
+        if is_dirty {
             self.schedule_persist();
         }
     }

@@ -1,0 +1,137 @@
+//! The periodic work of the heartbeat tick, and the gauges that describe the cluster.
+
+use std::collections::BTreeSet;
+
+use actix::{Context, Handler};
+
+use super::Causality;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::replication::replica::Maintenance;
+use crate::messages::causality::TombstoneLimitCrossed;
+use crate::messages::mailbox::Mail;
+use crate::messages::store::{CollectGarbage, ComputeDigest, ReleaseSlots};
+use crate::messages::view::{ForgetLongestDown, MapReady};
+use crate::metrics::as_gauge;
+
+impl Causality {
+    /// Advances the watermarks, and starts the work that has become possible: garbage collection, a
+    /// digest, the release of handoff copies, and the activation of a shard map.
+    pub(super) fn advance_watermarks(&mut self) {
+        let wall = self.wall_time();
+        let Maintenance {
+            expire_upto,
+            recent_writers,
+            digest,
+            has_merged,
+            collect_upto,
+            released_slots,
+            handoff_copies,
+            activate_map,
+        } = self.replica.tick(self.now(), wall);
+        let edges = &self.parts.edges;
+        self.gc_horizon = self.gc_horizon.max(collect_upto);
+        edges.collect_garbage.tell(CollectGarbage {
+            expire_upto,
+            recent_writers,
+            gc_horizon: self.gc_horizon,
+            handoff_copies,
+        });
+        if let Some((scope, slots)) = digest {
+            edges.compute_digest.tell(ComputeDigest { scope, slots });
+        }
+        if !released_slots.is_empty() {
+            let slots = released_slots;
+            edges.release_slots.tell(ReleaseSlots { slots });
+        }
+        if let Some(id) = activate_map {
+            edges.map_ready.tell(MapReady { id });
+        }
+        self.report_merge(has_merged);
+        self.report_differences();
+        self.report_clock_overruled(wall);
+        self.update_gc_gauges(wall.ms);
+        self.check_tombstone_limit();
+        self.update_buffer_gauges();
+        self.release_parked();
+        self.answer_waiters();
+    }
+
+    /// Records the age of the GC horizon, and which down member holds it back.
+    fn update_gc_gauges(&mut self, wall_ms: u64) {
+        let metrics = &self.parts.metrics;
+        if self.gc_horizon > Timestamp::ZERO {
+            let age_ms = wall_ms.saturating_sub(self.gc_horizon.ms());
+            metrics.stable_age.set(as_gauge(age_ms / 1_000));
+        }
+        let (blocker, gauge) = (self.replica.held_back_by(), &metrics.held_back_by);
+        if blocker != self.gc_blocker {
+            if let Some(previous) = self.gc_blocker {
+                let _ = gauge.remove_label_values(&[&previous.to_string()]);
+            }
+            if let Some(blocker) = blocker {
+                gauge.with_label_values(&[&blocker.to_string()]).set(1);
+            }
+            self.gc_blocker = blocker;
+        }
+    }
+
+    /// Asks `View` to forget a member while the tombstone limit is reached and a down member
+    /// prevents their collection.
+    fn check_tombstone_limit(&mut self) {
+        let now = self.now();
+        let is_blocked = self.tombstones_full && self.gc_blocker.is_some();
+        let (metrics, edges) = (&self.parts.metrics, &self.parts.edges);
+        metrics.tombstones_at_limit.set(i64::from(is_blocked));
+        self.tombstones_blocked_since =
+            is_blocked.then(|| self.tombstones_blocked_since.unwrap_or(now));
+        if let Some(since) = self.tombstones_blocked_since {
+            let over_limit_ms = now - since;
+            edges
+                .forget_longest_down
+                .tell(ForgetLongestDown { over_limit_ms });
+        }
+    }
+
+    /// Records, for each member that is down, the time at which it left the view.
+    pub(super) fn update_down_gauges(&mut self) {
+        let own = self.parts.own;
+        let members = self.replica.member_progress().into_iter();
+        let down = members.filter(|node| !node.up && node.member != own);
+        let down: BTreeSet<Member> = down.map(|node| node.member).collect();
+        let gauge = &self.parts.metrics.missed_since;
+        for no_longer_down in self.down_members.difference(&down) {
+            let _ = gauge.remove_label_values(&[&no_longer_down.to_string()]);
+        }
+        let now = as_gauge(self.parts.wall.now_ms() / 1_000);
+        for newly_down in down.difference(&self.down_members) {
+            gauge.with_label_values(&[&newly_down.to_string()]).set(now);
+        }
+        self.down_members = down;
+    }
+
+    /// Records the active map's epoch and shard count, and this node's shard.
+    pub(super) fn update_map_gauges(&self) {
+        let (map, metrics) = (self.replica.cluster().active_map(), &self.parts.metrics);
+        metrics.map_epoch.set(as_gauge(map.id().epoch()));
+        metrics.shards.set(i64::from(map.shard_count()));
+        metrics.shard.reset();
+        if let Some(shard) = self.replica.shard() {
+            let gauge = metrics.shard.with_label_values(&[&shard.to_string()]);
+            gauge.set(1);
+        }
+    }
+}
+
+impl Handler<Mail<TombstoneLimitCrossed>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<TombstoneLimitCrossed>, _: &mut Context<Self>) {
+        self.tombstones_full = mail.open().full;
+        if self.tombstones_full {
+            log::warn!("the number of tombstones has reached tombstones-max");
+        } else {
+            log::info!("the number of tombstones is below tombstones-max again");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Requests and applies repairs (protocol §4), and answers requests for the replica's state: peers'
+//! repair requests, exports and digest reports.
+
+use actix::{Context, Handler};
+
+use super::Causality;
+use crate::core::causality::write::Write;
+use crate::core::id::writer::Member;
+use crate::core::replication::replica::{RepairOutcome, RepairPlan};
+use crate::core::store::StoreSummary;
+use crate::core::wire::{RepairPage, RepairRefusal, RepairResponse};
+use crate::messages::causality::{
+    DigestReport, ExportSnapshot, ReadDigest, ReadRepair, RepairFetched,
+};
+use crate::messages::mailbox::Mail;
+use crate::messages::peers::FetchRepair;
+use crate::messages::store::{ApplyPage, ReadPage, ReadSnapshot, ReadSummary};
+
+impl Causality {
+    /// Sends a repair request to a peer, if one is needed and none is in flight.
+    pub(super) fn start_repair(&mut self) {
+        if self.removed || self.stopping {
+            return;
+        }
+        if let Some((member, request)) = self.replica.next_repair(self.now()) {
+            let peer = member.address();
+            log::debug!("requesting a repair from {peer}");
+            let fetch = FetchRepair { peer, request };
+            self.parts.edges.fetch_repair.tell(fetch);
+        }
+        // The bootstrap also ends if no peer with data has been found in time.
+        self.report_bootstrap_state();
+    }
+
+    /// Processes the result of a repair request. After a success the next request follows at once;
+    /// after a failure it waits for the next heartbeat, sent or received.
+    fn finish_repair(&mut self, fetched: RepairFetched) {
+        let RepairFetched {
+            from,
+            request_id: (generation, number),
+            result,
+        } = fetched;
+        if generation != self.generation {
+            return;
+        }
+        let now = self.now();
+        let (response, failure) = match result {
+            Ok(Some(response)) => (
+                Some(response),
+                "its response was a refusal or outdated".to_owned(),
+            ),
+            Ok(None) => {
+                self.replica.receive_repair(number, None, now);
+                return;
+            }
+            Err(failure) => (None, failure),
+        };
+        let repairs = &self.parts.metrics.repairs;
+        match self.replica.receive_repair(number, response, now) {
+            RepairOutcome::Discarded => {
+                repairs.with_label_values(&["failed"]).inc();
+                return log::info!("a repair from {from} failed: {failure}");
+            }
+            RepairOutcome::ClockFetch => {}
+            RepairOutcome::Apply(page, released) => {
+                repairs.with_label_values(&["ok"]).inc();
+                self.apply_repair_page(Member::new(from), page, released);
+            }
+        }
+        self.start_repair();
+    }
+
+    /// Sends a page to `Store`, followed by the writes that it has `released` from the causal
+    /// buffer.
+    fn apply_repair_page(&mut self, from: Member, page: RepairPage, released: Vec<Write>) {
+        let relayed = page.writes.iter();
+        let relayed = relayed.filter(|write| write.id().writer.member != from);
+        let metrics = &self.parts.metrics;
+        metrics.relayed_keys.inc_by(relayed.count() as u64);
+        metrics.repaired_keys.inc_by(page.writes.len() as u64);
+        self.parts.edges.apply_page.tell(ApplyPage { page });
+        self.apply(released);
+        self.report_merge(false);
+        self.report_bootstrap_state();
+    }
+}
+
+impl Handler<Mail<RepairFetched>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<RepairFetched>, _: &mut Context<Self>) {
+        self.finish_repair(mail.open());
+    }
+}
+
+impl Handler<Mail<ReadRepair>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadRepair>, _: &mut Context<Self>) {
+        let ReadRepair { request, reply } = mail.open();
+        if !self.parts.edges.read_page.has_room() {
+            return drop(reply.send(RepairResponse::Refused(RepairRefusal::Busy)));
+        }
+        match self.replica.plan_repair(request, self.now()) {
+            RepairPlan::ReadPage(ranges) => self.parts.edges.read_page.tell(ReadPage {
+                ranges,
+                merge_mark: self.replica.pending_merge().unwrap_or_default(),
+                reply,
+            }),
+            RepairPlan::Respond(response) => drop(reply.send(response)),
+        }
+    }
+}
+
+impl Handler<Mail<ExportSnapshot>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ExportSnapshot>, _: &mut Context<Self>) {
+        let ExportSnapshot { reply } = mail.open();
+        // During a repair, one slot may hold a write whose causes in another have not arrived.
+        if self.status_refusal().is_none() && !self.replica.is_repairing() {
+            let (slots, now) = (self.replica.owned_slots(), self.expiry_time());
+            let read = ReadSnapshot { slots, now, reply };
+            self.parts.edges.read_snapshot.tell(read);
+        }
+    }
+}
+
+impl Handler<Mail<ReadDigest>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadDigest>, _: &mut Context<Self>) {
+        let report = DigestReport {
+            writer: self.replica.writer(),
+            range_states: self.replica.held_states().cloned().collect(),
+            owned_slots: self.replica.owned_slots(),
+            merge_mark: self.replica.pending_merge(),
+            summary: StoreSummary::default(),
+        };
+        let (reply, now) = (mail.open().reply, self.expiry_time());
+        let read = ReadSummary { report, now, reply };
+        self.parts.edges.read_summary.tell(read);
+    }
+}
