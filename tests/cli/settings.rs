@@ -67,7 +67,7 @@ fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
         (
             &["replica", "--data-dir", ""],
             &[GOOD],
-            "causet: --data-dir: \"\" is no path",
+            "causet: --data-dir: \"\" is not a path",
         ),
         (
             &["cluster", "--shards", "3"],
@@ -126,7 +126,7 @@ fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
         (
             &[],
             &[GOOD, ("CAUSET_PROBE_RTT_MS", "300")],
-            "causet: CAUSET_PROBE_RTT_MS: \"300\" does not fit --probe-period-ms = 250; expected ",
+            "causet: CAUSET_PROBE_RTT_MS: \"300\" conflicts with --probe-period-ms = 250; expected ",
         ),
         (
             &[],

@@ -290,9 +290,8 @@ impl Harness {
         after: Timestamp,
         writes: Vec<Write>,
     ) -> oneshot::Receiver<PushResponse> {
-        let writer = writes[0].id().writer;
         let batch = WriteBatch {
-            writer,
+            writer: writes[0].id().writer,
             after,
             writes,
         };

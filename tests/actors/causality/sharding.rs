@@ -79,7 +79,7 @@ fn a_write_is_pushed_only_to_the_owners_of_its_shard() {
         let node = serving_with_shards(2).await;
         let response = node.submit(put_in(0), &[]).await;
         let push = only(take!(node.broadcaster, ToBroadcaster::PushWrite));
-        assert_eq!(Vec::from_iter(push.recipients.iter()), [&address(3)]);
+        assert_eq!(*push.recipients, [address(3)].into());
         assert_eq!(push.pushed.write.id().writer.range, range(0));
 
         let local = only(take!(node.store, ToStore::ApplyLocalWrite));
