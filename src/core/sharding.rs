@@ -1,7 +1,13 @@
-//! Which shard a key belongs to, and which nodes keep that shard.
+//! Maps keys to shards, and shards to the nodes that own them (protocol §9).
 //!
-//! [`placement`] is a function of key and number of shards alone, so every node knows the shard of every key; [`map`] says
-//! who keeps it; [`routing`] says whom to ask.
+//! - [`placement`] hashes a key to one of 16,384 slots, and assigns each slot to a shard. It needs
+//!   only the key and the number of shards, so all nodes agree without communication.
+//! - [`slots`] is the set of slots, the unit in which data is owned, repaired and moved.
+//! - [`map`] is the shard map, which assigns members to shards.
+//! - [`routing`] chooses the owners to which a request is forwarded.
+//!
+//! A key's slot never changes. Resharding changes only the shard of some slots and the owners of
+//! some shards. Copying the data is the job of [`replication`](super::replication).
 
 pub mod map;
 pub mod placement;

@@ -1,8 +1,14 @@
-//! The winners: for each key the version with the largest name, tombstones included.
+//! The in-memory key-value store: the current version of each key, including tombstones.
 //!
-//! Applying versions is commutative, associative and idempotent (a last-writer-wins map under a total order that extends happens-before), so
-//! replicas that have seen the same writes agree, whatever the order. Keys are kept by slot: one that is held no longer goes as a whole, and
-//! what somebody lacks is looked for only where something was written since.
+//! The store is a last-writer-wins map. The version with the largest write ID is current, and the
+//! order of write IDs extends happens-before. Applying versions is commutative, associative and
+//! idempotent, so replicas that have applied the same writes agree, regardless of order.
+//!
+//! Keys are grouped by slot. A slot can therefore be released as a unit, and a repair skips the
+//! slots that have no recent writes. Slots are copied on write, which makes snapshots cheap.
+//!
+//! The store does not check causal dependencies and performs no I/O. The replica decides which
+//! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
 
 mod changes;
 mod expiry;
@@ -20,7 +26,7 @@ use self::changes::ChangeLog;
 pub use self::changes::{MalformedChanges, StoreChanges};
 use self::list::KeyIndex;
 pub use self::list::{ListQuery, ListResult};
-pub use self::page::{PageLimits, PageQuery};
+pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
 pub use self::snapshot::StoreSnapshot;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{Content, Version, Write, fingerprint};
@@ -31,32 +37,34 @@ use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::interning::Interner;
 
-/// What applying a write has done.
+/// The result of applying a write to the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ApplyOutcome {
-    /// It is the key's winner now.
+    /// The write is now the key's current version.
     Stored {
         /// The time from which the previous value was absent: zero if there was none, and
         /// [`Timestamp::MAX`] if it had no deadline.
         previous_until: Timestamp,
     },
-    /// The key has a version with a larger name, or this very one; nothing was changed.
+    /// The key already has this version or a later one; nothing was changed.
     Superseded,
 }
 
-/// Sizes, and a fingerprint of the contents.
+/// Counts and hashes of the contents of a store, or of some of its slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StoreSummary {
-    /// Keys that have a value, including expired values that are not removed yet.
+    /// The number of keys that have a value, including expired values that are not removed yet.
     pub keys: u64,
-    /// Keys whose winner is a tombstone.
+    /// The number of keys whose current version is a tombstone.
     pub tombstones: u64,
-    /// Bytes of both, by [`Write::weight`].
+    /// The total [`Write::weight`] of values and tombstones.
     pub bytes: u64,
-    /// Sum over (key, name) of the keys that exist: equal on replicas with equal values, whatever the order. Tombstones and values that
-    /// expire do not count, since each replica lets go of them in its own time.
+    /// The wrapping sum of the hashes of each key and its write ID, over the values without a
+    /// deadline. Replicas with the same values have the same sum. Tombstones and expiring values
+    /// are excluded, because replicas remove them at different times.
     pub hash: u64,
-    /// The same sum over the values that have a deadline.
+    /// The wrapping sum of the hashes of each key and its write ID, over the values with a
+    /// deadline.
     pub expiring_hash: u64,
 }
 
@@ -78,7 +86,7 @@ impl StoreSummary {
         }
     }
 
-    /// Together with that.
+    /// Adds the counts and hashes of `other` to this summary.
     pub fn add(&mut self, other: Self) {
         self.keys += other.keys;
         self.tombstones += other.tombstones;
@@ -96,44 +104,46 @@ impl StoreSummary {
     }
 }
 
-/// The winners of one slot.
+/// The current versions of the keys in one slot.
 #[derive(Debug, Clone, Default)]
 struct SlotData {
     versions: BTreeMap<Key, Arc<Version>>,
-    /// No winner is stamped later.
+    /// An upper bound of the timestamps of the slot's versions.
     newest: Timestamp,
-    /// How many of them are tombstones, or will be.
+    /// The number of tombstones and values with a deadline.
     transient: usize,
     summary: StoreSummary,
 }
 
-/// Winners that are kept no longer. To drop many of them takes long; it may be done elsewhere.
+/// The contents of slots that were removed from the store. Dropping many keys is slow, so the
+/// caller may drop this value on another thread.
 #[derive(Debug)]
 pub struct ReleasedSlots(Vec<Arc<SlotData>>);
 
 impl ReleasedSlots {
-    /// How many keys existed.
+    /// Returns the number of released keys that had a value.
     pub fn keys(&self) -> u64 {
-        self.0.iter().map(|kept| kept.summary.keys).sum()
+        self.0.iter().map(|data| data.summary.keys).sum()
     }
 }
 
-/// All winners.
+/// A last-writer-wins map from each key to its current version.
 #[derive(Debug)]
 pub struct Store {
     slots: Vec<Arc<SlotData>>,
-    /// Keys whose winner is a tombstone, by when they were gone.
+    /// The keys whose current version is a tombstone, in the order of their collection.
     tombstones: BTreeMap<(Timestamp, WriteId), Key>,
-    /// Keys that will expire; and some that others keep by now.
+    /// The keys whose value has a deadline, ordered by deadline. May contain stale entries for
+    /// released slots.
     expiring: BTreeSet<(Timestamp, Key)>,
     /// Each writer's latest collected tombstone, here or at a peer that this store was repaired
     /// from. A replica whose clock does not cover these needs a full repair.
     collected: Clock,
-    /// For lists; none until it is begun.
+    /// The sorted index that lists use; `None` until its first build begins.
     index: Option<KeyIndex>,
     interner: Interner,
     summary: StoreSummary,
-    /// What is still to be saved, if anything is.
+    /// The changes that are not persisted yet; `None` unless persistence is enabled.
     change_log: Option<ChangeLog>,
 }
 
@@ -153,32 +163,33 @@ impl Default for Store {
 }
 
 impl Store {
-    /// Makes `write` its key's winner, unless the present one has a larger name.
+    /// Makes `write` the current version of its key, unless the key has that version or a later
+    /// one.
     pub fn apply(&mut self, mut write: Write) -> ApplyOutcome {
         self.interner.intern_deps(&mut write.version);
         let slot = slot_of(&write.key);
-        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        let old = match kept.versions.entry(write.key.clone()) {
+        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+        let old = match data.versions.entry(write.key.clone()) {
             Entry::Occupied(old) if old.get().id >= write.version.id => {
                 return ApplyOutcome::Superseded;
             }
             Entry::Occupied(mut old) => Some(old.insert(write.version.clone())),
-            Entry::Vacant(place) => {
+            Entry::Vacant(entry) => {
                 if let Some(index) = &mut self.index {
-                    index.add(place.key().clone());
+                    index.add(entry.key().clone());
                 }
-                place.insert(write.version.clone());
+                entry.insert(write.version.clone());
                 None
             }
         };
-        kept.newest = kept.newest.max(write.id().timestamp);
+        data.newest = data.newest.max(write.id().timestamp);
         self.track(slot, &write);
-        if let Some(unsaved) = &mut self.change_log {
-            unsaved.record_put(&write);
+        if let Some(change_log) = &mut self.change_log {
+            change_log.record_put(&write);
         }
         let previous = old.as_ref().filter(|old| old.content.value().is_some());
-        let previous_until = previous.map_or(Timestamp::ZERO, |it| {
-            it.absent_from().unwrap_or(Timestamp::MAX)
+        let previous_until = previous.map_or(Timestamp::ZERO, |version| {
+            version.absent_from().unwrap_or(Timestamp::MAX)
         });
         if let Some(version) = old {
             let key = write.key;
@@ -187,16 +198,17 @@ impl Store {
         ApplyOutcome::Stored { previous_until }
     }
 
-    /// The key's winner; a tombstone too.
+    /// Returns the key's current version, which may be a tombstone or an expired value.
     pub fn get(&self, key: &Key) -> Option<&Arc<Version>> {
         self.slots[usize::from(slot_of(key))].versions.get(key)
     }
 
-    /// Removes the tombstones of keys that were gone by `upto`. Returns how many those were.
+    /// Removes the tombstones whose timestamp and deadline, if any, are at most `upto`. Returns the
+    /// number removed.
     pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
         let mut collected = 0;
-        while let Some(((gone, id), key)) = self.tombstones.first_key_value() {
-            if *gone > upto {
+        while let Some(((collectable_at, id), key)) = self.tombstones.first_key_value() {
+            if *collectable_at > upto {
                 break;
             }
             self.collected.raise(id.writer, id.timestamp);
@@ -212,60 +224,60 @@ impl Store {
         self.collected.merge(collected);
     }
 
-    /// Forgets the collected tombstones of all but these writers. The stable part of the clock
-    /// stands in for the others.
+    /// Drops the record of collected tombstones for all writers except `recent_writers`. For the
+    /// other writers, the stable part of the vector clock serves as that record.
     pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
         self.collected
             .retain(|writer, _| recent_writers.contains(writer));
     }
 
-    /// Removes all keys of these slots, and returns them.
+    /// Removes all keys of `slots` from the store, and returns them.
     pub fn release(&mut self, slots: &SlotSet) -> ReleasedSlots {
-        if let Some(unsaved) = &mut self.change_log {
-            unsaved.record_clear(slots);
+        if let Some(change_log) = &mut self.change_log {
+            change_log.record_clear(slots);
         }
         let mut released = Vec::new();
         for slot in slots.iter() {
-            let kept = std::mem::take(&mut self.slots[usize::from(slot)]);
-            self.summary.subtract(kept.summary);
-            if kept.summary.tombstones > 0 {
-                let tombstones = kept.versions.values();
-                for version in tombstones.filter(|it| it.content.value().is_none()) {
+            let data = std::mem::take(&mut self.slots[usize::from(slot)]);
+            self.summary.subtract(data.summary);
+            if data.summary.tombstones > 0 {
+                let tombstones = data.versions.values();
+                for version in tombstones.filter(|version| version.content.value().is_none()) {
                     self.tombstones.remove(&version.gc_order());
                 }
             }
-            released.push(kept);
+            released.push(data);
         }
         ReleasedSlots(released)
     }
 
-    /// Sizes and fingerprint of all.
+    /// Returns the summary of the whole store.
     pub fn summary(&self) -> StoreSummary {
         self.summary
     }
 
-    /// The same of these slots.
+    /// Returns the summary of the keys in `slots`.
     pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
         let mut summary = self.summary;
-        // There are fewer others, if any.
+        // Subtracting is usually faster, because few slots lie outside the set.
         for slot in SlotSet::all().difference(slots).iter() {
             summary.subtract(self.slots[usize::from(slot)].summary);
         }
         summary
     }
 
-    /// All winners, in the order of their slots.
+    /// Returns all current versions, including tombstones, in slot order.
     pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
         (0..SLOTS).flat_map(|slot| self.slot_writes(slot))
     }
 
     fn remove(&mut self, key: &Key) {
-        if let Some(unsaved) = &mut self.change_log {
-            unsaved.record_remove(key);
+        if let Some(change_log) = &mut self.change_log {
+            change_log.record_remove(key);
         }
         let slot = slot_of(key);
-        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        if let Some((key, version)) = kept.versions.remove_entry(key) {
+        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+        if let Some((key, version)) = data.versions.remove_entry(key) {
             if let Some(index) = &mut self.index {
                 index.remove(&key);
             }
@@ -273,31 +285,31 @@ impl Store {
         }
     }
 
-    /// This is a winner from now on.
+    /// Adds a new current version to the summaries and to the expiry and tombstone queues.
     fn track(&mut self, slot: Slot, write: &Write) {
         let sizes = StoreSummary::of(write);
         self.summary.add(sizes);
-        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        kept.summary.add(sizes);
-        kept.transient += usize::from(write.version.absent_from().is_some());
+        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+        data.summary.add(sizes);
+        data.transient += usize::from(write.version.absent_from().is_some());
         let (key, version) = (&write.key, &write.version);
-        if let Some(end) = version.pending_deadline() {
-            self.expiring.insert((end, key.clone()));
+        if let Some(deadline) = version.pending_deadline() {
+            self.expiring.insert((deadline, key.clone()));
         } else if version.content.value().is_none() {
             self.tombstones.insert(version.gc_order(), key.clone());
         }
     }
 
-    /// This is a winner no longer.
+    /// Reverses [`track`](Self::track) for a version that is no longer current.
     fn untrack(&mut self, slot: Slot, write: &Write) {
         let sizes = StoreSummary::of(write);
         self.summary.subtract(sizes);
-        let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        kept.summary.subtract(sizes);
-        kept.transient -= usize::from(write.version.absent_from().is_some());
+        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+        data.summary.subtract(sizes);
+        data.transient -= usize::from(write.version.absent_from().is_some());
         let version = &write.version;
-        if let Some(end) = version.pending_deadline() {
-            self.expiring.remove(&(end, write.key.clone()));
+        if let Some(deadline) = version.pending_deadline() {
+            self.expiring.remove(&(deadline, write.key.clone()));
         } else if version.content.value().is_none() {
             self.tombstones.remove(&version.gc_order());
         }
@@ -305,13 +317,14 @@ impl Store {
 }
 
 impl Version {
-    /// When it will have expired, if it has not yet.
+    /// Returns the deadline of a value that has one and has not been removed yet.
     fn pending_deadline(&self) -> Option<Timestamp> {
         self.absent_from()
             .filter(|_| self.content.value().is_some())
     }
 
-    /// Its place among tombstones. The GC horizon has to pass both its deadline and its write ID.
+    /// Returns a tombstone's position in the collection queue. The GC horizon must pass both its
+    /// deadline and its timestamp.
     fn gc_order(&self) -> (Timestamp, WriteId) {
         (
             self.absent_from()

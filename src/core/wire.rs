@@ -1,7 +1,16 @@
-//! What replicas say to each other, and its bytes.
+//! The messages that nodes exchange, and their encoding.
 //!
-//! A message is one byte of protocol version and then its fields in postcard's format. A version or
-//! a form that is not understood changes nothing at the receiver; the sender sees a refusal.
+//! | request | response | purpose |
+//! |---|---|---|
+//! | [`Heartbeat`] | [`HeartbeatResponse`] | probe a link; spread membership and progress |
+//! | [`WriteBatch`] | [`PushResponse`] | push new writes (protocol §3) |
+//! | [`RepairRequest`] | [`RepairResponse`] | fetch missing writes (protocol §4) |
+//! | [`ForwardRequest`] | [`ForwardResponse`] | pass a client's request to an owner (protocol §9) |
+//!
+//! A message is one byte with the [`PROTOCOL`] version, followed by its fields in postcard format.
+//! Postcard encodes fields and variants by position, so changing their order or types requires a
+//! new version. A receiver rejects another version or malformed bytes without changing its state.
+//! Each message travels in an [`envelope`] that names its sender and receiver.
 
 pub mod envelope;
 
@@ -16,9 +25,10 @@ use crate::core::causality::vector_clock::{StableId, VectorClock};
 use crate::core::causality::write::Write;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{WriteId, Writer};
+use crate::core::id::writer::Writer;
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::slots::SlotSet;
+pub use crate::core::store::{RepairPage, RepairPart};
 
 pub use forward::{
     ForwardRequest, ForwardResponse, ForwardedOperation, KvsAnswer, KvsMethod, KvsRequest,
@@ -27,40 +37,38 @@ pub use forward::{
 
 mod forward;
 
-/// Protocol spoken here.
+/// The version of the peer protocol. Nodes accept only their own version.
 pub const PROTOCOL: u8 = 4;
 
-/// Bytes that are no message of this protocol; nothing was applied.
+/// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// Empty, or of another protocol version.
+    /// The message has another protocol version (`Some`) or is empty (`None`).
     #[error("protocol version {} is not understood, only {PROTOCOL}", .0.map_or("(none)".to_owned(), |v| v.to_string()))]
     Version(Option<u8>),
-    /// Not the fields that this message has.
+    /// The bytes do not decode as the expected message.
     #[error("malformed: {0}")]
     Malformed(String),
-    /// Well-formed, but it contradicts itself.
+    /// The message decodes, but violates one of its invariants.
     #[error("inconsistent: {0}")]
     Inconsistent(&'static str),
-    /// Another replica has been given the address of this one.
-    #[error(
-        "it says that it comes from {0}, which is this replica; give each an address of its own"
-    )]
+    /// The sender claims this node's address, so two nodes are configured with the same one.
+    #[error("the sender claims this node's address, {0}; give each node its own address")]
     FromOwnAddress(Address),
 }
 
-/// The bytes of a message.
+/// Encodes a message, prefixed with the protocol version.
 ///
 /// # Panics
-/// Never for the messages of this module: they are plain data of known lengths.
+/// If `message` cannot be serialized, which never happens for the messages of this module.
 pub fn encode<M: Serialize>(message: &M) -> Vec<u8> {
-    postcard::to_io(message, vec![PROTOCOL]).expect("plain data of known lengths always encodes")
+    postcard::to_io(message, vec![PROTOCOL]).expect("peer messages are always serializable")
 }
 
-/// The message in these bytes.
+/// Decodes a message that [`encode`] produced.
 ///
 /// # Errors
-/// [`WireError`] says why they are none.
+/// [`WireError`] if the version differs, the bytes are malformed, or bytes follow the message.
 pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
     match bytes.split_first() {
         Some((&PROTOCOL, fields)) => {
@@ -76,27 +84,29 @@ pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
     }
 }
 
-/// What a replica does for clients.
+/// Whether a replica serves clients and, if it does not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServingStatus {
-    /// Not yet caught up: answers no client, takes no pushes, is no source of joins.
+    /// The replica has not caught up yet and serves no clients.
     Starting,
-    /// Answers.
+    /// The replica serves clients.
     Serving,
-    /// An operator took it out of the view: answers no client, takes no writes.
+    /// An operator has removed the replica from the view. It serves no clients and accepts no
+    /// pushes.
     Removed,
-    /// On its way out: answers no client.
+    /// The replica is shutting down and serves no clients.
     Stopping,
 }
 
-/// Probe of a link, and all that a node says about itself and the cluster.
+/// The periodic message to each peer. It probes the link, and carries the sender's membership state
+/// and replication progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
-    /// Who speaks.
+    /// The sender.
     pub from: NodeIdentity,
-    /// The cluster as it knows it.
+    /// The sender's membership state.
     pub cluster: Arc<ClusterState>,
-    /// What it has.
+    /// The sender's replication progress.
     pub report: Arc<ProgressReport>,
     /// The sender's own wall clock, even while a majority overrules it.
     pub raw_wall_ms: u64,
@@ -104,7 +114,7 @@ pub struct Heartbeat {
     pub digest: Option<Digest>,
 }
 
-/// What a [`Digest`] was computed for. Replicas must agree on the values of equal scopes.
+/// The state that a [`Digest`] was computed for. Replicas with equal scopes must have equal hashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestScope {
     /// A hash of the replica's slots and their vector clocks.
@@ -116,96 +126,99 @@ pub struct DigestScope {
 /// A hash of a replica's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest {
-    /// What it was computed for.
+    /// The state that the hash was computed for.
     pub scope: DigestScope,
     /// The sum of the hashes of each key and its write ID.
     pub hash: u64,
 }
 
-/// What a node has, and what it promises.
+/// A node's replication progress: the writes that it has, and the timestamps that it has closed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressReport {
-    /// What it does for clients.
+    /// Whether the node serves clients.
     pub status: ServingStatus,
-    /// The wall time that it goes by.
+    /// The wall time that the node uses, in milliseconds since the Unix epoch (protocol §15).
     pub wall_ms: u64,
-    /// "I shall neither write nor take by a push anything stamped up to there."
+    /// The node will neither make nor accept by push a write at or below this timestamp.
     pub closed_timestamp: Timestamp,
-    /// It has everything up to there, of all slots that it keeps.
+    /// In the slots that the node owns, it awaits no write at or below this watermark.
     pub watermark: Watermark,
-    /// What it has of each slot that it holds.
+    /// The clocks and watermarks of all slots that the node stores, including handoff copies.
     pub range_states: Vec<RangeState>,
-    /// Whether it has what is its by the newest map that it knows.
+    /// True once the node has copied all slots that its newest shard map assigns to it.
     pub ready: bool,
 }
 
-/// Answer to a [`Heartbeat`].
+/// The response to a [`Heartbeat`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatResponse {
-    /// The life that answers.
+    /// The responding node.
     pub from: NodeIdentity,
-    /// The cluster as it knows it, if that is not what the sender knows.
+    /// The responding node's membership state; `None` if it equals the state in the heartbeat.
     pub cluster: Option<Arc<ClusterState>>,
 }
 
-/// Writes of one stream, one after the other.
+/// Consecutive writes of one writer, pushed to a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteBatch {
-    /// Whose.
+    /// The writer of all writes in the batch.
     pub writer: Writer,
-    /// The stamp of the stream's write before the first one; zero if there is none.
+    /// The timestamp of the writer's write before the first one in the batch; zero if there is
+    /// none.
     pub after: Timestamp,
-    /// At least one.
+    /// The writes in timestamp order; never empty.
     pub writes: Vec<Write>,
 }
 
 impl WriteBatch {
-    /// Checks that the writes are of that stream, in ascending order.
+    /// Checks that the batch is not empty, and that its writes belong to its writer and have
+    /// ascending timestamps above `after`.
     ///
     /// # Errors
-    /// [`WireError::Inconsistent`]; nothing of the batch is to be used.
+    /// [`WireError::Inconsistent`]; the whole batch must be discarded.
     pub fn validate(self) -> Result<Self, WireError> {
-        let own = self.writes.iter().all(|w| w.id().writer == self.writer);
+        let same_writer = self.writes.iter().all(|w| w.id().writer == self.writer);
         let timestamps = self.writes.iter().map(|w| w.id().timestamp);
         let ascending = [self.after]
             .into_iter()
             .chain(timestamps)
             .is_sorted_by(|a, b| a < b);
-        if own && ascending && !self.writes.is_empty() {
+        if same_writer && ascending && !self.writes.is_empty() {
             Ok(self)
         } else {
             Err(WireError::Inconsistent(
-                "a batch of foreign or unsorted writes",
+                "the batch is empty, unsorted, or contains another writer's writes",
             ))
         }
     }
 }
 
-/// What became of a [`Batch`].
+/// The response to a [`WriteBatch`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushResponse {
-    /// Every write was applied, parked until what comes before it arrives, known before, or dropped: then the receiver asks for a join by itself.
-    /// It has all of the stream up to there, and has saved that if it saves.
+    /// The receiver has processed the batch: each write was applied, buffered, already known, or
+    /// dropped. It repairs dropped writes by itself. It has all of the writer's writes up to this
+    /// timestamp, and has persisted them if it has a data directory.
     Admitted(Timestamp),
-    /// Nothing was taken; the receiver will ask for a join when it can.
+    /// The receiver has applied nothing, and will fetch the writes by a repair.
     Refused(PushRefusal),
 }
 
-/// Why a [`Batch`] was not taken.
+/// The reason why a [`WriteBatch`] was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushRefusal {
-    /// The link has not been steady for long enough.
+    /// The receiver's link to the sender is broken or still settling.
     Unsteady,
-    /// The receiver is stopping or removed.
+    /// The receiver is stopping, or one of the two nodes is removed.
     NotServing,
-    /// The sender is no member that the receiver knows.
+    /// The receiver does not know the sender as a member.
     UnknownSender,
-    /// Too much waits there.
+    /// The receiver's mailbox is full.
     Overloaded,
 }
 
 impl PushRefusal {
-    /// Its name in the metrics.
+    /// Returns the refusal's metric label.
     pub fn label(self) -> &'static str {
         match self {
             Self::Unsteady => "unsteady",
@@ -216,53 +229,53 @@ impl PushRefusal {
     }
 }
 
-/// Asks for what the asker lacks of some slots.
+/// A request to a peer for the writes that the sender lacks (protocol §4).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairRequest {
-    /// Who asks.
+    /// The requesting node.
     pub from: NodeIdentity,
-    /// Numbers the asker's requests: the answer to an earlier one is not used.
+    /// The request's sequence number. The requester discards responses to earlier requests.
     pub number: u64,
-    /// What it asks for.
+    /// The requested data.
     pub query: RepairQuery,
 }
 
-/// What a [`JoinRequest`] asks for.
+/// The data that a [`RepairRequest`] asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairQuery {
-    /// The writes that the asker's clocks do not cover.
+    /// The current versions that the requester's clocks do not cover.
     Writes {
-        /// The slots, with the asker's clock for each.
+        /// The slots to repair, with the requester's clock for each.
         ranges: Vec<RequestedRange>,
-        /// True for a full repair, even if the asker has missed no tombstone.
+        /// True to request a full repair, even if the requester has missed no tombstone.
         full: bool,
     },
-    /// A page of the entries of a stable clock part that the peer has named.
+    /// A page of the entries of a stable clock part that the requester knows only by its ID.
     StableClock {
-        /// The part.
+        /// The ID of the stable part.
         id: StableId,
-        /// The number of entries that the asker has received so far.
+        /// The number of entries that the requester has received so far.
         skip: usize,
     },
 }
 
-/// Slots for which an asker has one vector clock.
+/// Slots to repair, for which the requester has a single vector clock.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestedRange {
-    /// The slots.
+    /// The slots to repair.
     pub slots: SlotSet,
-    /// A lower bound of that clock, with a stable part that the peer knows.
+    /// A lower bound of the requester's clock, with a stable part that the peer knows.
     pub clock: VectorClock,
 }
 
-/// The response to a [`JoinRequest`].
+/// The response to a [`RepairRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairResponse {
-    /// The first slots of those that were asked for.
+    /// The missing writes of the first requested slots.
     Page(RepairPage),
     /// The next entries of a stable clock part.
     Clock(Clock),
-    /// The asker has to try again later.
+    /// The requester must try again later.
     Refused(RepairRefusal),
 }
 
@@ -273,39 +286,6 @@ pub enum RepairRefusal {
     UnknownClock,
     /// The peer's mailbox is full.
     Busy,
-}
-
-/// What an asker lacks of some slots, read in one step.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct RepairPage {
-    /// The peer's range states for these slots.
-    pub parts: Vec<RepairPart>,
-    /// The current versions that the asker's clock does not cover, tombstones included.
-    pub writes: Vec<Write>,
-    /// The write IDs of all other current versions in the parts that are whole.
-    pub retained: Vec<WriteId>,
-    /// The peer's merge mark, or zero if it has none pending.
-    pub merge_mark: Timestamp,
-}
-
-/// Some slots of a [`Page`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RepairPart {
-    /// The peer's range state.
-    pub range_state: RangeState,
-    /// The latest collected tombstone of each writer in the recent part of its clock.
-    pub collected: Clock,
-    /// True for a full repair: the page has or names every current version in these slots.
-    pub full: bool,
-}
-
-impl RepairPart {
-    /// True if the peer may have collected a tombstone in `slots` that `clock` does not cover. Any
-    /// write in the stable part of the peer's clock may have been one.
-    pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &SlotSet) -> bool {
-        !clock.covers_entries(&self.collected, slots)
-            || !clock.covers_stable(self.range_state.coverage.clock.stable(), slots)
-    }
 }
 
 #[cfg(test)]
@@ -324,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_survive_the_way_and_other_versions_are_refused() {
+    fn a_message_round_trips_and_other_versions_or_trailing_bytes_are_rejected() {
         let sent = heartbeat();
         let mut bytes = encode(&sent);
         assert_eq!(decode::<Heartbeat>(&bytes), Ok(sent));
@@ -338,10 +318,11 @@ mod tests {
             decode::<Heartbeat>(&bytes),
             Err(WireError::Version(Some(1)))
         );
+        assert_eq!(decode::<Heartbeat>(&[]), Err(WireError::Version(None)));
     }
 
     #[test]
-    fn a_batch_has_writes_of_one_stream_in_order() {
+    fn a_valid_batch_has_ascending_writes_of_one_writer() {
         let batch = |after: u64, writes: &[(u16, u64)]| WriteBatch {
             writer: writer(1),
             after: Timestamp::from_ms(after),
@@ -350,9 +331,11 @@ mod tests {
                 .map(|(n, ms)| write_after(*n, *ms, &[]))
                 .collect(),
         };
-        assert!(batch(1, &[(1, 2), (1, 3)]).validate().is_ok());
-        for wrong in [batch(2, &[(1, 2)]), batch(1, &[(1, 3), (1, 2)])] {
-            assert!(wrong.validate().is_err());
+        let valid = batch(1, &[(1, 2), (1, 3)]);
+        assert_eq!(decode(&encode(&valid)), valid.validate());
+        let duplicated = batch(1, &[(1, 2), (1, 2)]);
+        for invalid in [batch(2, &[(1, 2)]), batch(1, &[(1, 3), (1, 2)]), duplicated] {
+            assert!(invalid.validate().is_err());
         }
         assert!(batch(1, &[(2, 2)]).validate().is_err() && batch(1, &[]).validate().is_err());
     }

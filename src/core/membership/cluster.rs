@@ -1,12 +1,16 @@
-//! Who belongs to the cluster, and who keeps what: all that every node must know alike.
+//! The replicated membership state: members, their generations, and the shard maps.
 //!
-//! A [`Cluster`] is a value that travels whole with every heartbeat. Merging is commutative, associative and idempotent, so that all end with
-//! the same one. Of what everybody has, nothing is concluded from the word of a node that knows another one.
+//! Every heartbeat carries the sender's whole [`ClusterState`]. Merging is commutative, associative
+//! and idempotent, so all nodes converge on the same state. Only reports from peers whose state
+//! [agrees](ClusterState::agrees_with) with this node's advance the watermarks.
 //!
-//! - Of each member the latest life counts, or that it is forgotten up to one: then nobody waits for it.
-//! - A shard map is *pending* at first ([`next`](Cluster::next)): who gains slots by it fetches them, while the one in force
-//!   ([`map`](Cluster::map)) still holds.
-//! - Removal marks are an operator's decisions about the view (`cluster/removals.rs`).
+//! - Each member has a record of its latest generation and of whether that generation is forgotten.
+//!   No node waits for a forgotten generation.
+//! - A new shard map is *pending* at first: it is the [newest map](ClusterState::newest_map), and
+//!   nodes copy the slots that it adds to them. The [active map](ClusterState::active_map) still
+//!   routes requests meanwhile.
+//! - A [`RemovalMark`] records that an operator has removed a member from the view or added it
+//!   back.
 
 mod addressed;
 mod forgetting;
@@ -22,31 +26,34 @@ use crate::core::id::writer::{Generation, Member};
 use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
 use crate::core::sharding::slots::SlotSet;
 
-/// Forgotten members that are remembered; beyond, those that were forgotten first are not.
+/// The number of forgotten members whose records are kept. Beyond it, the records of the members
+/// that were forgotten first are dropped.
 const FORGOTTEN_MAX: usize = 256;
 
-/// See the module.
+/// The membership state that nodes exchange in heartbeats and merge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
     #[serde(with = "addressed")]
     records: BTreeMap<Member, MemberRecord>,
-    /// Of each member the last decision to forget it.
+    /// The latest decision to forget each member.
     forget_decisions: BTreeMap<Member, ForgetDecision>,
     removals: BTreeMap<Member, RemovalMark>,
     active_map: ShardMap,
     newest_map: ShardMap,
 }
 
-/// The latest life of a member that anybody has heard of. A life that began after a decision to forget is larger than what that forgets.
+/// The latest known generation of a member. Merging keeps the larger record, so a generation that
+/// starts after a decision to forget supersedes that decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 struct MemberRecord {
     generation: Generation,
-    /// Whether this life is forgotten, and all before it.
+    /// True if this generation and all earlier ones are forgotten.
     forgotten: bool,
 }
 
 impl ClusterState {
-    /// What a node knows that starts this life, and was told of these members and this map.
+    /// Returns the state of a node that starts without stored state. The members are the node
+    /// itself and the nodes in `view` and `map`.
     pub fn new(own: Member, generation: Generation, view: &[Member], map: ShardMap) -> Self {
         let members = view.iter().copied().chain(map.nodes());
         let mut cluster = Self {
@@ -64,11 +71,11 @@ impl ClusterState {
     /// decisions, the removal marks, and the active and the newest shard map.
     pub fn from_parts(
         generations: impl Iterator<Item = (Member, (Generation, bool))>,
-        decisions: BTreeMap<Member, ForgetDecision>,
+        forget_decisions: BTreeMap<Member, ForgetDecision>,
         removals: BTreeMap<Member, RemovalMark>,
-        (map, next): (ShardMap, ShardMap),
+        (active_map, newest_map): (ShardMap, ShardMap),
     ) -> Self {
-        let standing = |(member, (generation, forgotten))| {
+        let record = |(member, (generation, forgotten))| {
             (
                 member,
                 MemberRecord {
@@ -78,15 +85,16 @@ impl ClusterState {
             )
         };
         Self {
-            records: generations.map(standing).collect(),
-            forget_decisions: decisions,
+            records: generations.map(record).collect(),
+            forget_decisions,
             removals,
-            active_map: map,
-            newest_map: next,
+            active_map,
+            newest_map,
         }
     }
 
-    /// What a node knows that comes back with what it knew, and was told of these members.
+    /// Updates stored state after a restart: records the node's new generation, and adds the nodes
+    /// in `view` that are not known yet.
     #[must_use]
     pub fn resumed(mut self, own: Member, generation: Generation, view: &[Member]) -> Self {
         for member in view {
@@ -96,9 +104,15 @@ impl ClusterState {
         self
     }
 
-    /// This node was another member until it ended that life, and is reached elsewhere now, with all that it had. Nobody waits for the old one,
-    /// unless somebody else is there.
-    pub fn record_address_change(&mut self, old: Member, generation: Generation, made: MapOrigin) {
+    /// Records that the node `origin.author` has restarted with the data of `old`, whose last
+    /// generation was `generation`. Forgets `old` and gives its place in the shard map to the new
+    /// address, unless a later generation already runs at the old address.
+    pub fn record_address_change(
+        &mut self,
+        old: Member,
+        generation: Generation,
+        origin: MapOrigin,
+    ) {
         let forgotten = true;
         self.merge_record(
             old,
@@ -108,30 +122,33 @@ impl ClusterState {
             },
         );
         if !self.is_member(old)
-            && let Some(map) = self.newest_map.with_replaced_member(old, made.author, made)
+            && let Some(map) = self
+                .newest_map
+                .with_replaced_member(old, origin.author, origin)
         {
             self.merge_map(&map);
         }
     }
 
-    /// The members that are waited for, up or down, sorted.
+    /// Returns the members that are not forgotten, up or down, sorted.
     pub fn members(&self) -> impl Iterator<Item = Member> + '_ {
-        let members = self.records.iter().filter(|(_, it)| !it.forgotten);
+        let members = self.records.iter().filter(|(_, record)| !record.forgotten);
         members.map(|(member, _)| *member)
     }
 
-    /// The same, and those who are forgotten.
+    /// Returns all members that have a record, including forgotten ones, sorted.
     pub fn known_members(&self) -> impl Iterator<Item = Member> + '_ {
         self.records.keys().copied()
     }
 
-    /// Whether it is waited for.
+    /// True if `member` is known and not forgotten.
     pub fn is_member(&self, member: Member) -> bool {
-        let standing = self.records.get(&member);
-        standing.is_some_and(|standing| !standing.forgotten)
+        let record = self.records.get(&member);
+        record.is_some_and(|record| !record.forgotten)
     }
 
-    /// The latest life of a member that was heard of, or up to which it is forgotten.
+    /// Returns the latest known generation of `member`. For a forgotten member this is the
+    /// generation up to which it is forgotten; for an unknown one it is [`Generation::UNKNOWN`].
     pub fn generation(&self, member: Member) -> Generation {
         self.records
             .get(&member)
@@ -140,13 +157,14 @@ impl ClusterState {
             .generation
     }
 
-    /// Whether this life is forgotten.
+    /// True if this generation of `member` is forgotten.
     pub fn is_forgotten(&self, member: Member, generation: Generation) -> bool {
-        let standing = self.records.get(&member);
-        standing.is_some_and(|standing| standing.forgotten && generation <= standing.generation)
+        let record = self.records.get(&member);
+        record.is_some_and(|record| record.forgotten && generation <= record.generation)
     }
 
-    /// Takes note that somebody lives, or has lived, this life.
+    /// Records that `member` runs, or has run, as `generation`. A generation later than the
+    /// forgotten ones makes the node a member again.
     pub fn record_generation(&mut self, member: Member, generation: Generation) {
         let forgotten = false;
         self.merge_record(
@@ -158,31 +176,33 @@ impl ClusterState {
         );
     }
 
-    fn merge_record(&mut self, member: Member, standing: MemberRecord) {
+    fn merge_record(&mut self, member: Member, record: MemberRecord) {
         let known = self.records.entry(member).or_default();
-        *known = standing.max(*known);
+        *known = record.max(*known);
     }
 
-    /// The map that holds.
+    /// Returns the shard map that currently routes requests.
     pub fn active_map(&self) -> &ShardMap {
         &self.active_map
     }
 
-    /// The newest map; another one than that if not all have what is theirs by it.
+    /// Returns the newest known shard map. It differs from the active map while nodes are still
+    /// copying the slots that it assigns to them.
     pub fn newest_map(&self) -> &ShardMap {
         &self.newest_map
     }
 
-    /// The slots that a node keeps, or is to keep.
+    /// Returns the slots that `node` owns under the active map or the newest map.
     pub fn slots_of(&self, node: Member) -> SlotSet {
-        let kept = self.active_map.slots_of(node);
+        let owned = self.active_map.slots_of(node);
         if self.active_map == self.newest_map {
-            return kept;
+            return owned;
         }
-        kept.union(&self.newest_map.slots_of(node))
+        owned.union(&self.newest_map.slots_of(node))
     }
 
-    /// Who gets the writes of a node: all who keep, or are to keep, a key of its group.
+    /// Returns the members to which `own` pushes its writes: those that own, under the active map
+    /// or the newest map, a slot of its current shard range.
     pub fn shard_peers(&self, own: Member) -> BTreeSet<Member> {
         let slots = self.active_map.slots_of(own);
         let others = self.members().filter(|member| *member != own);
@@ -191,7 +211,8 @@ impl ClusterState {
             .collect()
     }
 
-    /// A map was made. The nodes that it names are members, up or not: one of them may have what nobody else has.
+    /// Makes `map` the newest map if its ID is larger. Its nodes become members even if they are
+    /// down, because they may hold the only copy of some writes.
     pub fn merge_map(&mut self, map: &ShardMap) {
         if map.id() > self.newest_map.id() {
             self.newest_map = map.clone();
@@ -201,31 +222,31 @@ impl ClusterState {
         }
     }
 
-    /// This map holds from now on, unless a later one does.
+    /// Activates the newest map if it has this ID. Does nothing if a later map has superseded it.
     pub fn activate_map(&mut self, map: MapId) {
         if self.newest_map.id() == map {
             self.active_map = self.newest_map.clone();
         }
     }
 
-    /// Whether the other one knows the same lives, decisions and newest map.
+    /// True if both states have the same member records, decisions to forget, and newest map.
     pub fn agrees_with(&self, other: &Self) -> bool {
-        let known = |it: &Self| {
+        let outline = |state: &Self| {
             (
-                it.newest_map.id(),
-                it.records.len(),
-                it.forget_decisions.len(),
+                state.newest_map.id(),
+                state.records.len(),
+                state.forget_decisions.len(),
             )
         };
-        known(self) == known(other)
+        outline(self) == outline(other)
             && self.records == other.records
             && self.forget_decisions == other.forget_decisions
     }
 
-    /// Takes over what the other one knows.
+    /// Merges a peer's state into this one, keeping the later entry for each member and map.
     pub fn merge(&mut self, other: &Self) {
-        for (member, standing) in &other.records {
-            self.merge_record(*member, *standing);
+        for (member, record) in &other.records {
+            self.merge_record(*member, *record);
         }
         for (member, decision) in &other.forget_decisions {
             let known = self.forget_decisions.entry(*member).or_insert(*decision);
@@ -241,14 +262,14 @@ impl ClusterState {
     }
 
     fn prune_forgotten(&mut self) {
-        let forgotten = self.records.iter().filter(|(_, it)| it.forgotten);
-        let decided = |member| {
+        let forgotten = self.records.iter().filter(|(_, record)| record.forgotten);
+        let decided_at = |member| {
             self.forget_decisions
                 .get(member)
                 .map(|decision| decision.decided_at)
         };
         let mut forgotten: Vec<_> = forgotten
-            .map(|(member, it)| (decided(member), it.generation, *member))
+            .map(|(member, record)| (decided_at(member), record.generation, *member))
             .collect();
         let excess = forgotten.len().saturating_sub(FORGOTTEN_MAX);
         if excess > 0 {

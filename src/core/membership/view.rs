@@ -1,19 +1,22 @@
-//! Who is believed up, who was removed, and what this node knows of the cluster.
+//! This node's view of the cluster: which members are up, down, removed or forgotten.
 //!
-//! - *Members* are who belongs to the [`Cluster`]: those of `VIEW`, here or at a peer, and those ever heard, until they are forgotten. An added
-//!   address that nobody answers at is none, and is dropped when its grace ends.
-//! - The *view*: those that SWIM believes up, less those removed, plus those not seen yet whose grace (from the
-//!   start, or from the PUT) has not ended. A peer that reports such a one down ends its grace.
-//! - SWIM cannot forget a node that lives, so removal marks filter what it says.
+//! - The *members* are the nodes in the [`ClusterState`]: those listed in `VIEW` here or at a peer,
+//!   and those that have sent a heartbeat, until they are forgotten. An added address that never
+//!   responds does not become a member, and is dropped when its grace period ends.
+//! - The *view* is the nodes that SWIM reports up, plus those within their *grace period*, minus
+//!   those that an operator has removed. A grace period begins at start-up or with `PUT /view`. It
+//!   ends early if the node is seen, or if a peer reports it down.
+//! - SWIM cannot exclude a node that is running, so removal marks filter its output.
 //!
-//! Whoever belongs, is not up and not removed is announced to every [`ANNOUNCE_MS`]: at the start, after it was
-//! lost, after a cut. So no state of the network lasts longer than that once datagrams pass again.
+//! Every [`ANNOUNCE_MS`] this node announces itself to each member that is neither up nor removed.
+//! It therefore finds a member within that time after a start or the end of a partition.
 //!
-//! Pure: time and randomness come in, [`Effect`]s go out, and they are in the same order every run.
+//! [`Membership`] performs no I/O. It takes time and randomness as arguments and returns
+//! [`MembershipEffect`]s in a deterministic order.
 
 mod effect;
 mod forgetting;
-mod hearing;
+mod heartbeats;
 mod maps;
 mod peer;
 
@@ -26,7 +29,7 @@ use rand::rngs::ChaCha8Rng;
 pub use self::effect::{
     ForgetBlocker, ForgetReason, MembershipEffect, MembershipEvent, MembershipSnapshot,
 };
-pub use self::hearing::SenderState;
+pub use self::heartbeats::SenderState;
 pub use self::maps::{MapChange, MapOutcome};
 use self::peer::{PeerRecord, PeerStatus};
 use crate::core::Millis;
@@ -36,108 +39,116 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::swim::{Datagram, DatagramError, Identity, Swim, Timing};
 use crate::core::sharding::map::MapId;
 
-/// Time between announcements to members that are not up: how soon a healed network is noticed.
+/// The interval between announcements to members that are not up. It bounds the time to notice that
+/// a partition has healed.
 pub const ANNOUNCE_MS: u64 = 250;
 
-/// Rounds of announcements without any datagram from anybody after which this node takes itself for
-/// cut off and everybody for down (3 s). SWIM probes one member after the other, which takes a lone
-/// node too long from ten members on. Rounds, not time: a process that was stopped has heard nothing either.
+/// After this many announcement rounds (3 s) without any datagram, the node assumes that it is
+/// isolated and marks all peers down. SWIM probes one member at a time, which is too slow for an
+/// isolated node with ten or more members. The limit counts rounds rather than time, so a process
+/// that was paused does not conclude that it is isolated.
 const SILENT_ROUNDS_MAX: u32 = 12;
 
-/// What became of a request to take a replica into the view.
+/// The result of a request to add a node to the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddOutcome {
-    /// It is in the view now; if nobody answers there, it is dropped after the start-up grace.
+    /// The node is now in the view. If it does not respond, it leaves when its grace period ends.
     Added,
-    /// It was in the view before.
+    /// The node was already in the view.
     AlreadyPresent,
-    /// The limit of members is reached; nothing was changed.
+    /// The member limit is reached; nothing was changed.
     TooManyMembers,
 }
 
-/// What became of a request to take a replica out of the view.
+/// The result of a request to remove a node from the view or to forget it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemoveOutcome {
-    /// It is out of this view, and out of the others as the mark spreads.
+    /// The node is out of this view, and leaves the other views as the removal mark spreads.
     Removed,
-    /// It is out of the view and forgotten, here and, as the decision spreads, everywhere.
+    /// The node is removed and forgotten here, and elsewhere as the decision spreads.
     Forgotten,
-    /// It was not in the view, or, to be forgotten, not known; nothing was changed.
+    /// The node to remove is not in the view, or the node to forget is unknown; nothing was
+    /// changed.
     NotInView,
-    /// This node was itself forgotten, so its word does not count; nothing was changed.
+    /// This node is itself forgotten and may not forget others; nothing was changed.
     SelfForgotten,
 }
 
-/// Settings of the membership.
+/// The settings of [`Membership`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipConfig {
-    /// When a member is probed, suspected, and given up.
+    /// The failure detector's probe interval and timeouts.
     pub timing: Timing,
-    /// How long a member not seen yet stays in the view, in milliseconds.
+    /// The grace period: how long a node stays in the view before it is first seen, in
+    /// milliseconds.
     pub grace_ms: u64,
-    /// How long a member is down until this node forgets it, in milliseconds; 0 for never.
+    /// How long a member may be down before this node forgets it, in milliseconds; 0 for never.
     pub forget_after_ms: u64,
-    /// Members at most, this node included; `VIEW` itself is taken whole.
+    /// The maximum number of members, including this node. The nodes in `VIEW` are always accepted.
     pub members_max: usize,
 }
 
-/// One node's membership. Its methods that return effects have acted on all that was told so far.
+/// One node's membership state machine. Methods return the effects that the caller must perform.
 #[derive(Debug)]
 pub struct Membership {
     own_address: Address,
     config: MembershipConfig,
     swim: Swim,
-    /// The others: those who belong, and those who may.
+    /// The other members, and the non-members that are up or within their grace period.
     peers: BTreeMap<Address, PeerRecord>,
     cluster: ClusterState,
-    /// Who this node was when it made the memory that it began with, if any, and in which life.
+    /// The address and generation that wrote the checkpoint from which this node started, if any.
     previous_identity: Option<(Member, Generation)>,
-    /// Whether this life has what there is to have.
+    /// True once the replica has finished its bootstrap. Until then it forgets no member by itself.
     bootstrapped: bool,
+    /// Events that have not been returned as effects yet.
     events: Vec<MembershipEvent>,
-    /// When it last forgot somebody, or saw too few to decide that.
+    /// The last time that this node forgot a member or was not allowed to. Automatic forgetting
+    /// waits for some time after it.
     forget_delay_start: Millis,
-    /// Who of the forgotten was announced to last, in this turn through them.
+    /// The forgotten member that received the last announcement; `None` at the start of a cycle.
     last_announced_forgotten: Option<Member>,
-    /// This node's removal when events were last derived.
+    /// True if this node was removed when events were last derived.
     reported_removed: bool,
-    /// The map in force when events were last derived.
+    /// The active map when events were last derived.
     reported_map: MapId,
     announce_due: Millis,
-    /// Rounds of announcements since a datagram last arrived.
+    /// The number of announcement rounds since a datagram last arrived.
     silent_rounds: u32,
-    /// As last given out.
+    /// The snapshot in the last [`MembershipEffect::Changed`]; `None` before the first one.
     published: Option<MembershipSnapshot>,
     rng: ChaCha8Rng,
+    /// True once [`Membership::leave`] has been called.
     left: bool,
 }
 
 impl Membership {
-    /// A node that starts the life `identity` among `view` (itself counts or not, alike) at `now`, and knows this of the cluster, and who it was when it
-    /// made the memory that it begins with.
+    /// Creates the membership of a node that starts at `now`. `view` lists the configured nodes and
+    /// may include this one. `previous_identity` is the address and generation that wrote the
+    /// node's checkpoint, if it has one.
     pub fn new(
-        parameters: MembershipConfig,
+        config: MembershipConfig,
         identity: Identity,
         view: &[Address],
-        (cluster, before): (ClusterState, Option<(Member, Generation)>),
+        (cluster, previous_identity): (ClusterState, Option<(Member, Generation)>),
         mut rng: ChaCha8Rng,
         now: Millis,
     ) -> Self {
         let own = identity.address;
-        let grace_end = now + parameters.grace_ms;
-        let is_called =
+        let grace_end = now + config.grace_ms;
+        let is_contacted =
             |address: Address| address != own && !cluster.is_retired(Member::new(address));
-        let named = view.iter().filter(|address| is_called(**address));
+        let configured = view.iter().filter(|address| is_contacted(**address));
         Self {
             own_address: own,
-            config: parameters,
-            swim: Swim::new(identity, parameters.timing, ChaCha8Rng::from_rng(&mut rng)),
-            peers: named
+            config,
+            swim: Swim::new(identity, config.timing, ChaCha8Rng::from_rng(&mut rng)),
+            peers: configured
                 .map(|a| (*a, PeerRecord::configured(grace_end)))
                 .collect(),
             reported_map: cluster.active_map().id(),
             cluster,
-            previous_identity: before,
+            previous_identity,
             bootstrapped: false,
             events: Vec::new(),
             forget_delay_start: now,
@@ -151,7 +162,7 @@ impl Membership {
         }
     }
 
-    /// The replicas believed up, this one included unless removed, sorted.
+    /// Returns the nodes in the view, sorted. Includes this node unless it is removed.
     pub fn view(&self) -> Vec<Address> {
         let others = self.peers.keys().copied().filter(|a| self.is_in_view(*a));
         let own = (!self.is_removed()).then_some(self.own_address);
@@ -160,12 +171,12 @@ impl Membership {
         view
     }
 
-    /// The cluster as this node knows it.
+    /// Returns this node's copy of the replicated membership state.
     pub fn cluster(&self) -> &ClusterState {
         &self.cluster
     }
 
-    /// When [`Membership::tick`] next has something to do; `None` once this node has left.
+    /// Returns the time at which [`Membership::tick`] is next due; `None` once this node has left.
     pub fn next_due(&self) -> Option<Millis> {
         let graces = self.peers.values().filter_map(PeerRecord::awaited_until);
         let due = graces
@@ -174,7 +185,7 @@ impl Membership {
         (!self.left).then_some(due)
     }
 
-    /// Does all that is due by `now`. The first call also gives out the state at the start.
+    /// Runs the timers that are due by `now`. The first call also publishes the initial snapshot.
     pub fn tick(&mut self, now: Millis) -> Vec<MembershipEffect> {
         if self.left {
             return Vec::new();
@@ -189,10 +200,11 @@ impl Membership {
         self.reconcile(now)
     }
 
-    /// Takes in a datagram of a peer.
+    /// Processes a SWIM datagram from a peer.
     ///
     /// # Errors
-    /// Refuses what is malformed, misdirected or too much. Nothing was changed then.
+    /// [`DatagramError`] if the datagram is malformed, is addressed to another node, or comes from
+    /// a node beyond the member limit. Nothing was changed.
     pub fn receive(
         &mut self,
         bytes: &[u8],
@@ -202,7 +214,7 @@ impl Membership {
             return Ok(Vec::new());
         }
         let mut datagram = Datagram::parse(bytes)?;
-        // Keeps others from bringing the forgotten back as members that are down.
+        // Otherwise a peer's gossip would bring a forgotten node back as a member that is down.
         datagram.retain_news_of_down(|identity| !self.is_stale(identity));
         self.enforce_member_limit(&mut datagram)?;
         self.swim.receive(&datagram, now)?;
@@ -213,23 +225,24 @@ impl Membership {
         Ok(self.reconcile(now))
     }
 
-    /// Whether this life has what there is to have, from now on.
-    pub fn set_bootstrapped(&mut self, joined: bool) {
-        self.bootstrapped = joined;
+    /// Records whether the replica has finished its bootstrap, which automatic forgetting requires.
+    pub fn set_bootstrapped(&mut self, bootstrapped: bool) {
+        self.bootstrapped = bootstrapped;
     }
 
-    /// Takes `address` into the view: back, if it was removed; awaited for the grace, if it is not up.
+    /// Adds `address` to the view. Lifts its removal, if any, and starts a grace period if the node
+    /// is not up.
     pub fn add(
         &mut self,
         address: Address,
         now: Millis,
-        wall: u64,
+        wall_ms: u64,
     ) -> (AddOutcome, Vec<MembershipEffect>) {
         let (member, generation) = (Member::new(address), self.generation_of(address));
         if self.is_in_view(address) {
-            // Somebody else may have removed it, and that has not got here yet.
+            // The new mark overrides an earlier removal that has not reached this node yet.
             self.cluster
-                .set_removal_mark(member, generation, false, wall);
+                .set_removal_mark(member, generation, false, wall_ms);
             return (AddOutcome::AlreadyPresent, self.reconcile(now));
         }
         let is_known = address == self.own_address || self.peers.contains_key(&address);
@@ -238,8 +251,8 @@ impl Membership {
         }
         if self.cluster.is_removed(member, generation) || self.cluster.is_retired(member) {
             self.cluster
-                .set_removal_mark(member, generation, false, wall);
-            self.renew_if_ended(now, wall);
+                .set_removal_mark(member, generation, false, wall_ms);
+            self.renew_if_ended(now, wall_ms);
         }
         if address != self.own_address {
             let newcomer = self.new_peer_record(address);
@@ -253,19 +266,20 @@ impl Membership {
         (AddOutcome::Added, self.reconcile(now))
     }
 
-    /// Takes the present life of `address` out of the view, here and, as the mark spreads, everywhere.
+    /// Removes the current generation of `address` from the view. The removal mark spreads to the
+    /// other nodes with heartbeats.
     pub fn remove(
         &mut self,
         address: Address,
         now: Millis,
-        wall: u64,
+        wall_ms: u64,
     ) -> (RemoveOutcome, Vec<MembershipEffect>) {
         if !self.is_in_view(address) {
             return (RemoveOutcome::NotInView, Vec::new());
         }
         let generation = self.generation_of(address);
         self.cluster
-            .set_removal_mark(Member::new(address), generation, true, wall);
+            .set_removal_mark(Member::new(address), generation, true, wall_ms);
         debug_assert!(
             !self.is_in_view(address),
             "a removed member is out of the view"
@@ -273,15 +287,16 @@ impl Membership {
         (RemoveOutcome::Removed, self.reconcile(now))
     }
 
-    /// Says goodbye to every member that is up. Afterwards nothing has any effect on the view but
-    /// an operator's word, and nothing is sent.
+    /// Notifies every member that is up that this node is leaving. Afterwards the node sends no
+    /// datagrams, and only an operator's request changes its view.
     pub fn leave(&mut self, now: Millis) -> Vec<MembershipEffect> {
         self.swim.leave(now);
         self.left = true;
         self.take_datagrams()
     }
 
-    /// One to be awaited, although SWIM may remember that it is down.
+    /// Returns a record for an added address. A down report that SWIM already holds for the address
+    /// does not end the new grace period.
     fn new_peer_record(&self, address: Address) -> PeerRecord {
         let mut peer = PeerRecord::discovered();
         for (identity, up) in self.swim.members() {
@@ -292,7 +307,7 @@ impl Membership {
         peer
     }
 
-    /// Whether one more member may be taken in.
+    /// True if the member limit allows one more peer.
     fn has_room(&self) -> bool {
         self.peers.len() + 1 < self.config.members_max
     }
@@ -302,11 +317,14 @@ impl Membership {
             return !self.is_removed();
         }
         self.peers.get(&address).is_some_and(|peer| {
-            let removed = self
-                .cluster
-                .is_removed(Member::new(address), peer.generation);
-            matches!(peer.status(removed), PeerStatus::Up | PeerStatus::Awaited)
+            let status = peer.status(self.is_peer_removed(address, peer));
+            matches!(status, PeerStatus::Up | PeerStatus::Awaited)
         })
+    }
+
+    fn is_peer_removed(&self, address: Address, peer: &PeerRecord) -> bool {
+        let member = Member::new(address);
+        self.cluster.is_removed(member, peer.generation)
     }
 
     fn is_removed(&self) -> bool {
@@ -314,23 +332,23 @@ impl Membership {
             .is_removed(Member::new(self.own_address), self.generation())
     }
 
-    /// The life that this node lives.
+    /// Returns this node's current generation.
     fn generation(&self) -> Generation {
         self.swim.identity().generation
     }
 
-    /// The latest life known.
+    /// Returns the latest known generation of the node at `address`.
     fn generation_of(&self, address: Address) -> Generation {
         let peer = self.peers.get(&address);
-        let met = peer.map_or(Generation::UNKNOWN, |peer| peer.generation);
+        let known = peer.map_or(Generation::UNKNOWN, |peer| peer.generation);
         if address == self.own_address {
             self.generation()
         } else {
-            met
+            known
         }
     }
 
-    /// Who this node is.
+    /// Returns this node's address and current generation.
     pub fn identity(&self) -> NodeIdentity {
         NodeIdentity {
             member: Member::new(self.own_address),
@@ -338,7 +356,7 @@ impl Membership {
         }
     }
 
-    /// Keeps members beyond the limit out: news of them are dropped, what they send is refused.
+    /// Drops gossip about nodes beyond the member limit, and rejects a datagram from such a node.
     fn enforce_member_limit(&self, datagram: &mut Datagram) -> Result<(), DatagramError> {
         let sender = datagram.sender().address;
         let max = self.config.members_max;
@@ -365,10 +383,7 @@ impl Membership {
 
     fn announce(&mut self, now: Millis) {
         let missing = |(address, peer): (&Address, &PeerRecord)| {
-            let removed = self
-                .cluster
-                .is_removed(Member::new(*address), peer.generation);
-            (!peer.up && !removed).then_some(*address)
+            (!peer.up && !self.is_peer_removed(*address, peer)).then_some(*address)
         };
         let missing: Vec<Address> = self.peers.iter().filter_map(missing).collect();
         for address in missing {
@@ -381,7 +396,8 @@ impl Membership {
         self.swim.announce(identity, now);
     }
 
-    /// Takes over what SWIM believes, ends graces, and gathers what there is to do.
+    /// Updates the peer records from SWIM and the cluster state, ends expired grace periods, and
+    /// returns the resulting effects.
     fn reconcile(&mut self, now: Millis) -> Vec<MembershipEffect> {
         for (identity, up) in self.swim.members() {
             if !up && self.is_stale(identity) {
@@ -392,7 +408,10 @@ impl Membership {
                 .observe(identity, up);
         }
         let members: Vec<Member> = self.cluster.members().collect();
-        for member in members.iter().filter(|it| it.address() != self.own_address) {
+        for member in members
+            .iter()
+            .filter(|member| member.address() != self.own_address)
+        {
             let peer = self.peers.entry(member.address());
             peer.or_insert_with(PeerRecord::discovered)
                 .record_generation(self.cluster.generation(*member));
@@ -406,10 +425,10 @@ impl Membership {
         let mut effects = self.take_datagrams();
         effects.extend(self.take_events().into_iter().map(MembershipEffect::Log));
         self.prune_peers();
-        let known = self.snapshot();
-        if self.published.as_ref() != Some(&known) {
-            self.published = Some(known.clone());
-            effects.push(MembershipEffect::Changed(known));
+        let snapshot = self.snapshot();
+        if self.published.as_ref() != Some(&snapshot) {
+            self.published = Some(snapshot.clone());
+            effects.push(MembershipEffect::Changed(snapshot));
         }
         effects
     }
@@ -421,13 +440,11 @@ impl Membership {
             .collect()
     }
 
-    /// What has happened since this was last asked.
+    /// Returns the events since the last call.
     fn take_events(&mut self) -> Vec<MembershipEvent> {
         let removed = self.is_removed();
-        let own = match (
-            std::mem::replace(&mut self.reported_removed, removed),
-            removed,
-        ) {
+        let was_removed = std::mem::replace(&mut self.reported_removed, removed);
+        let own = match (was_removed, removed) {
             (false, true) => Some(MembershipEvent::Removed(self.own_address)),
             (true, false) => Some(MembershipEvent::Readmitted(self.own_address)),
             (true, true) | (false, false) => None,
@@ -445,17 +462,13 @@ impl Membership {
 
     fn snapshot(&self) -> MembershipSnapshot {
         let own = Member::new(self.own_address);
-        let links = self.peers.iter().map(|(address, peer)| {
-            let removed = self
-                .cluster
-                .is_removed(Member::new(*address), peer.generation);
-            (*address, removed)
-        });
+        let peers = self.peers.iter();
+        let links = peers.map(|(address, peer)| (*address, self.is_peer_removed(*address, peer)));
         let shard_peers = self.cluster.shard_peers(own);
         MembershipSnapshot {
             generation: self.generation(),
             cluster: match &self.published {
-                Some(told) if *told.cluster == self.cluster => told.cluster.clone(),
+                Some(published) if *published.cluster == self.cluster => published.cluster.clone(),
                 _ => Arc::new(self.cluster.clone()),
             },
             view: self.view(),

@@ -1,71 +1,78 @@
-//! Whether a link to a peer may be trusted with data: the settle rule.
+//! Decides whether the link to a peer is stable enough to carry data (protocol §5, ADR 9).
 //!
-//! A link that was silent for [`LinkRules::break_ms`] is *broken*: only probes are sent over it. When
-//! it answers again it is *settling* for a time that depends on how long it was out, and *steady*
-//! after that. Damping keeps a flapping link from causing a storm of repairs. Both ends apply the
-//! rule on their own: a receiver refuses batches on a link that it does not find steady, since the
-//! kernel may deliver queued bytes after a heal. Only answers to one's own calls count, never time
-//! alone, so a process that was itself stopped finds its links broken when it wakes.
+//! A link is *broken* after [`LinkRules::break_ms`] without a response, and then carries only
+//! heartbeats. Once the peer responds again, the link is *settling* for a time that depends on the
+//! length of the outage, and *steady* after that. This damping keeps a flapping link from causing a
+//! storm of repairs.
 //!
-//! An answer that took long is judged by [`Link::was_out_since`]: the peer may have been busy with it
-//! for a while, but what was asked before a long outage must not slip past the settling after it.
+//! Each end applies the rule independently. A receiver refuses batches on a link that it does not
+//! consider steady, because the kernel may deliver queued bytes after a partition heals. Only
+//! responses to this node's own calls keep a link alive, so a paused process finds its links broken
+//! when it resumes.
+//!
+//! [`Link::had_long_outage_since`] decides whether a slow response is still usable.
 
 use crate::core::Millis;
 use crate::core::id::writer::Generation;
 
-/// The times of the rule, in milliseconds.
+/// The durations that govern a [`Link`], in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkRules {
-    /// Silence after which a link is broken.
+    /// A link is broken after this long without a response.
     pub break_ms: u64,
-    /// An outage of at least this length is followed by the whole `settle_ms`, a shorter one by twice its length.
+    /// After an outage of at least this length, a link settles for the full `settle_ms`. After a
+    /// shorter one it settles for twice the outage.
     pub outage_long_ms: u64,
-    /// The longest settling.
+    /// The maximum settling time after one outage.
     pub settle_ms: u64,
-    /// A link that keeps breaking for short whiles as it settles is joined over all the same, this long
-    /// after its first answer since it was steady, or since a long outage.
+    /// Repairs may use a link that has been settling for this long, even if short outages keep it
+    /// from becoming steady. A long outage restarts this period.
     pub settle_at_most_ms: u64,
 }
 
-/// What a link may be used for.
+/// The state of a link, which determines the messages that it may carry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkState {
-    /// Never answered, or silent for too long: probes only.
+    /// The peer has never responded, or not recently. The link carries only heartbeats.
     Broken,
-    /// Answers again, but not for long enough: probes only.
+    /// The peer responds again, but not for long enough. The link carries heartbeats, and repairs
+    /// only after [`LinkRules::settle_at_most_ms`].
     Settling,
-    /// Data flows.
+    /// The link carries heartbeats, pushes and repairs.
     Steady,
 }
 
-/// What an answer has changed.
+/// The effect of a response on a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkChange {
-    /// Nothing.
+    /// The link was not broken, so the response only keeps it alive.
     None,
-    /// The first answer ever, or the first of a new life: the link is steady at once.
+    /// This is the first response from the peer's current generation. The link is steady at once.
     Fresh,
-    /// The first answer after an outage of this many milliseconds.
+    /// This is the first response after an outage of this many milliseconds. The link starts
+    /// settling.
     Recovered(Millis),
 }
 
-/// One end's opinion of the link to one peer.
+/// This node's assessment of its link to one peer.
 #[derive(Debug)]
 pub struct Link {
     rules: LinkRules,
     peer_generation: Generation,
+    /// The time of the last response from the peer's current generation.
     last_response: Option<Millis>,
-    /// Of whichever life.
     last_response_of_any_generation: Option<Millis>,
+    /// The time at which the current settling period ends.
     steady_from: Millis,
-    /// When it first answered since it was last steady.
+    /// The time of the first response since the link was last steady, or since the last long
+    /// outage.
     settling_since: Option<Millis>,
-    /// When the latest outage of at least `outage_long_ms` ended.
+    /// The end of the latest outage of at least `outage_long_ms`.
     long_outage_until: Option<Millis>,
 }
 
 impl Link {
-    /// A link that has not answered yet.
+    /// Returns a link that is broken until its first response.
     pub fn new(rules: LinkRules) -> Self {
         Self {
             rules,
@@ -78,12 +85,12 @@ impl Link {
         }
     }
 
-    /// The peer, in this life, has answered a call.
+    /// Records that this generation of the peer has responded to a call.
     pub fn record_response(&mut self, now: Millis, generation: Generation) -> LinkChange {
-        let fresh = self.record_generation(generation);
+        let is_fresh = self.record_generation(generation);
         let last = self.last_response.replace(now);
         self.last_response_of_any_generation = Some(now);
-        let Some(last) = last.filter(|_| !fresh) else {
+        let Some(last) = last.filter(|_| !is_fresh) else {
             self.steady_from = now;
             return LinkChange::Fresh;
         };
@@ -94,9 +101,9 @@ impl Link {
             }
             return LinkChange::None;
         }
-        // A short outage while a long one settles makes it settle no sooner.
+        // A short outage must not shorten the settling period of an earlier long one.
         self.steady_from = self.steady_from.max(now + self.settle_time(outage));
-        // A long outage is none of the trial: its end is settled after like any other.
+        // A long outage restarts the `settle_at_most_ms` period, so that full settling follows it.
         if outage >= self.rules.outage_long_ms {
             self.settling_since = Some(now);
             self.long_outage_until = Some(now);
@@ -105,17 +112,18 @@ impl Link {
         LinkChange::Recovered(outage)
     }
 
-    /// The peer was heard of in this life (its own call came in). A new life is served at once:
-    /// whatever was settled or broken concerned the one before. True if it is new.
+    /// Records a generation of the peer, and returns true if it is later than the known one. A
+    /// later generation resets the link, which is then broken until the first response and steady
+    /// at once after it.
     pub fn record_generation(&mut self, generation: Generation) -> bool {
-        let new = generation > self.peer_generation;
-        if new {
+        let is_new = generation > self.peer_generation;
+        if is_new {
             self.peer_generation = generation;
             self.last_response = None;
             self.settling_since = None;
             self.long_outage_until = None;
         }
-        new
+        is_new
     }
 
     fn settle_time(&self, outage: Millis) -> Millis {
@@ -126,7 +134,7 @@ impl Link {
         }
     }
 
-    /// What it may be used for.
+    /// Returns the state of the link at `now`.
     pub fn state(&self, now: Millis) -> LinkState {
         if self.is_silent(now) {
             LinkState::Broken
@@ -137,34 +145,37 @@ impl Link {
         }
     }
 
-    /// Whether a join may run over it: steady, or on trial for so long that it must.
+    /// True if a repair may use the link: it is steady, or has been settling for
+    /// `settle_at_most_ms`.
     pub fn may_repair(&self, now: Millis) -> bool {
-        let overdue = |since: Millis| now - since >= self.rules.settle_at_most_ms;
+        let is_overdue = |since: Millis| now - since >= self.rules.settle_at_most_ms;
         match self.state(now) {
             LinkState::Steady => true,
-            LinkState::Settling => self.settling_since.is_some_and(overdue),
+            LinkState::Settling => self.settling_since.is_some_and(is_overdue),
             LinkState::Broken => false,
         }
     }
 
-    /// Whether the answer to something asked at `asked` comes too late to be used: since then a silence
-    /// of at least `outage_long_ms` has ended, or one goes on. The kernel may deliver after a
-    /// cut what was asked for before it. Shorter silences are forgiven, though they break the link: a
-    /// peer that is busy with the question answers nothing else meanwhile.
-    pub fn had_long_outage_since(&self, asked: Millis, now: Millis) -> bool {
-        let out = |last: Millis| now - last >= self.rules.outage_long_ms;
-        let has_been = self.long_outage_until.is_some_and(|until| until > asked);
-        has_been || self.last_response.is_none_or(out)
+    /// True if an outage of at least `outage_long_ms` has ended since `sent_at`, or is in progress.
+    /// The response to a request sent at that time must then be discarded: the kernel may have held
+    /// it through a partition, and it would bypass the settling period.
+    ///
+    /// Shorter outages are tolerated although they break the link, because a peer that is busy with
+    /// the request responds to nothing else meanwhile.
+    pub fn had_long_outage_since(&self, sent_at: Millis, now: Millis) -> bool {
+        let is_long = |last: Millis| now - last >= self.rules.outage_long_ms;
+        let has_ended = self.long_outage_until.is_some_and(|until| until > sent_at);
+        has_ended || self.last_response.is_none_or(is_long)
     }
 
-    /// Whether the peer can be asked something now with hope for an answer. That it has begun a new life, of which no answer has come yet, does
-    /// not speak against it.
+    /// True if any generation of the peer has responded within `break_ms`. A peer that has just
+    /// restarted therefore still receives forwarded requests.
     pub fn is_reachable(&self, now: Millis) -> bool {
         let last = self.last_response_of_any_generation;
         last.is_some_and(|last| now - last < self.rules.break_ms)
     }
 
-    /// The latest life of the peer that was met.
+    /// Returns the latest known generation of the peer.
     pub fn peer_generation(&self) -> Generation {
         self.peer_generation
     }
@@ -190,7 +201,7 @@ mod tests {
         Generation::new(ms, 0)
     }
 
-    /// A link that was answered every 250 ms up to `now`.
+    /// Returns a link whose peer has responded every 250 ms up to `now`.
     fn steady_until(now: Millis) -> Link {
         let mut link = Link::new(RULES);
         for at in (0..=now).step_by(250) {
@@ -200,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_answer_makes_a_link_steady_at_once() {
+    fn the_first_response_makes_a_link_steady_at_once() {
         let mut link = Link::new(RULES);
         assert_eq!(link.state(0), LinkState::Broken);
         assert_eq!(link.record_response(40, generation(1)), LinkChange::Fresh);
@@ -208,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_has_to_answer_before_data_flows_but_can_be_asked() {
+    fn a_new_generation_is_reachable_but_must_respond_before_data_flows() {
         let mut link = steady_until(1_000);
         link.record_generation(generation(2));
         assert_eq!(link.state(1_100), LinkState::Broken);
@@ -221,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_second_of_silence_breaks_it() {
+    fn half_a_second_of_silence_breaks_a_link() {
         let link = steady_until(1_000);
         assert_eq!(link.state(1_499), LinkState::Steady);
         assert_eq!(link.state(1_500), LinkState::Broken);
@@ -244,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_short_outage_it_settles_for_twice_its_length() {
+    fn after_a_short_outage_a_link_settles_for_twice_its_length() {
         let mut link = steady_until(1_000);
         assert_eq!(
             link.record_response(1_600, generation(1)),
@@ -258,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flapping_link_is_joined_over_five_seconds_after_its_first_answer() {
+    fn a_flapping_link_allows_repairs_five_seconds_after_its_first_response() {
         let mut link = steady_until(1_000);
         let mut at = 2_000;
         while at < 7_000 {
@@ -272,32 +283,47 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_outlives_a_short_silence_but_no_long_one() {
-        let asked = 1_100;
+    fn a_slow_response_is_usable_after_a_short_outage_but_not_after_a_long_one() {
+        let sent_at = 1_100;
         let mut link = steady_until(1_000);
         assert!(
-            !link.had_long_outage_since(asked, 1_999),
+            !link.had_long_outage_since(sent_at, 1_999),
             "silent for 999 ms"
         );
-        assert!(link.had_long_outage_since(asked, 2_000), "and for 1,000");
+        assert!(
+            link.had_long_outage_since(sent_at, 2_000),
+            "silent for 1,000 ms"
+        );
         link.record_response(1_900, generation(1));
         assert_eq!(link.state(1_900), LinkState::Settling);
-        assert!(!link.had_long_outage_since(asked, 1_900), "out for 900 ms");
+        assert!(
+            !link.had_long_outage_since(sent_at, 1_900),
+            "out for 900 ms"
+        );
         link.record_response(2_900, generation(1));
-        assert!(link.had_long_outage_since(asked, 2_900), "out for 1,000 ms");
-        assert!(!link.had_long_outage_since(2_900, 2_900), "that was before");
+        assert!(
+            link.had_long_outage_since(sent_at, 2_900),
+            "out for 1,000 ms"
+        );
+        assert!(
+            !link.had_long_outage_since(2_900, 2_900),
+            "sent after the outage"
+        );
     }
 
     #[test]
-    fn a_link_that_never_answered_was_out() {
+    fn a_link_without_a_response_counts_as_a_long_outage() {
         assert!(Link::new(RULES).had_long_outage_since(0, 0));
         let mut link = steady_until(1_000);
         link.record_generation(generation(9));
-        assert!(link.had_long_outage_since(900, 1_000), "in this life");
+        assert!(
+            link.had_long_outage_since(900, 1_000),
+            "the new generation has not responded"
+        );
     }
 
     #[test]
-    fn a_long_outage_while_it_settles_is_settled_after_however_long_ago_the_first_one_was() {
+    fn a_second_long_outage_restarts_the_full_settling_period() {
         let mut link = steady_until(1_000);
         link.record_response(3_000, generation(1));
         let mut at = 9_000;
@@ -311,11 +337,11 @@ mod tests {
     }
 
     #[test]
-    fn a_new_life_is_served_at_once() {
+    fn the_first_response_of_a_new_generation_makes_a_link_steady_at_once() {
         let mut link = steady_until(1_000);
         assert!(
             link.record_generation(generation(9)),
-            "its own heartbeat came in"
+            "the peer's heartbeat names a later generation"
         );
         assert_eq!(
             link.record_response(9_000, generation(9)),
@@ -324,7 +350,7 @@ mod tests {
         assert_eq!(link.state(9_000), LinkState::Steady);
         assert!(
             !link.record_generation(generation(1)),
-            "the life before is not news"
+            "an earlier generation is ignored"
         );
     }
 }

@@ -1,42 +1,43 @@
-//! Writes that wait to be pushed to one peer.
+//! The queue of writes to push to one peer.
 //!
-//! What gathers while a batch is in flight makes the next batch. There is no retry: when an answer fails to come, or the outbox overflows, it is
-//! emptied and the peer is repaired by a join.
+//! At most one batch is in flight, and the writes that accumulate meanwhile form the next batch.
+//! Pushes are never retried. If a push fails or the queue overflows, the queue is emptied, and the
+//! peer fetches the missing writes by a repair.
 
 use std::collections::VecDeque;
 
 use crate::core::causality::buffer::PushedWrite;
 use crate::core::wire::WriteBatch;
 
-/// How much may wait, and how much goes in one batch. A single write larger than `batch_bytes`
-/// travels alone.
+/// The size limits of an [`Outbox`] and of its batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxLimits {
-    /// Writes that may wait.
+    /// The maximum number of queued writes.
     pub writes: usize,
-    /// Bytes that may wait, by [`Write::weight`](crate::core::causality::write::Write::weight).
+    /// The maximum total [weight](crate::core::causality::write::Write::weight) of queued writes.
     pub bytes: usize,
-    /// Writes in a batch.
+    /// The maximum number of writes in a batch.
     pub batch_writes: usize,
-    /// Bytes in a batch.
+    /// The maximum total weight of a batch. A single larger write is sent in a batch of its own.
     pub batch_bytes: usize,
 }
 
-/// The outbox was full and is empty now; the peer must be repaired by a join.
+/// The outbox was full and has dropped all queued writes. The peer must fetch them by a repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxOverflow;
 
-/// The queue of one peer.
+/// A bounded queue of the writes to push to one peer.
 #[derive(Debug)]
 pub struct Outbox {
     limits: OutboxLimits,
     waiting: VecDeque<PushedWrite>,
     waiting_bytes: usize,
+    /// The number of writes in the batch in flight; 0 if there is none.
     in_flight: usize,
 }
 
 impl Outbox {
-    /// An empty outbox.
+    /// Returns an empty outbox.
     pub fn new(limits: OutboxLimits) -> Self {
         Self {
             limits,
@@ -46,11 +47,11 @@ impl Outbox {
         }
     }
 
-    /// Adds a write.
+    /// Queues a write.
     ///
     /// # Errors
-    /// [`Overflow`]: everything that waited is dropped, this write included. A batch in flight is
-    /// still awaited.
+    /// [`OutboxOverflow`] if a limit is exceeded. All queued writes are dropped, including this
+    /// one, but a batch in flight still awaits its response.
     pub fn push(&mut self, pushed: PushedWrite) -> Result<(), OutboxOverflow> {
         let bytes = self.waiting_bytes + pushed.write.weight();
         if self.waiting.len() >= self.limits.writes || bytes > self.limits.bytes {
@@ -63,7 +64,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// The next batch, in order and of one stream, if none is in flight and any write waits.
+    /// Takes the next batch of consecutive writes of one writer, and marks it as in flight. Returns
+    /// `None` if the queue is empty or a batch is already in flight.
     pub fn next_batch(&mut self) -> Option<WriteBatch> {
         if self.in_flight > 0 {
             return None;
@@ -76,15 +78,15 @@ impl Outbox {
         };
         let (mut bytes, mut last) = (0, first.previous_timestamp);
         while let Some(pushed) = self.waiting.front() {
-            let (name, weight) = (pushed.write.id(), pushed.write.weight());
+            let (id, weight) = (pushed.write.id(), pushed.write.weight());
             bytes += weight;
             let full =
                 batch.writes.len() >= self.limits.batch_writes || bytes > self.limits.batch_bytes;
-            let follows = name.writer == batch.writer && pushed.previous_timestamp == last;
+            let follows = id.writer == batch.writer && pushed.previous_timestamp == last;
             if !follows || full && !batch.writes.is_empty() {
                 break;
             }
-            last = name.timestamp;
+            last = id.timestamp;
             self.waiting_bytes -= weight;
             batch
                 .writes
@@ -94,24 +96,24 @@ impl Outbox {
         Some(batch)
     }
 
-    /// The batch in flight was answered.
+    /// Marks the batch in flight as delivered, so that the next one can be taken.
     pub fn acknowledge(&mut self) {
         self.in_flight = 0;
     }
 
-    /// The link or the peer failed: nothing waits and nothing is in flight any more.
+    /// Drops all queued writes and abandons the batch in flight.
     pub fn clear(&mut self) {
         self.waiting.clear();
         self.waiting_bytes = 0;
         self.in_flight = 0;
     }
 
-    /// Writes waiting or in flight.
+    /// Returns the number of writes that are queued or in flight.
     pub fn len(&self) -> usize {
         self.waiting.len() + self.in_flight
     }
 
-    /// Whether nothing waits and nothing is in flight.
+    /// True if no write is queued or in flight.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -147,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_gathers_while_a_batch_is_in_flight_makes_the_next_one() {
+    fn writes_queued_while_a_batch_is_in_flight_form_the_next_batch() {
         let mut outbox = outbox();
         outbox.push(pushed(1, 2, 1)).unwrap();
         assert_eq!(timestamps(outbox.next_batch()), [2]);
@@ -161,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_has_writes_of_one_stream_without_gaps() {
+    fn a_batch_has_consecutive_writes_of_one_writer() {
         let mut outbox = outbox();
         for write in [pushed(1, 2, 1), pushed(1, 4, 3), pushed(2, 5, 4)] {
             outbox.push(write).unwrap();
@@ -181,5 +183,14 @@ mod tests {
         }
         assert_eq!(outbox.push(pushed(1, 5, 0)), Err(OutboxOverflow));
         assert!(outbox.is_empty() && outbox.next_batch().is_none());
+    }
+
+    #[test]
+    fn a_write_larger_than_the_batch_limit_is_sent_alone() {
+        let mut outbox = outbox();
+        outbox.limits.batch_bytes = 1;
+        outbox.push(pushed(1, 2, 1)).unwrap();
+        outbox.push(pushed(1, 3, 2)).unwrap();
+        assert_eq!(timestamps(outbox.next_batch()), [2]);
     }
 }

@@ -1,21 +1,25 @@
-//! Whether this process stood still a moment ago: what it finds waiting then may be from before, and its client may have written anew.
+//! Detects that this process was recently paused, for example by `SIGSTOP` or a suspended VM.
+//!
+//! Requests that are waiting when the process resumes may be old. Their clients may have timed out
+//! and written again through another node, so applying an old write could overwrite a newer one.
 
 use crate::core::Millis;
 
-/// A shorter pause is none, and after so long nothing is left of what had waited.
+/// A gap between ticks must exceed this to count as a pause. A pause is also reported for this long
+/// after it ends, which is enough to drain the requests that waited through it.
 const PAUSE_MS: Millis = 1_000;
 
-/// What can be told by heartbeats that come late.
+/// Detects process pauses from the gaps between heartbeat ticks.
 #[derive(Debug)]
 pub struct PauseDetector {
     period: Millis,
     last_tick: Millis,
-    /// When there was one that came late, and how long after the one before.
+    /// The end and the length of the latest pause, if any.
     last_pause: Option<(Millis, Millis)>,
 }
 
 impl PauseDetector {
-    /// Heartbeats come every `period`.
+    /// Returns a detector that expects a tick every `period` milliseconds.
     pub fn new(period: Millis, now: Millis) -> Self {
         Self {
             period,
@@ -24,7 +28,7 @@ impl PauseDetector {
         }
     }
 
-    /// There is a heartbeat.
+    /// Records a heartbeat tick.
     pub fn tick(&mut self, now: Millis) {
         let before = std::mem::replace(&mut self.last_tick, now);
         if now - before > PAUSE_MS {
@@ -32,10 +36,34 @@ impl PauseDetector {
         }
     }
 
-    /// Whether it stood still for longer than that.
+    /// True if the process has just been paused for longer than `ms`, and for longer than one
+    /// second. Also detects a pause before the first tick after it.
     pub fn was_paused(&self, ms: Millis, now: Millis) -> bool {
-        let still = self.last_pause.filter(|(end, _)| now - end < PAUSE_MS);
-        let still = still.map_or(0, |(_, still)| still);
-        still.max(now - self.last_tick) > ms.max(PAUSE_MS) + self.period
+        let pause_ms = self.last_pause.filter(|(end, _)| now - end < PAUSE_MS);
+        let pause_ms = pause_ms.map_or(0, |(_, pause_ms)| pause_ms);
+        pause_ms.max(now - self.last_tick) > ms.max(PAUSE_MS) + self.period
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pause_is_reported_from_its_end_until_a_second_later() {
+        let mut detector = PauseDetector::new(250, 0);
+        assert!(detector.was_paused(2_000, 3_000), "before the next tick");
+        for now in [3_000, 3_250, 3_500, 3_750] {
+            detector.tick(now);
+        }
+        assert!(detector.was_paused(2_000, 3_999));
+        assert!(!detector.was_paused(2_000, 4_000));
+    }
+
+    #[test]
+    fn a_pause_must_exceed_both_the_limit_and_one_second() {
+        let detector = PauseDetector::new(250, 0);
+        assert!(!detector.was_paused(0, 1_250) && detector.was_paused(0, 1_251));
+        assert!(!detector.was_paused(2_000, 2_250) && detector.was_paused(2_000, 2_251));
     }
 }

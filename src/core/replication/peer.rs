@@ -1,12 +1,14 @@
-//! What one end does with its link to one peer: when it pushes, what it gives up, and which late answers it still uses.
+//! Decides when to push writes to one peer, when to drop them, and which late responses to use.
 //!
-//! It stands on [`Link`] (may data flow?) and [`Outbox`] (what waits?). Invariants:
-//! - a batch leaves only over a steady link, to a peer that was not removed;
-//! - nothing waits for a peer that cannot be reached: an outage, a new life, a removal or a push that failed
-//!   gives up all that waits and the batch in flight, and from there on the peer needs a join;
-//! - the answer to a batch that was given up is never taken for that of a later one.
+//! A [`PeerChannel`] combines a [`Link`] with an [`Outbox`]. Its invariants:
 //!
-//! Absent on purpose: retries, which joins make needless; the calls themselves, which the actor makes.
+//! - A batch is sent only over a steady link, to a peer that is not removed.
+//! - Writes do not accumulate for an unreachable peer. An outage, a heartbeat from a new
+//!   generation, a removal or a failed push drops the *backlog*: the queued writes and the batch in
+//!   flight. The peer then fetches those writes by a repair.
+//! - The response to a dropped batch is never mistaken for the response to a later one.
+//!
+//! Repairs make retries unnecessary. The network calls are made by the `PeerLink` actor.
 
 use crate::core::Millis;
 use crate::core::causality::buffer::PushedWrite;
@@ -16,7 +18,7 @@ use crate::core::replication::link::{Link, LinkChange, LinkRules, LinkState};
 use crate::core::replication::outbox::{Outbox, OutboxLimits};
 use crate::core::wire::{PushRefusal, PushResponse, WriteBatch};
 
-/// One peer, as seen over the link to it.
+/// The replication state for one peer: the link to it and the writes to push to it.
 #[derive(Debug)]
 pub struct PeerChannel {
     address: Address,
@@ -24,49 +26,50 @@ pub struct PeerChannel {
     outbox: Outbox,
     removed: bool,
     push_epoch: PushEpoch,
-    /// What the link was when it was last looked at.
+    /// The link's state at the last call of [`PeerChannel::poll_transition`].
     last_state: LinkState,
 }
 
-/// Tells a batch in flight from those that were given up.
+/// A counter that increases whenever the backlog is dropped. It identifies responses to batches
+/// that were dropped while in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PushEpoch(u64);
 
-/// How the link has turned since it was last looked at.
+/// The change of a link's state since it was last polled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkTransition {
-    /// In no way that matters.
+    /// No change requires action.
     None,
-    /// It broke; what waited was given up. Connections are to be closed.
+    /// The link has broken and the backlog was dropped. The caller must close its connections.
     Broke,
-    /// It has settled.
+    /// The link has finished settling and is steady.
     Settled,
 }
 
-/// What became of a write that was to be pushed.
+/// The result of offering a write for a push to a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PublishOutcome {
-    /// It waits.
+    /// The write is in the outbox.
     Queued,
-    /// It was not kept: the peer cannot be pushed to and will need a join anyway.
+    /// The write was not queued, because the peer is removed or the link is not steady.
     Skipped,
-    /// The outbox was full; all that waited is dropped, this write included.
+    /// The outbox was full. All queued writes were dropped, including this one.
     Overflow,
 }
 
-/// What the end of a push means.
+/// The result of a completed push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PushOutcome {
-    /// The batch was given up before; nothing has changed.
+    /// The batch had already been dropped; nothing was changed.
     Stale,
-    /// The peer has it. Its answer kept the link alive.
+    /// The peer has accepted the batch. Its response had this effect on the link.
     Admitted(LinkChange),
-    /// It failed, and all that waited was given up.
+    /// The push failed or was refused, and the backlog was dropped.
     Failed,
 }
 
 impl PeerChannel {
-    /// A peer that has not answered yet.
+    /// Returns the channel to a peer that has not responded yet.
     pub fn new(address: Address, link: LinkRules, outbox: OutboxLimits) -> Self {
         Self {
             address,
@@ -78,42 +81,42 @@ impl PeerChannel {
         }
     }
 
-    /// Its address.
+    /// Returns the peer's address.
     pub fn address(&self) -> Address {
         self.address
     }
 
-    /// Writes waiting for it or in flight.
+    /// Returns the number of writes that are queued or in flight.
     pub fn backlog(&self) -> usize {
         self.outbox.len()
     }
 
-    // --- link ---
-
-    /// See [`Link::answers`].
+    /// True if the peer has responded recently; see [`Link::is_reachable`].
     pub fn is_reachable(&self, now: Millis) -> bool {
         self.link.is_reachable(now)
     }
 
-    /// What the link to it may be used for.
+    /// Returns the state of the link at `now`.
     pub fn link_state(&self, now: Millis) -> LinkState {
         self.link.state(now)
     }
 
-    /// Whether a join may be asked for over the link.
+    /// True if a repair request may be sent to the peer.
     pub fn may_repair(&self, now: Millis) -> bool {
         self.link.may_repair(now)
     }
 
-    /// Whether the answer to a join that was asked for then may be used now.
-    pub fn may_use_response(&self, asked: Millis, now: Millis) -> bool {
-        !self.link.had_long_outage_since(asked, now)
+    /// True if the response to a repair request sent at `sent_at` is still usable, because no long
+    /// outage has occurred since.
+    pub fn may_use_response(&self, sent_at: Millis, now: Millis) -> bool {
+        !self.link.had_long_outage_since(sent_at, now)
     }
 
-    /// Acts on a link that has turned since this was last called.
+    /// Returns the change of the link's state since the last call. Drops the backlog if the link
+    /// has broken.
     pub fn poll_transition(&mut self, now: Millis) -> LinkTransition {
-        let standing = self.link_state(now);
-        match (std::mem::replace(&mut self.last_state, standing), standing) {
+        let state = self.link_state(now);
+        match (std::mem::replace(&mut self.last_state, state), state) {
             (LinkState::Steady | LinkState::Settling, LinkState::Broken) => {
                 self.drop_backlog();
                 LinkTransition::Broke
@@ -123,7 +126,8 @@ impl PeerChannel {
         }
     }
 
-    /// The peer has answered a heartbeat in this life; `None` if that is over.
+    /// Records the peer's response to a heartbeat. Returns `None`, and ignores the response, if it
+    /// comes from a superseded generation.
     pub fn record_heartbeat_response(
         &mut self,
         generation: Generation,
@@ -140,8 +144,11 @@ impl PeerChannel {
         change
     }
 
-    /// A heartbeat of the peer itself came in, which proves nothing about the way to it. True if its life was not met before: what waited was for
-    /// the one before it. It should be called back, since only its answers make the link steady.
+    /// Records a heartbeat from the peer. This does not keep the link alive, because it does not
+    /// prove that this node can reach the peer.
+    ///
+    /// Returns true if the generation is new. The backlog is then dropped, and the caller should
+    /// send a heartbeat at once, since only a response makes the link steady.
     pub fn record_inbound_heartbeat(&mut self, generation: Generation) -> bool {
         let is_new = self.link.record_generation(generation);
         if is_new {
@@ -150,7 +157,7 @@ impl PeerChannel {
         is_new
     }
 
-    /// An operator has taken the peer out of the view, or put it back.
+    /// Records whether an operator has removed the peer from the view. A removal drops the backlog.
     pub fn set_removed(&mut self, removed: bool) {
         self.removed = removed;
         if removed {
@@ -158,9 +165,7 @@ impl PeerChannel {
         }
     }
 
-    // --- pushes ---
-
-    /// A write was made here.
+    /// Queues a local write for the peer, unless the peer is removed or the link is not steady.
     pub fn publish(&mut self, pushed: PushedWrite, now: Millis) -> PublishOutcome {
         if self.removed || self.link_state(now) != LinkState::Steady {
             PublishOutcome::Skipped
@@ -171,24 +176,25 @@ impl PeerChannel {
         }
     }
 
-    /// What is to be sent now, if anything waits, may be sent, and no other batch is in flight.
+    /// Returns the next batch to send, with the epoch to pass to [`PeerChannel::finish_push`].
+    /// Returns `None` if nothing is queued, a batch is in flight, or pushes are not allowed now.
     pub fn next_push(&mut self, now: Millis) -> Option<(PushEpoch, WriteBatch)> {
         let may_push = !self.removed && self.link_state(now) == LinkState::Steady;
         let batch = may_push.then(|| self.outbox.next_batch())??;
         Some((self.push_epoch, batch))
     }
 
-    /// A push was answered, or failed (`None`).
+    /// Records the end of a push. `response` is `None` if the call failed.
     pub fn finish_push(
         &mut self,
-        flight: PushEpoch,
-        answer: Option<PushResponse>,
+        epoch: PushEpoch,
+        response: Option<PushResponse>,
         now: Millis,
     ) -> PushOutcome {
-        if flight != self.push_epoch {
+        if epoch != self.push_epoch {
             return PushOutcome::Stale;
         }
-        match answer {
+        match response {
             Some(PushResponse::Admitted(_)) => {
                 self.outbox.acknowledge();
                 PushOutcome::Admitted(self.record_response(self.link.peer_generation(), now))
@@ -200,7 +206,8 @@ impl PeerChannel {
         }
     }
 
-    /// Why a batch of the peer is not taken now, if so. It may have lain in the kernel's queues during a cut.
+    /// Returns the reason to refuse a batch from the peer now, if any. On a link that is not
+    /// steady, the batch may have waited in the kernel's queues through a partition.
     pub fn batch_refusal(&self, now: Millis) -> Option<PushRefusal> {
         if self.removed {
             Some(PushRefusal::NotServing)
@@ -209,7 +216,7 @@ impl PeerChannel {
         }
     }
 
-    /// Gives up what waits and what is in flight: from here on the peer needs a join.
+    /// Drops the queued writes and abandons the batch in flight. The peer must then repair.
     fn drop_backlog(&mut self) {
         self.push_epoch.0 += 1;
         self.outbox.clear();

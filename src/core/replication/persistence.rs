@@ -1,39 +1,42 @@
-//! When to save, and when to wait until what was saved outlives a power cut.
+//! Decides when to write a checkpoint to the write-ahead log, and when to sync it (protocol §14).
 
 use crate::core::Millis;
 
-/// What an answer to a write means, and how much a power cut may take.
+/// When checkpoints are synced to disk. This determines the durability of an acknowledged write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncPolicy {
-    /// It outlives a power cut.
+    /// Every checkpoint is synced, so an acknowledged write survives a power failure.
     Always,
-    /// It outlives the process, and after so many milliseconds a power cut.
+    /// The log is synced at this interval, in milliseconds. An acknowledged write survives a
+    /// process crash at once, and a power failure after the next sync.
     Interval(Millis),
-    /// It outlives the process, and a power cut whenever the system sees to that.
+    /// Syncing is left to the operating system. An acknowledged write survives a process crash, but
+    /// may be lost in a power failure.
     Never,
 }
 
-/// Progress alone is saved no more often than this: it changes with every heartbeat.
+/// The interval between checkpoints while no data changes. Progress changes with every heartbeat,
+/// so it does not trigger checkpoints by itself.
 const PROGRESS_EVERY_MS: Millis = 1_000;
 
-/// One save at a time; what comes meanwhile is in the next one.
+/// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
 #[derive(Debug)]
 pub struct PersistSchedule {
     sync: SyncPolicy,
-    /// Whether a save is under way, and whether that one is synced.
+    /// `Some` while a checkpoint is being written; the flag is true if it will be synced.
     in_progress: Option<bool>,
-    /// Whether one is about to begin.
+    /// True if the caller has been asked to begin a checkpoint and has not done so yet.
     is_requested: bool,
-    /// Whether anything has changed since the last one began.
+    /// True if data has changed since the last checkpoint began.
     is_dirty: bool,
-    /// Whether anything was saved and not synced.
+    /// True if the last checkpoint was not synced.
     is_unsynced: bool,
     started_at: Millis,
     synced_at: Millis,
 }
 
 impl PersistSchedule {
-    /// Nothing was saved yet.
+    /// Returns a schedule whose first checkpoint is due at once.
     pub fn new(sync: SyncPolicy, now: Millis) -> Self {
         Self {
             sync,
@@ -46,13 +49,15 @@ impl PersistSchedule {
         }
     }
 
-    /// Something has changed. Whether a save is to be asked for now.
+    /// Records a change. Returns true if the caller must schedule a call of [`begin`](Self::begin),
+    /// because no checkpoint is in progress or requested.
     pub fn mark_dirty(&mut self) -> bool {
         self.is_dirty = true;
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)
     }
 
-    /// Whether to begin a save now, and if so, whether to sync it.
+    /// Begins a checkpoint if one is due and none is in progress. Returns `Some(true)` if it must
+    /// be synced, `Some(false)` if not, and `None` if no checkpoint begins.
     pub fn begin(&mut self, now: Millis) -> Option<bool> {
         self.is_requested = false;
         if self.in_progress.is_some() {
@@ -71,7 +76,8 @@ impl PersistSchedule {
         Some(sync)
     }
 
-    /// The save is done. Whether what was in it may be relied on from now on, and whether anything has changed since it began.
+    /// Records that the checkpoint is written. Returns `(durable, dirty)`: whether the node may
+    /// report its contents to peers as persisted, and whether data has changed since it began.
     pub fn finish(&mut self) -> (bool, bool) {
         let synced = self.in_progress.take().unwrap_or_default();
         self.is_unsynced = !synced;
@@ -87,32 +93,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_changes_during_a_save_is_in_the_next_one() {
-        let mut saving = PersistSchedule::new(SyncPolicy::Always, 0);
-        assert_eq!(saving.begin(1), Some(true));
-        assert!(!saving.mark_dirty(), "one is under way");
-        assert_eq!(saving.begin(2), None);
-        assert_eq!(saving.finish(), (true, true));
-        assert_eq!(saving.begin(3), Some(true));
-        assert_eq!(saving.finish(), (true, false));
+    fn changes_during_a_checkpoint_go_into_the_next_one() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        assert_eq!(schedule.begin(1), Some(true));
+        assert!(!schedule.mark_dirty(), "a checkpoint is in progress");
+        assert_eq!(schedule.begin(2), None);
+        assert_eq!(schedule.finish(), (true, true));
+        assert_eq!(schedule.begin(3), Some(true));
+        assert_eq!(schedule.finish(), (true, false));
         assert!(
-            saving.mark_dirty() && !saving.mark_dirty(),
-            "it is asked for once"
+            schedule.mark_dirty() && !schedule.mark_dirty(),
+            "a checkpoint is requested only once"
         );
-        assert_eq!(saving.begin(4), Some(true));
-        assert_eq!(saving.finish(), (true, false));
-        assert_eq!(saving.begin(5), None);
+        assert_eq!(schedule.begin(4), Some(true));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!(schedule.begin(5), None);
     }
 
     #[test]
-    fn what_was_saved_last_is_synced_though_nothing_follows() {
-        let mut saving = PersistSchedule::new(SyncPolicy::Interval(100), 0);
-        assert_eq!(saving.begin(50), Some(false));
-        assert_eq!(saving.finish(), (false, false));
-        assert_eq!(saving.begin(99), None);
-        assert_eq!(saving.begin(100), Some(true));
-        assert_eq!(saving.finish(), (true, false));
-        assert_eq!(saving.begin(300), None);
-        assert_eq!(saving.begin(1_100), Some(true), "progress");
+    fn the_last_checkpoint_is_synced_even_without_further_changes() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Interval(100), 0);
+        assert_eq!(schedule.begin(50), Some(false));
+        assert_eq!(schedule.finish(), (false, false));
+        assert_eq!(schedule.begin(99), None);
+        assert_eq!(schedule.begin(100), Some(true));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!(schedule.begin(300), None);
+        assert_eq!(schedule.begin(1_100), Some(true), "progress");
+    }
+
+    #[test]
+    fn without_syncing_every_checkpoint_counts_as_durable() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+        assert_eq!(schedule.begin(1), Some(false));
+        assert_eq!(schedule.finish(), (true, false));
+        assert_eq!(schedule.begin(1_000), None);
+        assert_eq!(schedule.begin(1_001), Some(false));
     }
 }

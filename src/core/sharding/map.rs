@@ -1,7 +1,8 @@
-//! Which nodes keep which shard.
+//! The shard map: the assignment of members to shards (protocol §9 and §10).
 //!
-//! A [`ShardMap`] is a value that travels whole: it names every member of every shard. It says where copies are, and nothing about the names
-//! of writes. Of two maps the one with the larger [`MapId`] holds, so that all nodes end with the same one, whatever reaches them in which order.
+//! A [`ShardMap`] lists every owner of every shard and is always sent in full. It determines where
+//! data is stored, but has no effect on write IDs. The map with the largest [`MapId`] wins, so all
+//! nodes converge on the same map regardless of the order in which they receive maps.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,37 +16,39 @@ use crate::core::id::writer::{Member, ShardRange};
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::sharding::slots::SlotSet;
 
-/// Nodes without which a shard would not survive the loss of one.
+/// The minimum number of owners of a shard, so that the shard survives the loss of one node.
 pub const REPLICAS_MIN: usize = 2;
 
-/// The name of a map: (epoch, stamp, maker), ordered so.
+/// Identifies a shard map. IDs are ordered by epoch, then timestamp, then author.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct MapId {
-    /// Higher than that of the map before, unless a member was added to it.
+    /// Increases with each reshard. Adding or replacing a member keeps the epoch.
     epoch: u64,
-    /// Wall-clock milliseconds of its making; for a map without a maker a hash of what it says, or 0.
+    /// The creation time in wall-clock milliseconds. For a map without an author this is a hash of
+    /// its contents, or 0 if it is unsharded.
     timestamp: u64,
-    /// Who made it; `None` for a map that nodes derive from their settings.
+    /// The node that created the map; `None` for a map that nodes derive from their settings.
     author: Option<Member>,
 }
 
 impl MapId {
-    /// That of a cluster's first map that names shards.
+    /// The epoch of the initial map of a sharded cluster.
     const FIRST_EPOCH: u64 = 1;
-    /// Nothing could supersede a map with more.
+    /// A decoded epoch or timestamp must be below this limit, so that a later map can exceed it.
     const FIELD_LIMIT: u64 = 1 << 51;
 
-    /// Higher after each reshard; 0 if nodes were told of no shards.
+    /// Returns the epoch, which increases with each reshard and is 0 for an unsharded cluster.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// Whether nodes have derived both maps from their own settings, and these were not the same.
+    /// True if the IDs belong to two different initial maps, which means that nodes were started
+    /// with different shard settings.
     pub fn conflicts_with(&self, other: &Self) -> bool {
-        let is_first = |id: &Self| id.epoch == Self::FIRST_EPOCH && id.author.is_none();
-        is_first(self) && is_first(other) && self != other
+        let is_initial = |id: &Self| id.epoch == Self::FIRST_EPOCH && id.author.is_none();
+        is_initial(self) && is_initial(other) && self != other
     }
 }
 
@@ -54,19 +57,20 @@ impl fmt::Display for MapId {
         match self.author {
             None if self.timestamp == 0 => write!(f, "{}", self.epoch),
             None => write!(f, "{}.{}", self.epoch, self.timestamp),
-            Some(maker) => write!(f, "{}.{}.{maker}", self.epoch, self.timestamp),
+            Some(author) => write!(f, "{}.{}.{author}", self.epoch, self.timestamp),
         }
     }
 }
 
-/// An assignment of nodes to shards, and by the number of shards that of keys.
+/// An assignment of members to shards. The number of shards also determines each key's shard.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "EncodedMap", into = "EncodedMap")]
 pub struct ShardMap {
     id: MapId,
-    /// Of each shard its members, sorted. None: one shard, which every node keeps. Shared, for a map is copied much more often than made.
+    /// The sorted owners of each shard. Empty in an unsharded cluster, where every node owns the
+    /// single shard. Shared, because maps are cloned far more often than they are created.
     shards: Arc<Vec<Vec<Member>>>,
-    /// The slots of each shard, once somebody has asked for them.
+    /// The slots of each shard, computed on first use.
     slots: Arc<OnceLock<Vec<SlotSet>>>,
 }
 
@@ -80,27 +84,27 @@ impl Eq for ShardMap {}
 
 type EncodedMap = (MapId, Vec<Vec<Member>>);
 
-/// Nodes that cannot be dealt to so many shards.
+/// The nodes cannot be assigned to the requested number of shards. No map was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("{shards} shards need {REPLICAS_MIN} nodes each, and there are {nodes} nodes")]
 pub struct TooFewNodes {
-    /// How many shards were asked for.
+    /// The requested number of shards.
     pub shards: usize,
-    /// How many nodes there are.
+    /// The number of distinct nodes available.
     pub nodes: usize,
 }
 
-/// A map on the wire that nobody can have made; what it came with changed nothing.
+/// A decoded map violates the invariants of a shard map. The message that contains it is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a shard map that contradicts itself")]
+#[error("invalid shard map")]
 pub struct InvalidShardMap;
 
-/// By whom and when a map is made.
+/// The author and creation time of a new shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MapOrigin {
-    /// By whom.
+    /// The node that creates the map.
     pub author: Member,
-    /// Wall-clock milliseconds.
+    /// The author's wall clock, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
 }
 
@@ -113,78 +117,80 @@ impl ShardMap {
         }
     }
 
-    /// That of a cluster whose nodes were told of no shards: one shard, in which all are.
+    /// Returns the map of a cluster without shard settings: a single shard that every node owns.
     pub fn unsharded() -> Self {
         Self::new(MapId::default(), Vec::new())
     }
 
-    /// The first map of a sharded cluster: `nodes`, sorted, are dealt to the shards one by one.
+    /// Returns the initial map of a sharded cluster: `nodes` are sorted and assigned round-robin.
     ///
     /// # Errors
-    /// [`TooFewNodes`] unless every shard gets [`NODES_MIN`]. At least one shard must be asked for.
+    /// [`TooFewNodes`] if `shards` is 0, exceeds [`ShardRange::SHARDS_MAX`], or leaves a shard with
+    /// fewer than [`REPLICAS_MIN`] nodes.
     pub fn initial(
         nodes: impl IntoIterator<Item = Member>,
         shards: usize,
     ) -> Result<Self, TooFewNodes> {
         let nodes = require_enough_nodes(nodes, shards)?;
-        let mut dealt = vec![Vec::new(); shards];
-        for (place, node) in nodes.into_iter().enumerate() {
-            dealt[place % shards].push(node);
+        let mut assignment = vec![Vec::new(); shards];
+        for (index, node) in nodes.into_iter().enumerate() {
+            assignment[index % shards].push(node);
         }
-        Ok(Self::new(initial_id(&dealt), dealt))
+        Ok(Self::new(initial_id(&assignment), assignment))
     }
 
-    /// The next map, by which `nodes` keep so many shards, evenly, and as many of them as that allows the one that they keep now. All who
-    /// know this map and the nodes deal alike.
+    /// Returns a successor map that spreads `nodes` evenly over `shards` shards and moves as few
+    /// nodes as possible to another shard. The assignment is deterministic.
     ///
     /// # Errors
-    /// [`TooFewNodes`] as in [`first`](Self::first).
+    /// [`TooFewNodes`] as for [`initial`](Self::initial).
     pub fn resharded(
         &self,
         nodes: impl IntoIterator<Item = Member>,
         shards: usize,
-        made: MapOrigin,
+        origin: MapOrigin,
     ) -> Result<Self, TooFewNodes> {
         let nodes = require_enough_nodes(nodes, shards)?;
-        let mut dealt: Vec<Vec<Member>> = vec![Vec::new(); shards];
-        let mut free = Vec::new();
+        let mut assignment: Vec<Vec<Member>> = vec![Vec::new(); shards];
+        let mut unassigned = Vec::new();
         for node in &nodes {
-            let kept = self.range_of(*node).map(|group| group.shard().0 as usize);
-            let kept = kept.filter(|_| self.is_sharded());
-            match kept.and_then(|shard| dealt.get_mut(shard)) {
+            let current = self.range_of(*node).map(|range| range.shard().0 as usize);
+            let current = current.filter(|_| self.is_sharded());
+            match current.and_then(|shard| assignment.get_mut(shard)) {
                 Some(members) => members.push(*node),
-                None => free.push(*node),
+                None => unassigned.push(*node),
             }
         }
-        // The larger shares go to those who keep the most.
+        // The spare nodes go to the shards that already have the most owners, to minimize moves.
         let mut order: Vec<usize> = (0..shards).collect();
-        order.sort_by_key(|shard| (std::cmp::Reverse(dealt[*shard].len()), *shard));
+        order.sort_by_key(|shard| (std::cmp::Reverse(assignment[*shard].len()), *shard));
         let mut sizes = vec![nodes.len() / shards; shards];
         for shard in order.into_iter().take(nodes.len() % shards) {
             sizes[shard] += 1;
         }
-        for (members, share) in dealt.iter_mut().zip(&sizes) {
-            free.extend(members.drain(members.len().min(*share)..));
+        for (members, size) in assignment.iter_mut().zip(&sizes) {
+            unassigned.extend(members.drain(members.len().min(*size)..));
         }
-        free.sort_unstable();
-        let mut free = free.into_iter();
-        for (members, share) in dealt.iter_mut().zip(sizes) {
-            let missing = share - members.len();
-            members.extend(free.by_ref().take(missing));
+        unassigned.sort_unstable();
+        let mut unassigned = unassigned.into_iter();
+        for (members, size) in assignment.iter_mut().zip(sizes) {
+            let missing = size - members.len();
+            members.extend(unassigned.by_ref().take(missing));
             members.sort_unstable();
         }
         let id = MapId {
             epoch: self.id.epoch.max(MapId::FIRST_EPOCH) + 1,
-            timestamp: made.wall_ms,
-            author: Some(made.author),
+            timestamp: origin.wall_ms,
+            author: Some(origin.author),
         };
-        Ok(Self::new(id, dealt))
+        Ok(Self::new(id, assignment))
     }
 
-    /// The next map, by which one more node keeps a shard, and keys stay where they are; `None` if there is no such shard, if all nodes keep
-    /// it, or if the node keeps one already.
+    /// Returns a successor map in which `node` also owns `shard`; no key changes its shard. Returns
+    /// `None` if the cluster is unsharded, the shard does not exist, or `node` already owns a
+    /// shard.
     #[must_use]
-    pub fn with_member(&self, node: Member, shard: ShardId, made: MapOrigin) -> Option<Self> {
+    pub fn with_member(&self, node: Member, shard: ShardId, origin: MapOrigin) -> Option<Self> {
         if !self.is_sharded() || self.range_of(node).is_some() {
             return None;
         }
@@ -192,70 +198,77 @@ impl ShardMap {
         let members = shards.get_mut(usize::try_from(shard.0).ok()?)?;
         members.push(node);
         members.sort_unstable();
-        // In the same epoch: a map that deals keys anew at the same time holds before it, or that would be undone.
+        // The epoch stays the same so that a concurrent reshard wins. Otherwise this map would undo
+        // the reshard.
         let id = MapId {
             epoch: self.id.epoch,
-            timestamp: made.wall_ms.max(self.id.timestamp + 1),
-            author: Some(made.author),
+            timestamp: origin.wall_ms.max(self.id.timestamp + 1),
+            author: Some(origin.author),
         };
         Some(Self::new(id, shards))
     }
 
-    /// The next map, by which `new` keeps what `old` kept; `None` if that was nothing, or the new one keeps something itself.
+    /// Returns a successor map in which `new` takes the place of `old`. Returns `None` if the
+    /// cluster is unsharded, `old` owns no shard, or `new` already owns one.
     #[must_use]
-    pub fn with_replaced_member(&self, old: Member, new: Member, made: MapOrigin) -> Option<Self> {
+    pub fn with_replaced_member(
+        &self,
+        old: Member,
+        new: Member,
+        origin: MapOrigin,
+    ) -> Option<Self> {
         let shard = self.range_of(old).filter(|_| self.is_sharded())?.shard();
-        let mut moved = self.with_member(new, shard, made)?;
-        let shards = Arc::make_mut(&mut moved.shards);
+        let mut map = self.with_member(new, shard, origin)?;
+        let shards = Arc::make_mut(&mut map.shards);
         for members in shards {
             members.retain(|member| *member != old);
         }
-        Some(moved)
+        Some(map)
     }
 
-    /// Its name.
+    /// Returns the map's ID.
     pub fn id(&self) -> MapId {
         self.id
     }
 
-    /// Whether nodes were told of shards.
+    /// True unless this is the [`unsharded`](Self::unsharded) map.
     pub fn is_sharded(&self) -> bool {
         !self.shards.is_empty()
     }
 
-    /// How many shards there are, at least 1.
+    /// Returns the number of shards, which is at least 1.
     pub fn shard_count(&self) -> u32 {
         u32::try_from(self.shards.len().max(1)).unwrap_or(u32::MAX)
     }
 
-    /// All shards.
+    /// Returns all shard IDs in ascending order.
     pub fn shards(&self) -> impl Iterator<Item = ShardId> + use<> {
         (0..self.shard_count()).map(ShardId)
     }
 
-    /// Whether there is such a shard.
+    /// True if `shard` exists in this map.
     pub fn has_shard(&self, shard: ShardId) -> bool {
         shard.0 < self.shard_count()
     }
 
-    /// The shard of a key.
+    /// Returns the shard that contains `key`.
     pub fn shard_of(&self, key: &Key) -> ShardId {
         placement::shard_of(placement::slot_of(key), self.shard_count())
     }
 
-    /// What a node keeps, if anything.
+    /// Returns the shard range that `node` owns, if any.
     pub fn range_of(&self, node: Member) -> Option<ShardRange> {
         let shard = self.shards().find(|shard| self.is_owner(node, *shard))?;
         ShardRange::new(shard, self.shard_count())
     }
 
-    /// The shard that the node at this address keeps, if any.
+    /// Returns the shard that the node at this address owns, if any.
     pub fn shard_of_node(&self, node: Address) -> Option<ShardId> {
-        let group = self.range_of(Member::new(node));
-        group.map(ShardRange::shard)
+        let range = self.range_of(Member::new(node));
+        range.map(ShardRange::shard)
     }
 
-    /// The slots that a node keeps.
+    /// Returns the slots that `node` owns; empty if it is in no shard.
     pub fn slots_of(&self, node: Member) -> SlotSet {
         let slots = self.slots.get_or_init(|| {
             let mut slots = vec![SlotSet::empty(); self.shard_count() as usize];
@@ -265,13 +278,13 @@ impl ShardMap {
             }
             slots
         });
-        let group = self.range_of(node);
-        group.map_or_else(SlotSet::empty, |group| {
-            slots[group.shard().0 as usize].clone()
+        let range = self.range_of(node);
+        range.map_or_else(SlotSet::empty, |range| {
+            slots[range.shard().0 as usize].clone()
         })
     }
 
-    /// Whether this node keeps this shard.
+    /// True if `node` owns `shard`. In an unsharded cluster every node owns shard 0.
     pub fn is_owner(&self, node: Member, shard: ShardId) -> bool {
         if !self.is_sharded() {
             return self.has_shard(shard);
@@ -281,7 +294,7 @@ impl ShardMap {
         members.is_some_and(|members| members.binary_search(&node).is_ok())
     }
 
-    /// All nodes that it names.
+    /// Returns the owners of all shards. The unsharded map lists none.
     pub fn nodes(&self) -> impl Iterator<Item = Member> {
         self.shards.iter().flatten().copied()
     }
@@ -292,15 +305,15 @@ fn require_enough_nodes(
     shards: usize,
 ) -> Result<BTreeSet<Member>, TooFewNodes> {
     let nodes: BTreeSet<Member> = nodes.into_iter().collect();
-    let most = (nodes.len() / REPLICAS_MIN).min(ShardRange::SHARDS_MAX as usize);
-    if shards == 0 || most < shards {
+    let shards_max = (nodes.len() / REPLICAS_MIN).min(ShardRange::SHARDS_MAX as usize);
+    if shards == 0 || shards_max < shards {
         let nodes = nodes.len();
         return Err(TooFewNodes { shards, nodes });
     }
     Ok(nodes)
 }
 
-/// So that different maps, derived from different settings, have different ids.
+/// Derives an initial map's ID from its contents, so that different settings give different IDs.
 fn initial_id(shards: &[Vec<Member>]) -> MapId {
     let mut hash = Xxh3::new();
     for members in shards {
@@ -315,7 +328,7 @@ fn initial_id(shards: &[Vec<Member>]) -> MapId {
     }
     MapId {
         epoch: MapId::FIRST_EPOCH,
-        // Below all wall clocks: a map that somebody asked for holds before it.
+        // A 32-bit value is below any real wall clock, so a map that an operator requests wins.
         timestamp: (hash.digest() >> 32).max(1),
         author: None,
     }
@@ -328,16 +341,16 @@ impl TryFrom<EncodedMap> for ShardMap {
         let sorted = shards
             .iter()
             .all(|members| members.is_sorted_by(|a, b| a < b));
-        let filled = shards.iter().all(|members| members.len() >= REPLICAS_MIN);
+        let replicated = shards.iter().all(|members| members.len() >= REPLICAS_MIN);
         let all: Vec<&Member> = shards.iter().flatten().collect();
-        let once = all.iter().collect::<BTreeSet<_>>().len() == all.len();
-        let named = match (id.author, shards.is_empty()) {
+        let unique = all.iter().collect::<BTreeSet<_>>().len() == all.len();
+        let id_matches = match (id.author, shards.is_empty()) {
             (Some(_), empty) => !empty && id.epoch >= MapId::FIRST_EPOCH,
             (None, true) => id == MapId::default(),
             (None, false) => id == initial_id(&shards),
         };
-        let plausible = id.epoch.max(id.timestamp) < MapId::FIELD_LIMIT;
-        (sorted && filled && once && named && plausible)
+        let in_range = id.epoch.max(id.timestamp) < MapId::FIELD_LIMIT;
+        (sorted && replicated && unique && id_matches && in_range)
             .then(|| Self::new(id, shards))
             .ok_or(InvalidShardMap)
     }

@@ -1,63 +1,66 @@
 //! Key → slot → shard.
 //!
-//! A key's slot is its hash, XXH3-64 with seed 0, for ever. Which shard a slot is in follows from the number of shards alone: the shards are
-//! equal but for one slot, and from N to N + 1 only those slots move that the new shard gets. Both are part of the protocol: nodes that
-//! disagreed would look for one key in two places.
+//! A key's slot is the upper 14 bits of its XXH3-64 hash with seed 0. A slot's shard depends only
+//! on the number of shards. Shard sizes differ by at most one slot, and going from N to N + 1
+//! shards moves only the slots that the new shard receives.
+//!
+//! Both functions are part of the protocol and must never change: nodes that disagreed would look
+//! for the same key in different places.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Key, ShardId};
 
-/// A fixed part of the keys.
+/// The index of one of the [`SLOTS`] fixed partitions of the key space.
 pub type Slot = u16;
 
-/// How many slots there are.
+/// The number of slots.
 pub const SLOTS: u16 = 1 << SLOT_BITS;
 const SLOT_BITS: u32 = 14;
 
-/// The slot of a key.
+/// Returns the slot of a key.
 pub fn slot_of(key: &Key) -> Slot {
     slot_of_str(key.as_str())
 }
 
-/// The same of its text.
+/// Returns the slot of a key that is given as unvalidated text.
 pub fn slot_of_str(key: &str) -> Slot {
     let hash = xxh3_64(key.as_bytes());
     u16::try_from(hash >> (u64::BITS - SLOT_BITS)).unwrap_or(0)
 }
 
-/// The shard of a slot among so many shards (at least 1).
+/// Returns the shard that contains `slot` in a cluster of `shards` shards (at least 1).
 ///
-/// Each shard has its slots in a list. When another shard is added, each gives up the end of its list, and these ends, one after the other,
-/// are the list of the new one.
+/// Think of each shard as an ordered list of slots. When a shard is added, every existing shard
+/// gives up the tail of its list, and the concatenated tails form the list of the new shard.
 pub fn shard_of(slot: Slot, shards: u32) -> ShardId {
-    let (mut shard, mut place) = (0, u32::from(slot));
+    let (mut shard, mut position) = (0, u32::from(slot));
     for new in 1..shards {
-        let kept = shard_size(new + 1, shard);
-        if place >= kept {
-            let given_before =
+        let retained = shard_size(new + 1, shard);
+        if position >= retained {
+            let moved_before =
                 total_size_of_first(new, shard) - total_size_of_first(new + 1, shard);
-            (shard, place) = (new, given_before + place - kept);
+            (shard, position) = (new, moved_before + position - retained);
         }
     }
     ShardId(shard)
 }
 
-/// Slots of one of so many shards.
+/// Returns the number of slots of `shard` in a cluster of `shards` shards.
 fn shard_size(shards: u32, shard: u32) -> u32 {
     let slots = u32::from(SLOTS);
     slots / shards + u32::from(shard < slots % shards)
 }
 
-/// Slots of the first `first` of so many shards.
+/// Returns the total number of slots of shards `0..first` in a cluster of `shards` shards.
 fn total_size_of_first(shards: u32, first: u32) -> u32 {
     let slots = u32::from(SLOTS);
     first * (slots / shards) + first.min(slots % shards)
 }
 
 impl ShardRange {
-    /// Whether the keys of this slot are among them.
+    /// True if `slot` belongs to this shard range.
     pub fn contains(self, slot: Slot) -> bool {
         shard_of(slot, self.shard_count()) == self.shard()
     }
@@ -76,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_have_the_same_number_of_slots_but_for_one() {
+    fn shard_sizes_differ_by_at_most_one_slot() {
         for shards in (1..40).chain([127, 128, 129, 300, 1_024]) {
             let sizes = sizes(shards);
             let (least, most) = (sizes.iter().min(), sizes.iter().max());
@@ -85,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_move_to_an_added_shard_only() {
+    fn adding_a_shard_moves_slots_only_to_the_new_shard() {
         for shards in (1..40).chain([127, 128, 129, 300]) {
             for slot in 0..SLOTS {
                 let (before, after) = (shard_of(slot, shards), shard_of(slot, shards + 1));
@@ -95,26 +98,55 @@ mod tests {
     }
 
     #[test]
-    fn the_place_of_a_key_never_changes() {
+    fn the_slot_of_a_key_and_the_shard_of_a_slot_never_change() {
         let slot = |key: &str| slot_of(&Key::new(key).unwrap());
-        assert_eq!([slot("key0"), slot("key599"), slot("ä")], GOLDEN);
+        assert_eq!([slot("key0"), slot("key599"), slot("ä")], GOLDEN_SLOTS);
         let shards = |slot| [2, 3, 5, 12].map(|shards| shard_of(slot, shards).0);
         assert_eq!(shards(5_000), [0, 0, 3, 3]);
         assert_eq!(shards(16_383), [1, 2, 4, 11]);
     }
 
-    const GOLDEN: [Slot; 3] = [7_478, 12_003, 5_388];
+    const GOLDEN_SLOTS: [Slot; 3] = [7_478, 12_003, 5_388];
+
+    /// Returns the number of keys in each shard, for the keys `key0` to `key{keys - 1}`.
+    fn key_counts(keys: u32, shards: u32) -> Vec<u32> {
+        let mut counts = vec![0; shards as usize];
+        for key in 0..keys {
+            counts[shard_of(slot_of_str(&format!("key{key}")), shards).0 as usize] += 1;
+        }
+        counts
+    }
+
+    fn assert_balanced(keys: u32, shards: u32, tolerance_percent: u32) {
+        let counts = key_counts(keys, shards);
+        let is_balanced =
+            |count: &u32| (count * shards).abs_diff(keys) * 100 < keys * tolerance_percent;
+        assert!(counts.iter().all(is_balanced), "{counts:?}");
+    }
 
     #[test]
-    fn the_keys_of_the_contract_are_spread_evenly() {
+    fn six_hundred_keys_are_balanced_within_a_quarter() {
         for shards in 2..=5 {
-            let mut keys = vec![0_u32; shards as usize];
-            for key in 0..600 {
-                let key = Key::new(&format!("key{key}")).unwrap();
-                keys[shard_of(slot_of(&key), shards).0 as usize] += 1;
+            assert_balanced(600, shards, 25);
+        }
+    }
+
+    #[test]
+    fn a_hundred_thousand_keys_are_balanced_within_three_percent() {
+        for shards in 2..=8 {
+            assert_balanced(100_000, shards, 3);
+        }
+    }
+
+    #[test]
+    fn key_counts_stay_within_four_standard_deviations_of_the_mean() {
+        for (keys, shards) in [(600, 7), (1_000, 16), (10_000, 64), (100_000, 300)] {
+            let mean = f64::from(keys) / f64::from(shards);
+            let deviation = (mean * (1.0 - 1.0 / f64::from(shards))).sqrt();
+            for count in key_counts(keys, shards) {
+                let error = (f64::from(count) - mean).abs();
+                assert!(error <= 4.0 * deviation, "{count} keys, mean {mean}");
             }
-            let fair = |keys: &u32| (keys * shards).abs_diff(600) * 4 < 600;
-            assert!(keys.iter().all(fair), "{keys:?}");
         }
     }
 }

@@ -1,36 +1,37 @@
-//! Whom to ask for a key.
+//! Chooses the owners to which a request is forwarded (ADR 12).
 
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId};
 
 use super::map::ShardMap;
 
-/// What one node knows of the cluster that matters for finding a key. A value: whoever has it may use it for as long as it likes,
-/// it only grows old.
+/// A snapshot of the cluster with the information that routing needs. It is never updated, so a
+/// holder may keep using it, but it becomes stale.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topology {
-    /// This node.
+    /// This node's address.
     pub own_address: Address,
-    /// Who keeps what.
+    /// The active shard map.
     pub map: ShardMap,
-    /// The replicas believed up, this one included unless removed, sorted.
+    /// The nodes in the view, sorted. Includes this node unless it is removed.
     pub view: Vec<Address>,
-    /// Those of them that do not answer now, sorted: they are not asked.
+    /// The nodes in the view that currently do not respond, sorted. They get no requests.
     pub unreachable: Vec<Address>,
 }
 
 /// How a forwarded request chooses among the owners of its shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnerChoice {
-    /// Any owner will do. Requests start at different owners by this counter, to spread the load.
+    /// Any owner is acceptable. The counter selects the first one to try, which spreads the load.
     Rotating(usize),
-    /// The first reachable owner in address order. An owner checks a conditional write against its
-    /// own versions only, so racing conditional writes have one winner only if they meet there.
+    /// The first reachable owner in address order. An owner checks a conditional write only against
+    /// its own versions, so racing conditional writes must reach the same owner for exactly one to
+    /// succeed.
     First,
 }
 
 impl OwnerChoice {
-    /// Whether the next owner is tried after a serving owner has refused the request, for unmet
+    /// True if the next owner is tried after a serving owner has refused the request, for unmet
     /// dependencies or overload. An unreachable or non-serving owner is always skipped.
     pub fn fails_over_on_refusal(self) -> bool {
         matches!(self, Self::Rotating(_))
@@ -38,38 +39,39 @@ impl OwnerChoice {
 }
 
 impl Topology {
-    /// The members of a shard that are in the view, sorted; `None` if there is no such shard.
+    /// Returns the owners of `shard` that are in the view, sorted; `None` if the shard does not
+    /// exist.
     pub fn members(&self, shard: ShardId) -> Option<Vec<Address>> {
         let members = self.view.iter().copied();
         let members = members.filter(|node| self.map.is_owner(Member::new(*node), shard));
         self.map.has_shard(shard).then(|| members.collect())
     }
 
-    /// Whether this node was taken out of the view.
+    /// True if this node has been removed from the view.
     pub fn is_removed(&self) -> bool {
         self.view.binary_search(&self.own_address).is_err()
     }
 
-    /// Whether this node keeps the shard itself.
+    /// True if this node is an owner of `shard`.
     pub fn owns(&self, shard: ShardId) -> bool {
         self.map.is_owner(Member::new(self.own_address), shard)
     }
 
-    /// The reachable owners of a shard other than this node, in the order in which to try them.
+    /// Returns the reachable owners of `shard` other than this node, in the order to try them.
     pub fn candidates(&self, shard: ShardId, choice: OwnerChoice) -> Vec<Address> {
         let members = self.members(shard).unwrap_or_default().into_iter();
         let others = members.filter(|node| *node != self.own_address && self.is_reachable(*node));
         let mut candidates: Vec<Address> = others.collect();
-        if let OwnerChoice::Rotating(turn) = choice
+        if let OwnerChoice::Rotating(counter) = choice
             && !candidates.is_empty()
         {
-            let first = turn % candidates.len();
+            let first = counter % candidates.len();
             candidates.rotate_left(first);
         }
         candidates
     }
 
-    /// Whether a node may be asked now with hope for an answer.
+    /// True if `node` is in the view and currently responds.
     pub fn is_reachable(&self, node: Address) -> bool {
         self.view.binary_search(&node).is_ok() && self.unreachable.binary_search(&node).is_err()
     }
@@ -80,17 +82,17 @@ mod tests {
     use super::*;
     use crate::core::testing::member;
 
-    fn addresses(names: &[u16]) -> Vec<Address> {
-        names.iter().map(|n| member(*n).address()).collect()
+    fn addresses(numbers: &[u16]) -> Vec<Address> {
+        numbers.iter().map(|n| member(*n).address()).collect()
     }
 
-    /// Nodes 1, 3, 5 and 7 keep `s0`, nodes 2, 4, 6 `s1`; this one is node 1.
-    fn topology(view: &[u16], silent: &[u16]) -> Topology {
+    /// The topology at node 1. Nodes 1, 3, 5 and 7 own `s0`; nodes 2, 4 and 6 own `s1`.
+    fn topology(view: &[u16], unreachable: &[u16]) -> Topology {
         Topology {
             own_address: member(1).address(),
             map: ShardMap::initial((1..=7).map(member), 2).unwrap(),
             view: addresses(view),
-            unreachable: addresses(silent),
+            unreachable: addresses(unreachable),
         }
     }
 
@@ -98,7 +100,7 @@ mod tests {
     const S1: ShardId = ShardId(1);
 
     #[test]
-    fn members_are_those_in_the_view() {
+    fn the_members_of_a_shard_are_its_owners_in_the_view() {
         let topology = topology(&[1, 2, 3, 6], &[]);
         assert_eq!(topology.members(S0), Some(addresses(&[1, 3])));
         assert_eq!(topology.members(S1), Some(addresses(&[2, 6])));
@@ -107,12 +109,12 @@ mod tests {
     }
 
     #[test]
-    fn askers_take_turns_and_never_ask_the_silent_or_themselves() {
+    fn candidates_rotate_and_exclude_this_node_and_unreachable_owners() {
         let topology = topology(&[1, 2, 3, 4, 5, 6, 7], &[4]);
-        let asked = |turn| topology.candidates(S1, OwnerChoice::Rotating(turn));
-        assert_eq!(asked(0), addresses(&[2, 6]));
-        assert_eq!(asked(1), addresses(&[6, 2]));
-        assert_eq!(asked(2), asked(0));
+        let candidates = |counter| topology.candidates(S1, OwnerChoice::Rotating(counter));
+        assert_eq!(candidates(0), addresses(&[2, 6]));
+        assert_eq!(candidates(1), addresses(&[6, 2]));
+        assert_eq!(candidates(2), candidates(0));
         assert_eq!(
             topology.candidates(S0, OwnerChoice::Rotating(0)),
             addresses(&[3, 5, 7])
@@ -126,13 +128,14 @@ mod tests {
     #[test]
     fn conditional_writes_try_the_reachable_owners_in_address_order() {
         let all = [1, 2, 3, 4, 5, 6, 7];
-        let asked = |silent| topology(&all, silent).candidates(S1, OwnerChoice::First);
-        assert_eq!(asked(&[]), addresses(&[2, 4, 6]));
-        assert_eq!(asked(&[2]), addresses(&[4, 6]));
+        let candidates =
+            |unreachable| topology(&all, unreachable).candidates(S1, OwnerChoice::First);
+        assert_eq!(candidates(&[]), addresses(&[2, 4, 6]));
+        assert_eq!(candidates(&[2]), addresses(&[4, 6]));
     }
 
     #[test]
-    fn a_shard_that_nobody_in_the_view_keeps_has_nobody_to_ask() {
+    fn a_shard_without_an_owner_in_the_view_has_no_candidates() {
         let topology = topology(&[1, 3], &[]);
         assert!(topology.candidates(S1, OwnerChoice::Rotating(7)).is_empty());
         assert!(!topology.is_reachable(member(2).address()));

@@ -1,4 +1,8 @@
-//! Sets of slots.
+//! Sets of slots, as fixed-size bitmaps.
+//!
+//! A set is serialized as its runs of consecutive slots, each a `(first, last)` pair. A shard
+//! consists of few runs, so this form is small. Every heartbeat carries sets, so runs are found a
+//! word at a time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,31 +16,31 @@ const WORDS: usize = SLOTS as usize / 64;
 const CHUNK: usize = 16;
 const _: () = assert!(WORDS.is_multiple_of(CHUNK));
 
-/// A set of slots. Cheap to clone.
+/// A set of slots. Clones share the bitmap until one of them is modified.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<(Slot, Slot)>")]
 pub struct SlotSet(Arc<[u64; WORDS]>);
 
 impl SlotSet {
-    /// No slot.
+    /// Returns the empty set.
     pub fn empty() -> Self {
         Self(Arc::new([0; WORDS]))
     }
 
-    /// Every slot.
+    /// Returns the set of all slots.
     pub fn all() -> Self {
         Self(Arc::new([u64::MAX; WORDS]))
     }
 
-    /// Those of a group.
-    pub fn of_range(group: ShardRange) -> Self {
-        if group == ShardRange::ALL {
+    /// Returns the slots of a shard range.
+    pub fn of_range(range: ShardRange) -> Self {
+        if range == ShardRange::ALL {
             return Self::all();
         }
-        (0..SLOTS).filter(|slot| group.contains(*slot)).collect()
+        (0..SLOTS).filter(|slot| range.contains(*slot)).collect()
     }
 
-    /// Whether the slot is one of them.
+    /// True if `slot` is in the set.
     pub fn contains(&self, slot: Slot) -> bool {
         self.0[usize::from(slot / 64)] >> (slot % 64) & 1 == 1
     }
@@ -46,33 +50,33 @@ impl SlotSet {
         Arc::make_mut(&mut self.0)[usize::from(slot / 64)] |= 1 << (slot % 64);
     }
 
-    /// Those that are in both.
+    /// Returns the slots that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         self.combine(other, |a, b| a & b)
     }
 
-    /// Those that are in either.
+    /// Returns the slots that are in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         self.combine(other, |a, b| a | b)
     }
 
-    /// Those that are not in the other one.
+    /// Returns the slots of this set that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         self.combine(other, |a, b| a & !b)
     }
 
-    fn combine(&self, other: &Self, each: impl Fn(u64, u64) -> u64) -> Self {
+    fn combine(&self, other: &Self, operation: impl Fn(u64, u64) -> u64) -> Self {
         let mut words = *self.0;
         for (word, other) in words.iter_mut().zip(other.0.iter()) {
-            *word = each(*word, *other);
+            *word = operation(*word, *other);
         }
         Self(Arc::new(words))
     }
 
-    /// Whether the two have a slot in common.
+    /// True if the two sets have a slot in common.
     pub fn intersects(&self, other: &Self) -> bool {
         // Each chunk is compared without a branch, which lets the compiler vectorize it.
         let (ours, theirs) = (
@@ -90,7 +94,7 @@ impl SlotSet {
         self.iter().any(|slot| range.contains(slot))
     }
 
-    /// Whether there is none.
+    /// True if the set contains no slot.
     pub fn is_empty(&self) -> bool {
         !self.intersects(self)
     }
@@ -102,36 +106,37 @@ impl SlotSet {
         slots
     }
 
-    /// Them, in order.
+    /// Returns the slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> + '_ {
         let words = (0..SLOTS / 64).zip(self.0.iter());
-        words.flat_map(|(at, word)| {
+        words.flat_map(|(index, word)| {
             let bits = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
             let bits = bits.take_while(|rest| *rest != 0);
-            bits.map(move |rest| at * 64 + lowest_bit(rest))
+            bits.map(move |rest| index * 64 + lowest_bit(rest))
         })
     }
 
-    /// The first one from `from` on.
+    /// Returns the smallest slot in the set that is at least `from`.
     pub fn first_from(&self, from: Slot) -> Option<Slot> {
         self.find_bit(from, |word| word)
     }
 
-    /// The first slot from `from` on whose bit is set when its word was changed so.
-    fn find_bit(&self, from: Slot, change: impl Fn(u64) -> u64) -> Option<Slot> {
+    /// Returns the first slot at or after `from` whose bit is set, with `transform` applied to each
+    /// word of the bitmap.
+    fn find_bit(&self, from: Slot, transform: impl Fn(u64) -> u64) -> Option<Slot> {
         let mut mask = u64::MAX << (from % 64);
         let words = self.0.get(usize::from(from / 64)..).unwrap_or_default();
-        for (at, word) in (from / 64..).zip(words) {
-            let found = change(*word) & mask;
+        for (index, word) in (from / 64..).zip(words) {
+            let found = transform(*word) & mask;
             if found != 0 {
-                return Some(at * 64 + lowest_bit(found));
+                return Some(index * 64 + lowest_bit(found));
             }
             mask = u64::MAX;
         }
         None
     }
 
-    /// The first one of each run, with the last.
+    /// Returns the first and last slot of each run of consecutive slots.
     fn runs(&self) -> Vec<(Slot, Slot)> {
         let mut runs = Vec::new();
         let mut from = 0;
@@ -152,7 +157,7 @@ impl SlotSet {
     }
 }
 
-/// The place of the lowest bit that is set.
+/// Returns the index of the lowest set bit.
 fn lowest_bit(word: u64) -> Slot {
     Slot::try_from(word.trailing_zeros()).unwrap_or(Slot::MAX)
 }
@@ -173,9 +178,9 @@ impl FromIterator<Slot> for SlotSet {
     }
 }
 
-/// Runs on the wire that are no slots; what they came with changed nothing.
+/// A serialized run is reversed or exceeds the last slot. The message that contains it is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("slots from {0} to {1}")]
+#[error("invalid run of slots from {0} to {1}")]
 pub struct InvalidSlotRun(Slot, Slot);
 
 impl TryFrom<Vec<(Slot, Slot)>> for SlotSet {
@@ -211,24 +216,65 @@ mod tests {
     use crate::core::id::ShardId;
 
     #[test]
-    fn the_groups_of_one_number_are_all_slots_once() {
-        let groups =
+    fn the_ranges_of_one_shard_count_contain_each_slot_exactly_once() {
+        let ranges =
             (0..5).map(|shard| SlotSet::of_range(ShardRange::new(ShardId(shard), 5).unwrap()));
         let mut rest = SlotSet::all();
-        for group in groups {
-            assert!(group.difference(&rest).is_empty());
-            rest = rest.difference(&group);
+        for range in ranges {
+            assert!(range.difference(&rest).is_empty());
+            rest = rest.difference(&range);
         }
         assert!(rest.is_empty());
     }
 
     #[test]
-    fn slots_survive_the_way_over_the_wire() {
+    fn a_set_round_trips_through_its_runs_and_invalid_runs_are_rejected() {
         let slots: SlotSet = [0, 1, 2, 63, 64, 700, SLOTS - 1].into_iter().collect();
         let runs = slots.runs();
         assert_eq!(runs, [(0, 2), (63, 64), (700, 700), (SLOTS - 1, SLOTS - 1)]);
         assert_eq!(SlotSet::try_from(runs), Ok(slots));
         assert!(SlotSet::try_from(vec![(0, SLOTS)]).is_err());
         assert!(SlotSet::try_from(vec![(2, 1)]).is_err());
+    }
+
+    #[test]
+    fn a_set_is_serialized_as_its_runs() {
+        let slots = SlotSet::between(1, 3).union(&SlotSet::between(64, 127));
+        assert_eq!(postcard::to_stdvec(&slots).unwrap(), [2, 1, 3, 64, 127]);
+        assert_eq!(SlotSet::all().runs(), [(0, SLOTS - 1)]);
+        assert_eq!(SlotSet::empty().runs(), []);
+    }
+
+    #[test]
+    fn set_operations_work_across_word_boundaries() {
+        let (low, high) = (SlotSet::between(60, 130), SlotSet::between(128, 200));
+        assert_eq!(low.intersection(&high).runs(), [(128, 130)]);
+        assert_eq!(low.union(&high).runs(), [(60, 200)]);
+        assert_eq!(low.difference(&high).runs(), [(60, 127)]);
+        assert!(low.iter().eq(60..=130));
+        let firsts = [0, 64, 130, 131, SLOTS].map(|from| low.first_from(from));
+        assert_eq!(firsts, [Some(60), Some(64), Some(130), None, None]);
+        let last = SlotSet::between(SLOTS - 1, SLOTS - 1);
+        assert!(low.intersects(&high) && !low.intersects(&last) && !last.is_empty());
+    }
+
+    #[test]
+    fn inserting_into_a_clone_leaves_the_original_unchanged() {
+        let original = SlotSet::empty();
+        let mut clone = original.clone();
+        clone.insert(7);
+        assert!(clone.contains(7) && !original.contains(7));
+    }
+
+    #[test]
+    fn a_set_intersects_a_range_exactly_if_it_intersects_the_slots_of_the_range() {
+        let ranges = [(0, 1), (0, 2), (1, 2), (0, 3), (1, 3), (2, 3)]
+            .map(|(shard, count)| ShardRange::new(ShardId(shard), count).unwrap());
+        let sets = ranges.map(SlotSet::of_range);
+        for set in &sets {
+            for (range, slots) in ranges.iter().zip(&sets) {
+                assert_eq!(set.intersects_range(*range), set.intersects(slots));
+            }
+        }
     }
 }

@@ -1,6 +1,11 @@
-//! What has changed in the store since it was last saved, in bytes: so the store waits for nobody, and nobody else holds what is in it.
+//! Records the store's changes for the write-ahead log, and replays them (protocol §14).
 //!
-//! Along with what changes goes some of what does not, one slot after the other. What was saved before all slots were is needed no more.
+//! Changes are encoded as they happen. The thread that writes them to disk therefore shares no data
+//! with the store, and the store never waits for it.
+//!
+//! Each batch of changes also rewrites some slots in full, in round-robin order. Once all slots
+//! have been rewritten, the log records from before that cycle are obsolete. This compacts the log
+//! incrementally, without a separate snapshot.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,24 +18,27 @@ use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of_str};
 use crate::core::sharding::slots::SlotSet;
 
-/// For so many bytes that change, as many that do not are saved again. So twice as much is kept as there is, and twice as much written as
-/// changes.
+/// The number of bytes that are rewritten for each changed byte. With 1, the log holds about twice
+/// the live data, and about twice the changed bytes are written.
 const REWRITE_FACTOR: u64 = 1;
-/// What is saved without any key takes room, too.
+/// The assumed size of a log record without changes. It counts as changed bytes, so that the log of
+/// an idle node is compacted too.
 const RECORD_OVERHEAD_BYTES: u64 = 512;
 
-/// One change, after its length. The form is that of the data directory (docs/internals/storage.md).
+/// One change as it is read from the log, where its length precedes it. This encoding is part of
+/// the data directory's format.
 #[derive(Debug, Deserialize)]
 enum StoredChange<'a> {
-    /// This is its key's winner.
+    /// Applies a version to a key.
     Put(Key, #[serde(borrow)] StoredVersion<'a>),
-    /// There is nothing of this key.
+    /// Removes a key without leaving a tombstone.
     Remove(Key),
-    /// There is nothing in these slots but what follows.
+    /// Removes all keys of these slots.
     Clear(SlotSet),
 }
 
-/// A [`Version`] as it was saved. What is in it was looked at when it came in.
+/// A [`Version`] as it is read from the log. Its value was validated before it was stored, and is
+/// not validated again.
 #[derive(Debug, Deserialize)]
 struct StoredVersion<'a> {
     id: WriteId,
@@ -48,23 +56,23 @@ enum StoredContent<'a> {
 }
 
 impl From<StoredVersion<'_>> for Version {
-    fn from(saved: StoredVersion) -> Self {
+    fn from(stored: StoredVersion) -> Self {
         Self {
-            id: saved.id,
-            deps: saved.deps.into(),
-            content: match saved.content {
+            id: stored.id,
+            deps: stored.deps.into(),
+            content: match stored.content {
                 StoredContent::Value(text) => Content::Value(Value::from_trusted(text)),
                 StoredContent::Tombstone => Content::Tombstone,
-                StoredContent::Expiring(text, end) => {
-                    Content::Expiring(Value::from_trusted(text), end)
+                StoredContent::Expiring(text, deadline) => {
+                    Content::Expiring(Value::from_trusted(text), deadline)
                 }
-                StoredContent::Expired(end) => Content::Expired(end),
+                StoredContent::Expired(deadline) => Content::Expired(deadline),
             },
         }
     }
 }
 
-/// The same by reference.
+/// The borrowed form of [`StoredChange`], for encoding. The variants must be in the same order.
 #[derive(Serialize)]
 enum ChangeRef<'a> {
     Put(&'a Key, &'a Version),
@@ -72,55 +80,55 @@ enum ChangeRef<'a> {
     Clear(&'a SlotSet),
 }
 
-/// Which variant the last one is in bytes: the one without a key.
+/// The encoded tag of [`StoredChange::Clear`], the only variant that does not start with a key.
 const CLEAR_TAG: u32 = 2;
 
-/// Bytes of a length.
+/// The size of the little-endian length that precedes each change.
 const LENGTH_BYTES: usize = 4;
 
-/// Changes, one after the other.
+/// A batch of encoded store changes, to be appended to the write-ahead log.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StoreChanges {
-    /// What they are.
+    /// The changes in order, each preceded by its length.
     pub bytes: Vec<u8>,
-    /// All of these slots is among them.
+    /// The slots whose entire contents are in this batch. Earlier log records of them are obsolete.
     pub complete_slots: SlotSet,
     /// Each writer's latest collected tombstone after these changes.
     pub collected: Clock,
 }
 
-/// Bytes that are no changes; what was read before them has been done.
+/// The bytes are not a valid sequence of changes. The changes before the invalid one were applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no changes of a store")]
+#[error("malformed store changes")]
 pub struct MalformedChanges;
 
 impl StoreChanges {
     fn append(&mut self, change: &ChangeRef) {
-        const PLAIN: &str = "plain data far below 4 GiB always encodes";
+        const ENCODABLE: &str = "a change is serializable and far smaller than 4 GiB";
         let (start, mut bytes) = (self.bytes.len(), std::mem::take(&mut self.bytes));
         bytes.extend([0; LENGTH_BYTES]);
-        bytes = postcard::to_io(change, bytes).expect(PLAIN);
-        let length = u32::try_from(bytes.len() - start - LENGTH_BYTES).expect(PLAIN);
+        bytes = postcard::to_io(change, bytes).expect(ENCODABLE);
+        let length = u32::try_from(bytes.len() - start - LENGTH_BYTES).expect(ENCODABLE);
         bytes[start..start + LENGTH_BYTES].copy_from_slice(&length.to_le_bytes());
         self.bytes = bytes;
     }
 }
 
-/// What is to be saved.
+/// The changes since the last batch was taken, and the position of the round-robin rewrite.
 #[derive(Debug)]
 pub(super) struct ChangeLog {
     changes: StoreChanges,
-    /// The next slot to be saved again.
+    /// The next slot to rewrite in full.
     next_slot: Slot,
-    /// Bytes of it that are due.
+    /// The number of bytes that may be spent on rewriting slots.
     rewrite_budget: u64,
 }
 
 impl ChangeLog {
     pub(super) fn record_put(&mut self, write: &Write) {
         self.rewrite_budget += REWRITE_FACTOR * write.weight() as u64;
-        let won = ChangeRef::Put(&write.key, &write.version);
-        self.changes.append(&won);
+        let put = ChangeRef::Put(&write.key, &write.version);
+        self.changes.append(&put);
     }
 
     pub(super) fn record_remove(&mut self, key: &Key) {
@@ -134,7 +142,8 @@ impl ChangeLog {
 }
 
 impl Store {
-    /// From now on it notes what is to be saved, and begins with this slot to save again what does not change.
+    /// Starts to record changes for [`Store::take_changes`]. The round-robin rewrite begins at slot
+    /// `from`.
     pub fn start_change_log(&mut self, from: Slot) {
         self.change_log = Some(ChangeLog {
             changes: StoreChanges::default(),
@@ -143,50 +152,52 @@ impl Store {
         });
     }
 
-    /// What is to be saved by now, if that is noted.
+    /// Returns the changes since the last call, followed by the slots that are due for a rewrite.
+    /// Returns an empty batch unless [`Store::start_change_log`] was called.
     pub fn take_changes(&mut self) -> StoreChanges {
-        let Some(mut unsaved) = self.change_log.take() else {
+        let Some(mut log) = self.change_log.take() else {
             return StoreChanges::default();
         };
-        unsaved.rewrite_budget += REWRITE_FACTOR * RECORD_OVERHEAD_BYTES;
-        let first = unsaved.next_slot;
+        log.rewrite_budget += REWRITE_FACTOR * RECORD_OVERHEAD_BYTES;
+        let first = log.next_slot;
         let mut count = 0;
         for _ in 0..SLOTS {
-            let bytes = self.slots[usize::from(unsaved.next_slot)].summary.bytes + 1;
-            if bytes > unsaved.rewrite_budget {
+            let bytes = self.slots[usize::from(log.next_slot)].summary.bytes + 1;
+            if bytes > log.rewrite_budget {
                 break;
             }
-            unsaved.rewrite_budget -= bytes;
+            log.rewrite_budget -= bytes;
             count += 1;
-            unsaved.next_slot = (unsaved.next_slot + 1) % SLOTS;
+            log.next_slot = (log.next_slot + 1) % SLOTS;
         }
         if count > 0 {
             let slots = (first..SLOTS).chain(0..first).take(count);
-            unsaved.record_clear(&slots.clone().collect());
-            let winners = slots.flat_map(|slot| &self.slots[usize::from(slot)].versions);
-            for (key, version) in winners {
-                unsaved.changes.append(&ChangeRef::Put(key, version));
+            log.record_clear(&slots.clone().collect());
+            let versions = slots.flat_map(|slot| &self.slots[usize::from(slot)].versions);
+            for (key, version) in versions {
+                log.changes.append(&ChangeRef::Put(key, version));
             }
         }
-        // The next ones will hardly take more room.
+        // The next batch probably has a similar size.
         let next = StoreChanges {
-            bytes: Vec::with_capacity(unsaved.changes.bytes.len()),
+            bytes: Vec::with_capacity(log.changes.bytes.len()),
             ..StoreChanges::default()
         };
-        let mut changes = std::mem::replace(&mut unsaved.changes, next);
+        let mut changes = std::mem::replace(&mut log.changes, next);
         changes.collected = self.collected.clone();
-        self.change_log = Some(unsaved);
+        self.change_log = Some(log);
         changes
     }
 
-    /// Does the same again in those slots that it `keeps`.
+    /// Applies encoded changes from the log, skipping the keys in slots for which `includes` is
+    /// false.
     ///
     /// # Errors
-    /// [`Unreadable`] says that the bytes are no changes.
+    /// [`MalformedChanges`] if the bytes are invalid. The changes before that point were applied.
     pub fn replay(
         &mut self,
         mut bytes: &[u8],
-        keeps: impl Fn(Slot) -> bool,
+        includes: impl Fn(Slot) -> bool,
     ) -> Result<(), MalformedChanges> {
         while !bytes.is_empty() {
             let (length, rest) = bytes
@@ -195,7 +206,7 @@ impl Store {
             let length =
                 usize::try_from(u32::from_le_bytes(*length)).map_err(|_| MalformedChanges)?;
             let (change, rest) = rest.split_at_checked(length).ok_or(MalformedChanges)?;
-            if may_affect(change, &keeps) {
+            if may_affect(change, &includes) {
                 match postcard::from_bytes(change).map_err(|_| MalformedChanges)? {
                     StoredChange::Put(key, version) => {
                         let version = Version::from(version).into();
@@ -203,10 +214,10 @@ impl Store {
                     }
                     StoredChange::Remove(key) => self.remove(&key),
                     StoredChange::Clear(slots) => {
-                        let filled =
+                        let non_empty =
                             |slot: &Slot| !self.slots[usize::from(*slot)].versions.is_empty();
-                        let filled: SlotSet = slots.iter().filter(filled).collect();
-                        drop(self.release(&filled));
+                        let non_empty: SlotSet = slots.iter().filter(non_empty).collect();
+                        drop(self.release(&non_empty));
                     }
                 }
             }
@@ -215,11 +226,11 @@ impl Store {
         Ok(())
     }
 
-    /// Takes over what another one has, in slots in which this one has nothing.
+    /// Moves the contents of `other` into this store. No slot may have keys in both stores.
     pub fn absorb(&mut self, other: Self) {
-        for (shelf, theirs) in self.slots.iter_mut().zip(other.slots) {
+        for (ours, theirs) in self.slots.iter_mut().zip(other.slots) {
             if !theirs.versions.is_empty() {
-                *shelf = theirs;
+                *ours = theirs;
             }
         }
         self.tombstones.extend(other.tombstones);
@@ -228,13 +239,14 @@ impl Store {
     }
 }
 
-/// Whether a change may concern one of those slots. To read all of it takes longer.
-fn may_affect(change: &[u8], keeps: impl Fn(Slot) -> bool) -> bool {
+/// True if an encoded change may affect an included slot. Decodes only the key, which is faster
+/// than decoding the whole change.
+fn may_affect(change: &[u8], includes: impl Fn(Slot) -> bool) -> bool {
     match postcard::take_from_bytes::<u32>(change) {
         Ok((CLEAR_TAG, _)) | Err(_) => true,
         Ok((_, key)) => {
             let key = postcard::take_from_bytes::<&str>(key);
-            key.map_or(true, |(key, _)| keeps(slot_of_str(key)))
+            key.map_or(true, |(key, _)| includes(slot_of_str(key)))
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Values with a deadline.
 //!
 //! A value is *hidden* from the moment that a request's time reaches its deadline. It is *removed*
-//! later, when the cluster agrees that the deadline has passed, and leaves a tombstone with the same
-//! write ID. Counts and digests account for the values in between.
+//! later, when the cluster agrees that the deadline has passed, and leaves a tombstone with the
+//! same write ID. Counts and digests account for the values in between.
 
 use std::sync::Arc;
 
@@ -13,33 +13,36 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 
-/// The most values that are removed in one step, while the thread's other actors wait.
+/// The maximum number of values removed in one call. It bounds how long the thread's other actors
+/// wait.
 const EXPIRE_BATCH_MAX: usize = 10_000;
 
 impl Store {
-    /// Replaces the values whose deadline is at most `upto` by tombstones, or the first of them if
-    /// there are many.
+    /// Replaces the values whose deadline is at most `upto` with tombstones, earliest first. One
+    /// call handles at most 10,000 values.
     pub fn expire(&mut self, upto: Timestamp) {
         for _ in 0..EXPIRE_BATCH_MAX {
             let due = self.expiring.pop_first();
-            let Some((end, key)) = due else {
+            let Some((deadline, key)) = due else {
                 return;
             };
-            if end > upto {
-                self.expiring.insert((end, key));
+            if deadline > upto {
+                self.expiring.insert((deadline, key));
                 return;
             }
             let slot = slot_of(&key);
-            let kept = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-            let winner = kept.versions.get_mut(&key);
-            let Some(winner) = winner.filter(|it| it.pending_deadline() == Some(end)) else {
+            let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
+            let current = data.versions.get_mut(&key);
+            let Some(current) =
+                current.filter(|version| version.pending_deadline() == Some(deadline))
+            else {
                 continue;
             };
             let expired = Arc::new(Version {
-                content: Content::Expired(end),
-                ..Version::clone(winner)
+                content: Content::Expired(deadline),
+                ..Version::clone(current)
             });
-            let version = std::mem::replace(winner, expired.clone());
+            let version = std::mem::replace(current, expired.clone());
             let [before, after] = [version, expired].map(|version| Write {
                 key: key.clone(),
                 version,
@@ -68,11 +71,14 @@ impl Store {
         time: Timestamp,
         slots: &SlotSet,
     ) -> impl Iterator<Item = (&Key, &Version)> {
-        let due = self.expiring.iter().take_while(move |(end, _)| *end < time);
-        due.filter_map(|(end, key)| {
+        let due = self
+            .expiring
+            .iter()
+            .take_while(move |(deadline, _)| *deadline < time);
+        due.filter_map(|(deadline, key)| {
             let version = self
                 .get(key)
-                .filter(|it| it.pending_deadline() == Some(*end))?;
+                .filter(|version| version.pending_deadline() == Some(*deadline))?;
             slots.contains(slot_of(key)).then_some((key, &**version))
         })
     }

@@ -1,11 +1,12 @@
-//! Equal dependencies are kept once.
+//! Shares one allocation among versions with equal dependencies.
 //!
-//! Many versions depend on the same writes: all those of clients that have observed nothing, or that have read the same before they
-//! wrote. Each comes with dependencies of its own, from a request or a peer's message; the store would keep them all.
-//! Here they are looked up among those met lately, and if there are equal ones, these take their place.
+//! Many versions depend on the same writes, for example those from clients that have observed
+//! nothing. Each version arrives with its own copy of its dependencies. The interner replaces that
+//! copy with an equal one that it has seen recently, which saves memory.
 //!
-//! The table has a place for each of [`PLACES`] hashes and holds nothing alive: the last version that goes takes its
-//! dependencies with it. What is found is compared as a whole, so a collision costs memory and nothing else.
+//! The table has [`TABLE_SIZE`] entries, indexed by hash. It holds weak references, so dependencies
+//! are freed with the last version that uses them. A hit is checked for equality, so a collision
+//! only costs memory.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -15,32 +16,35 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::core::causality::write::{Dependencies, Version};
 
-/// Dependencies remembered; a pointer each, and 40 bytes of each that is not in use any more.
+/// The number of table entries. Each costs a pointer, plus 40 bytes while it refers to dependencies
+/// that are no longer in use.
 const TABLE_SIZE: u16 = 1_024;
 
-/// Dependencies that were met lately.
+/// A fixed-size cache of recently seen dependencies.
 pub(super) struct Interner(Vec<Weak<Dependencies>>);
 
 impl Interner {
-    /// None were met.
+    /// Returns an empty interner.
     pub(super) fn new() -> Self {
         Self((0..TABLE_SIZE).map(|_| Weak::new()).collect())
     }
 
-    /// These, or equal ones that are in use already.
-    pub(super) fn intern(&mut self, past: Arc<Dependencies>) -> Arc<Dependencies> {
+    /// Returns a cached allocation equal to `deps` if one exists; otherwise caches and returns
+    /// `deps`.
+    pub(super) fn intern(&mut self, deps: Arc<Dependencies>) -> Arc<Dependencies> {
         let mut hash = Xxh3::new();
-        past.hash(&mut hash);
-        let place = hash.finish() % u64::from(TABLE_SIZE);
-        let known = &mut self.0[usize::try_from(place).unwrap_or(0)];
-        if let Some(equal) = known.upgrade().filter(|known| *known == past) {
+        deps.hash(&mut hash);
+        let index = hash.finish() % u64::from(TABLE_SIZE);
+        let known = &mut self.0[usize::try_from(index).unwrap_or(0)];
+        if let Some(equal) = known.upgrade().filter(|known| *known == deps) {
             return equal;
         }
-        *known = Arc::downgrade(&past);
-        past
+        *known = Arc::downgrade(&deps);
+        deps
     }
 
-    /// Has this version share its dependencies, unless somebody else holds the version already.
+    /// Interns the dependencies of `version`. Does nothing if the version is shared and therefore
+    /// immutable.
     pub(super) fn intern_deps(&mut self, version: &mut Arc<Version>) {
         if let Some(version) = Arc::get_mut(version) {
             version.deps = self.intern(version.deps.clone());
@@ -66,7 +70,7 @@ mod tests {
     use crate::core::testing::{write_after, write_id};
 
     #[test]
-    fn equal_dependencies_are_one_and_others_stay_apart() {
+    fn equal_dependencies_share_an_allocation_and_different_ones_do_not() {
         let mut interner = Interner::new();
         let after = |n: u64| write_after(1, n, &[write_id(2, 7), write_id(3, n / 3 + 1)]).version;
         let mut versions = [after(1), after(2), after(3)];
@@ -76,14 +80,25 @@ mod tests {
         let [one, two, other] = versions.map(|version| version.deps.clone());
         assert!(Arc::ptr_eq(&one, &two));
         assert_eq!(other, after(3).deps);
+        assert_eq!(one, after(1).deps);
     }
 
     #[test]
-    fn what_no_version_depends_on_any_more_is_let_go() {
+    fn a_shared_version_is_left_unchanged() {
         let mut interner = Interner::new();
-        let past = interner.intern(write_after(1, 1, &[write_id(2, 7)]).version.deps.clone());
-        let alive = Arc::downgrade(&past);
-        drop(past);
+        let cached = interner.intern(write_after(1, 1, &[write_id(2, 7)]).version.deps.clone());
+        let mut version = write_after(1, 2, &[write_id(2, 7)]).version;
+        let shared = version.clone();
+        interner.intern_deps(&mut version);
+        assert!(Arc::ptr_eq(&shared, &version) && !Arc::ptr_eq(&cached, &version.deps));
+    }
+
+    #[test]
+    fn the_interner_does_not_keep_unused_dependencies_alive() {
+        let mut interner = Interner::new();
+        let deps = interner.intern(write_after(1, 1, &[write_id(2, 7)]).version.deps.clone());
+        let alive = Arc::downgrade(&deps);
+        drop(deps);
         assert!(alive.upgrade().is_none());
     }
 }

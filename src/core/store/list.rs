@@ -1,7 +1,8 @@
-//! Keys in the order of their bytes.
+//! Lists keys in byte order.
 //!
-//! Winners are kept by slot, so lists have an index of their own. It is made elsewhere, from a snapshot, since that takes long where there are
-//! many keys; what changes meanwhile is noted.
+//! The store groups keys by slot, so lists need a separate sorted index. Building it is slow for a
+//! large store, so the caller builds it from a snapshot on another thread. The store records the
+//! keys that change meanwhile, and updates the index when it is installed.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -18,43 +19,45 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::sharding::placement::slot_of;
 
-/// What a client wants listed.
+/// The parameters of a request for a page of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListQuery {
-    /// Keys that begin with this,
+    /// Only keys that start with this prefix are listed.
     pub prefix: String,
-    /// come after this one,
+    /// Only keys that sort after this one are listed; empty for the first page.
     pub after: String,
-    /// and are no more than these.
+    /// The maximum number of keys in the page.
     pub limit: usize,
-    /// Whether with their values.
+    /// True to return the values as well.
     pub values: bool,
 }
 
 /// A page of keys.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ListResult {
-    /// Those that exist.
+    /// The matching keys that have a value, in byte order.
     pub keys: Vec<Key>,
-    /// Their values, if they are wanted.
+    /// The values of `keys`; empty unless the query asks for values.
     pub values: Vec<Value>,
-    /// Where the next page begins, if this is not the last one.
+    /// The key after which the next page starts; `None` on the last page.
     pub after: Option<Key>,
-    /// What was read: deletes, too.
+    /// The causal metadata of the versions that were examined, including tombstones.
     pub observed: Metadata,
 }
 
-/// So many keys are looked at for one page at most, and values of no more bytes are begun: other actors of this thread wait meanwhile.
-const STEPS_MAX: usize = 4_000;
-const BYTES_MAX: usize = 1 << 20;
+/// The maximum number of keys examined for one page. It bounds how long the thread's other actors
+/// wait.
+const EXAMINED_KEYS_MAX: usize = 4_000;
+/// A page ends once its values reach this many bytes.
+const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// The keys of all winners, and perhaps some of slots that others keep by now.
+/// The sorted keys of all current versions. May also contain keys of released slots.
 #[derive(Debug, Default)]
 pub(super) struct KeyIndex {
     keys: BTreeSet<Key>,
-    /// Which index is being made, if one is, and the keys that have come or gone since.
+    /// The number of the build in progress, if any, and the keys added or removed since it began.
     build: Option<(u64, Vec<Key>)>,
-    /// How many were begun.
+    /// The number of builds started so far, which is also the number of the latest one.
     builds_started: u64,
     is_ready: bool,
 }
@@ -78,17 +81,17 @@ impl KeyIndex {
 }
 
 impl StoreSnapshot {
-    /// The keys for an index.
+    /// Returns the snapshot's keys in order, for [`Store::install_index`].
     pub fn build_index(&self) -> BTreeSet<Key> {
-        let shelves = self.slots.iter();
-        let keys = shelves.flat_map(|shelf| shelf.versions.keys());
+        let slots = self.slots.iter();
+        let keys = slots.flat_map(|data| data.versions.keys());
         keys.cloned().collect()
     }
 }
 
 impl Store {
-    /// An index is to be made of this, and to be handed to [`Store::indexed`] with its number. Until the first one is there nothing can be
-    /// listed.
+    /// Starts an index build. Returns the build's number and the snapshot to build from. Keys
+    /// cannot be listed until the first index is [installed](Store::install_index).
     pub fn begin_index(&mut self) -> (u64, StoreSnapshot) {
         let index = self.index.get_or_insert_default();
         index.builds_started += 1;
@@ -96,15 +99,16 @@ impl Store {
         (index.builds_started, self.snapshot())
     }
 
-    /// The index of this number is there. Returns the one that is not needed any more.
+    /// Installs the result of build `number`, unless a later build has started. Returns the set
+    /// that is no longer needed, so that the caller can drop it on another thread.
     pub fn install_index(&mut self, number: u64, keys: BTreeSet<Key>) -> BTreeSet<Key> {
         let mut index = self.index.take().unwrap_or_default();
-        let making = index.build.take_if(|(making, _)| *making == number);
-        let Some((_, changed)) = making else {
+        let build = index.build.take_if(|(build, _)| *build == number);
+        let Some((_, changed)) = build else {
             self.index = Some(index);
             return keys;
         };
-        let before = std::mem::replace(&mut index.keys, keys);
+        let replaced = std::mem::replace(&mut index.keys, keys);
         for key in changed {
             if self.get(&key).is_some() {
                 index.keys.insert(key);
@@ -114,46 +118,51 @@ impl Store {
         }
         index.is_ready = true;
         self.index = Some(index);
-        before
+        replaced
     }
 
-    /// A page of the keys of this group that exist; `None` while there is no index. What everybody has up to `stable` need not be named.
+    /// Returns a page of the keys in `range` that have a value at `now`; `None` until an index is
+    /// installed. The page's metadata omits the writes at or below the `stable` watermark.
     pub fn list(
         &self,
-        wanted: &ListQuery,
-        of: ShardRange,
+        query: &ListQuery,
+        range: ShardRange,
         now: Timestamp,
         stable: &Watermark,
     ) -> Option<ListResult> {
         let index = self.index.as_ref().filter(|index| index.is_ready)?;
         let is_exact = index.build.is_none();
-        let first = if wanted.after < wanted.prefix {
-            Bound::Included(wanted.prefix.as_str())
+        let first = if query.after < query.prefix {
+            Bound::Included(query.prefix.as_str())
         } else {
-            Bound::Excluded(wanted.after.as_str())
+            Bound::Excluded(query.after.as_str())
         };
         let keys = index.keys.range::<str, _>((first, Bound::Unbounded));
-        let keys = keys.take_while(|key| key.as_str().starts_with(&wanted.prefix));
-        let settled = stable.lowest();
+        let keys = keys.take_while(|key| key.as_str().starts_with(&query.prefix));
+        let stable_upto = stable.lowest();
         let (mut page, mut bytes, mut last) = (ListResult::default(), 0, None::<&Key>);
         for (step, key) in keys.enumerate() {
-            if page.keys.len() >= wanted.limit || step >= STEPS_MAX || bytes >= BYTES_MAX {
+            if page.keys.len() >= query.limit
+                || step >= EXAMINED_KEYS_MAX
+                || bytes >= VALUE_BYTES_MAX
+            {
                 page.after = last.cloned();
                 break;
             }
             last = Some(key);
             let slot = slot_of(key);
-            let kept = &self.slots[usize::from(slot)];
-            if !of.contains(slot) {
+            let data = &self.slots[usize::from(slot)];
+            if !range.contains(slot) {
                 continue;
             }
-            // Everybody has all that is there, and it stays: there is nothing to look at.
-            if kept.newest <= settled && kept.transient == 0 && is_exact && !wanted.values {
-                page.observed.timestamp = page.observed.timestamp.max(kept.newest);
+            // Every version in this slot is a stable value without a deadline, so the key exists
+            // and adds no dependency. This skips the lookup.
+            if data.newest <= stable_upto && data.transient == 0 && is_exact && !query.values {
+                page.observed.timestamp = page.observed.timestamp.max(data.newest);
                 page.keys.push(key.clone());
                 continue;
             }
-            let Some(version) = kept.versions.get(key) else {
+            let Some(version) = data.versions.get(key) else {
                 continue;
             };
             if version.id.timestamp > stable.get(&version.id.writer.member) {
@@ -163,7 +172,7 @@ impl Store {
             match version.value_at(now) {
                 Some(value) => {
                     page.keys.push(key.clone());
-                    if wanted.values {
+                    if query.values {
                         bytes += value.json().len();
                         page.values.push(value.clone());
                     }
@@ -177,8 +186,8 @@ impl Store {
             }
         }
         if last.is_some() {
-            let past = Arc::make_mut(&mut page.observed.deps);
-            past.base = past.base.max(stable.highest());
+            let deps = Arc::make_mut(&mut page.observed.deps);
+            deps.base = deps.base.max(stable.highest());
         }
         Some(page)
     }

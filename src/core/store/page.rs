@@ -4,40 +4,77 @@
 //! peer. A *full* page also names the versions that the peer's clock covers. The peer then drops
 //! every other version that this replica's clock covers: it was overwritten or deleted.
 
+use serde::{Deserialize, Serialize};
+
 use super::Store;
+use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::vector_clock::VectorClock;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::wire::{RepairPage, RepairPart};
 
-/// The most that a write ID takes in a page.
+/// The maximum encoded size of a write ID in a page.
 const WRITE_ID_BYTES: usize = 48;
 
-/// How much is in a page.
+/// The writes that a repair's requester lacks in some slots, read from a peer's store in one step.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct RepairPage {
+    /// The slots that the page completes, with the peer's range states for them.
+    pub parts: Vec<RepairPart>,
+    /// The current versions that the requester's clock does not cover, including tombstones.
+    pub writes: Vec<Write>,
+    /// The write IDs of all other current versions in the parts that are full.
+    pub retained: Vec<WriteId>,
+    /// The peer's merge mark, or zero if it has none pending.
+    pub merge_mark: Timestamp,
+}
+
+/// The slots of a [`RepairPage`] that share one range state at the peer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepairPart {
+    /// The peer's range state, restricted to the slots in the page.
+    pub range_state: RangeState,
+    /// The latest collected tombstone of each writer in the recent part of the peer's clock.
+    pub collected: Clock,
+    /// True for a full repair: the page contains or lists every current version in these slots.
+    pub full: bool,
+}
+
+impl RepairPart {
+    /// True if the peer may have collected a tombstone in `slots` that `clock` does not cover. Any
+    /// write in the stable part of the peer's clock may have been one.
+    pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &SlotSet) -> bool {
+        !clock.covers_entries(&self.collected, slots)
+            || !clock.covers_stable(self.range_state.coverage.clock.stable(), slots)
+    }
+}
+
+/// The size limit of a repair page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PageLimits {
-    /// Bytes from which no further slot is begun.
+    /// A page ends with the slot at which it reaches this many bytes.
     pub bytes: usize,
 }
 
 impl PageLimits {
-    /// The number of versions that are examined for one page, while the thread's other actors wait.
+    /// Returns the number of examined versions at which a page ends. The limit bounds how long the
+    /// thread's other actors wait.
     fn versions_max(self) -> usize {
         (self.bytes / 16).max(1)
     }
 }
 
-/// One range state that a peer wants to repair from.
+/// The part of a peer's repair request that falls into one of this replica's range states.
 #[derive(Debug, Clone)]
 pub struct PageQuery {
     /// This replica's range state.
     pub range_state: RangeState,
     /// A lower bound of the peer's clock.
     pub peer_clock: VectorClock,
-    /// True if the peer wants a full repair in any case.
+    /// True if the peer requests a full repair, even if it has missed no tombstone.
     pub full: bool,
 }
 
@@ -47,37 +84,38 @@ impl PageQuery {
     fn complete_upto(&self) -> Timestamp {
         let recent = self.range_state.coverage.clock.recent();
         let behind = self.peer_clock.behind_on(recent, &self.range_state.slots);
-        let had = behind.map(|writer| self.peer_clock.get(&writer));
-        had.min().unwrap_or(Timestamp::MAX)
+        let covered = behind.map(|writer| self.peer_clock.get(&writer));
+        covered.min().unwrap_or(Timestamp::MAX)
     }
 }
 
 impl Store {
-    /// Reads the first page of what a peer lacks.
-    pub fn read_page(&self, asked: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
-        let (mut page, mut bytes, mut steps) = (RepairPage::default(), 0, 0);
-        for asked in asked {
+    /// Returns a page with the versions that a peer lacks, for as many of the queried slots as
+    /// `limits` allows.
+    pub fn read_page(&self, queries: Vec<PageQuery>, limits: PageLimits) -> RepairPage {
+        let (mut page, mut bytes, mut examined) = (RepairPage::default(), 0, 0);
+        for query in queries {
             let mut part = RepairPart {
-                collected: asked
+                collected: query
                     .range_state
                     .coverage
                     .clock
                     .recent()
                     .meet(&self.collected),
-                range_state: asked.range_state.clone(),
-                full: asked.full,
+                range_state: query.range_state.clone(),
+                full: query.full,
             };
-            part.full |= part.has_collected_beyond(&asked.peer_clock, &asked.range_state.slots);
-            let (complete_upto, mut last) = (asked.complete_upto(), None);
-            for slot in asked.range_state.slots.iter() {
-                if bytes >= limits.bytes || steps >= limits.versions_max() {
+            part.full |= part.has_collected_beyond(&query.peer_clock, &query.range_state.slots);
+            let (complete_upto, mut last) = (query.complete_upto(), None);
+            for slot in query.range_state.slots.iter() {
+                if bytes >= limits.bytes || examined >= limits.versions_max() {
                     break;
                 }
                 last = Some(slot);
                 let stored = &self.slots[usize::from(slot)];
                 if part.full || stored.newest > complete_upto {
-                    steps += stored.versions.len();
-                    bytes += self.read_slot(slot, (&asked.peer_clock, part.full), &mut page);
+                    examined += stored.versions.len();
+                    bytes += self.read_slot(slot, (&query.peer_clock, part.full), &mut page);
                 }
             }
             if let Some(last) = last {
@@ -91,16 +129,16 @@ impl Store {
         page
     }
 
-    /// Adds one slot to a page, and returns the bytes that this takes.
+    /// Adds one slot to a page, and returns the number of bytes added.
     fn read_slot(
         &self,
         slot: Slot,
-        (had, full): (&VectorClock, bool),
+        (peer_clock, full): (&VectorClock, bool),
         page: &mut RepairPage,
     ) -> usize {
         let mut bytes = 0;
         for (key, version) in &self.slots[usize::from(slot)].versions {
-            if !had.covers(&version.id) {
+            if !peer_clock.covers(&version.id) {
                 let (key, version) = (key.clone(), version.clone());
                 let write = Write { key, version };
                 bytes += write.weight();
@@ -114,14 +152,15 @@ impl Store {
     }
 
     pub(super) fn slot_writes(&self, slot: Slot) -> impl Iterator<Item = Write> + '_ {
-        let winners = self.slots[usize::from(slot)].versions.iter();
-        winners.map(|(key, version)| Write {
+        let versions = self.slots[usize::from(slot)].versions.iter();
+        versions.map(|(key, version)| Write {
             key: key.clone(),
             version: version.clone(),
         })
     }
 
-    /// Applies a page whose `writes` the replica's clock did not cover.
+    /// Applies a peer's page. In full parts, also removes the versions that the peer covers but no
+    /// longer has. The caller must have dropped the writes that this replica's clock covers.
     pub fn apply_page(&mut self, mut page: RepairPage) {
         page.retained.sort_unstable();
         for part in &page.parts {

@@ -1,11 +1,13 @@
-//! Whether a key may have been written to since it was looked up.
+//! Detects whether a key may have been written since it was looked up.
 //!
-//! A client's write may depend on what the key has: a DELETE of nothing makes no write, and some are done only if nobody has changed the key.
-//! The store is asked, and by the time that its answer comes another write may be on its way there. Then it is asked again.
+//! Some writes depend on the key's current version: a DELETE of an absent key writes nothing, and a
+//! conditional write requires an unchanged key. The lookup in the store is asynchronous, so another
+//! write may be on its way to the store when the result arrives. In that case the slot's counter
+//! has changed, and the lookup is repeated.
 
 use crate::core::sharding::placement::{SLOTS, Slot};
 
-/// Counts of writes by slot. Those of two keys in one slot are told apart by asking once more.
+/// Write counters by slot. A write to another key of the same slot only causes an extra lookup.
 #[derive(Debug)]
 pub struct SlotCounters {
     slots: Vec<u32>,
@@ -13,27 +15,46 @@ pub struct SlotCounters {
 }
 
 impl SlotCounters {
-    /// `first` is another one for each life.
-    pub fn new(first: u32) -> Self {
+    /// Creates the counters. `seed` must differ between generations, so that their readings differ.
+    pub fn new(seed: u32) -> Self {
         Self {
             slots: vec![0; usize::from(SLOTS)],
-            all: first,
+            all: seed,
         }
     }
 
-    /// There was a write in this slot.
+    /// Records a write to `slot`.
     pub fn increment(&mut self, slot: Slot) {
-        let turn = &mut self.slots[usize::from(slot)];
-        *turn = turn.wrapping_add(1);
+        let counter = &mut self.slots[usize::from(slot)];
+        *counter = counter.wrapping_add(1);
     }
 
-    /// There may have been some in all of them.
+    /// Records that any slot may have been written.
     pub fn increment_all(&mut self) {
         self.all = self.all.wrapping_add(1);
     }
 
-    /// The same as before if there was none since.
+    /// Returns a reading that changes whenever `slot` may have been written.
     pub fn get(&self, slot: Slot) -> (u32, u32) {
         (self.all, self.slots[usize::from(slot)])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reading_changes_only_if_its_slot_may_have_been_written() {
+        let mut counters = SlotCounters::new(u32::MAX);
+        let before = counters.get(7);
+        assert_ne!(SlotCounters::new(1).get(7), before);
+        counters.increment(8);
+        assert_eq!(counters.get(7), before);
+        counters.increment(7);
+        let written = counters.get(7);
+        assert_ne!(written, before);
+        counters.increment_all();
+        assert_ne!(counters.get(7), written);
     }
 }

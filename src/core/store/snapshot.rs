@@ -1,4 +1,4 @@
-//! All winners of one moment, for whoever takes long to read them.
+//! Point-in-time snapshots of the store, for slow readers such as exports and index builds.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -7,13 +7,14 @@ use super::{SlotData, Store};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
 
-/// See the module. What changes meanwhile is kept twice.
+/// The contents of some slots at one moment. A snapshot shares its data with the store, which
+/// copies a slot when it modifies the slot.
 #[derive(Debug)]
 pub struct StoreSnapshot {
     pub(super) slots: Vec<Arc<SlotData>>,
     /// Values whose deadline is at most this time are left out.
     now: Timestamp,
-    /// The number of those values.
+    /// The number of values that are left out because they have expired.
     hidden: u64,
 }
 
@@ -25,9 +26,9 @@ impl Store {
 
     /// Returns a snapshot of the values in these slots that have not expired by `now`.
     pub fn snapshot_of(&self, slots: &SlotSet, now: Timestamp) -> StoreSnapshot {
-        let shelves = slots.iter().map(|slot| &self.slots[usize::from(slot)]);
+        let slot_data = slots.iter().map(|slot| &self.slots[usize::from(slot)]);
         StoreSnapshot {
-            slots: shelves.cloned().collect(),
+            slots: slot_data.cloned().collect(),
             now,
             hidden: self.hidden_count(slots, now),
         }
@@ -35,37 +36,38 @@ impl Store {
 }
 
 impl StoreSnapshot {
-    /// How many keys exist.
+    /// Returns the number of keys that have an unexpired value.
     pub fn keys(&self) -> u64 {
-        let keys = self.slots.iter().map(|shelf| shelf.summary.keys);
+        let keys = self.slots.iter().map(|data| data.summary.keys);
         keys.sum::<u64>() - self.hidden
     }
 
-    /// A line of JSON for each key, in pieces: all but the last have `bytes` or more, and none is empty.
+    /// Returns one line of JSON for each key with a value, grouped into chunks. No chunk is empty,
+    /// and all but the last have at least `bytes` bytes.
     pub fn lines(self, bytes: usize) -> impl Iterator<Item = String> {
-        let (mut shelves, now) = (self.slots.into_iter(), self.now);
+        let (mut slot_data, now) = (self.slots.into_iter(), self.now);
         std::iter::from_fn(move || {
             let mut lines = String::new();
             while lines.len() < bytes
-                && let Some(shelf) = shelves.next()
+                && let Some(data) = slot_data.next()
             {
-                push_lines(&mut lines, &shelf, now);
+                push_lines(&mut lines, &data, now);
             }
             (!lines.is_empty()).then_some(lines)
         })
     }
 }
 
-fn push_lines(lines: &mut String, shelf: &SlotData, now: Timestamp) {
-    for (key, version) in &shelf.versions {
+fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
+    for (key, version) in &data.versions {
         let Some(value) = version.value_at(now) else {
             continue;
         };
         let key = serde_json::Value::from(key.as_str());
-        // JSON has line breaks only between its tokens.
+        // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
         let value = value.json().replace(['\n', '\r'], " ");
-        let expires = version.absent_from().map_or_else(String::new, |gone| {
-            let ms = gone.ms();
+        let expires = version.absent_from().map_or_else(String::new, |deadline| {
+            let ms = deadline.ms();
             format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
         });
         // Writing to a string cannot fail.

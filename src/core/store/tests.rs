@@ -1,3 +1,6 @@
+mod changes;
+mod list;
+
 use super::*;
 use crate::core::causality::clock::Watermark;
 use crate::core::causality::range_state::RangeState;
@@ -5,9 +8,8 @@ use crate::core::causality::vector_clock::VectorClock;
 use crate::core::causality::write::{Content, Value};
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::testing::{member, write_after, write_id};
-use crate::core::wire::RepairPage;
 
-/// The write of key `k{key}` by the `n`-th member in that millisecond.
+/// Returns a write of key `k{key}` by member `n` at `ms`.
 fn write(key: u64, n: u16, ms: u64, content: Content) -> Write {
     let mut write = write_after(n, key, &[]);
     let version = Arc::make_mut(&mut write.version);
@@ -24,19 +26,19 @@ fn delete(key: u64, n: u16, ms: u64) -> Write {
     write(key, n, ms, Content::Tombstone)
 }
 
-/// A write of the first member whose value has a deadline.
-fn expiring(key: u64, ms: u64, end_ms: u64) -> Write {
-    let content = Content::Expiring(Value::new("1").unwrap(), Timestamp::from_ms(end_ms));
+/// Returns a write by member 1 whose value has a deadline.
+fn expiring(key: u64, ms: u64, deadline_ms: u64) -> Write {
+    let content = Content::Expiring(Value::new("1").unwrap(), Timestamp::from_ms(deadline_ms));
     write(key, 1, ms, content)
 }
 
-fn held(store: &Store, key: u64) -> Option<WriteId> {
+fn current_id(store: &Store, key: u64) -> Option<WriteId> {
     let key = write_after(1, key, &[]).key;
     store.get(&key).map(|version| version.id)
 }
 
 #[test]
-fn whatever_the_order_the_same_writes_make_the_same_store() {
+fn the_same_writes_in_any_order_produce_the_same_store() {
     let writes = [
         put(1, 1, 5),
         put(1, 2, 5),
@@ -45,9 +47,9 @@ fn whatever_the_order_the_same_writes_make_the_same_store() {
         put(3, 3, 1),
     ];
     let mut stores = [Store::default(), Store::default()];
-    for (at, write) in writes.iter().enumerate() {
+    for (index, write) in writes.iter().enumerate() {
         stores[0].apply(write.clone());
-        stores[1].apply(writes[writes.len() - 1 - at].clone());
+        stores[1].apply(writes[writes.len() - 1 - index].clone());
         stores[1].apply(write.clone());
     }
     assert_eq!(stores[0].summary(), stores[1].summary());
@@ -55,31 +57,31 @@ fn whatever_the_order_the_same_writes_make_the_same_store() {
         (stores[0].summary().keys, stores[0].summary().tombstones),
         (2, 1)
     );
-    assert_eq!(held(&stores[0], 1), Some(write_id(2, 5)));
+    assert_eq!(current_id(&stores[0], 1), Some(write_id(2, 5)));
     let all = stores[0].summary_of(&SlotSet::all());
     assert_eq!(all, stores[0].summary());
 }
 
 #[test]
-fn what_was_there_before_is_said() {
+fn applying_a_write_reports_when_the_previous_value_ended() {
     let mut store = Store::default();
-    let won = |previous_until| ApplyOutcome::Stored { previous_until };
-    assert_eq!(store.apply(put(1, 1, 5)), won(Timestamp::ZERO));
+    let stored = |previous_until| ApplyOutcome::Stored { previous_until };
+    assert_eq!(store.apply(put(1, 1, 5)), stored(Timestamp::ZERO));
     assert_eq!(store.apply(put(1, 1, 4)), ApplyOutcome::Superseded);
-    assert_eq!(store.apply(delete(1, 1, 6)), won(Timestamp::MAX));
-    assert_eq!(store.apply(expiring(1, 7, 20)), won(Timestamp::ZERO));
-    assert_eq!(store.apply(put(1, 1, 8)), won(Timestamp::from_ms(20)));
+    assert_eq!(store.apply(delete(1, 1, 6)), stored(Timestamp::MAX));
+    assert_eq!(store.apply(expiring(1, 7, 20)), stored(Timestamp::ZERO));
+    assert_eq!(store.apply(put(1, 1, 8)), stored(Timestamp::from_ms(20)));
 }
 
 #[test]
-fn tombstones_go_up_to_a_stamp_and_slots_as_a_whole() {
+fn tombstones_are_collected_up_to_a_timestamp_and_slots_are_released_entirely() {
     let mut store = Store::default();
     for write in [delete(1, 1, 5), delete(2, 1, 9), put(3, 1, 1)] {
         store.apply(write);
     }
     assert_eq!(store.collect_tombstones(Timestamp::from_ms(5)), 1);
     assert_eq!(
-        (held(&store, 1), held(&store, 2)),
+        (current_id(&store, 1), current_id(&store, 2)),
         (None, Some(write_id(1, 9)))
     );
     assert_eq!(store.release(&SlotSet::all()).keys(), 1);
@@ -88,13 +90,13 @@ fn tombstones_go_up_to_a_stamp_and_slots_as_a_whole() {
 }
 
 fn clock(upto: &[WriteId]) -> VectorClock {
-    let entries = upto.iter().map(|name| (name.writer, name.timestamp));
+    let entries = upto.iter().map(|id| (id.writer, id.timestamp));
     entries.collect::<Clock>().into()
 }
 
-/// Reads all pages for an asker with the clock `had`, from a store whose clock covers the first
-/// member up to 100 ms, and whose watermark has passed everything.
-fn pages(store: &Store, had: &VectorClock, bytes: usize) -> Vec<RepairPage> {
+/// Reads all repair pages for a peer with `peer_clock`. The store's clock covers member 1 up to 100
+/// ms, and its watermark has passed all writes.
+fn pages(store: &Store, peer_clock: &VectorClock, bytes: usize) -> Vec<RepairPage> {
     let (mut pages, mut rest) = (Vec::new(), SlotSet::all());
     while !rest.is_empty() {
         let mut range_state = RangeState {
@@ -107,12 +109,12 @@ fn pages(store: &Store, had: &VectorClock, bytes: usize) -> Vec<RepairPage> {
         };
         (range_state.coverage.watermark, range_state.coverage.clock) =
             (range_state.gc_horizon.clone(), clock(&[write_id(1, 100)]));
-        let asked = PageQuery {
+        let query = PageQuery {
             range_state,
-            peer_clock: had.clone(),
+            peer_clock: peer_clock.clone(),
             full: false,
         };
-        let page = store.read_page(vec![asked], PageLimits { bytes });
+        let page = store.read_page(vec![query], PageLimits { bytes });
         for part in &page.parts {
             rest = rest.difference(&part.range_state.slots);
         }
@@ -122,7 +124,7 @@ fn pages(store: &Store, had: &VectorClock, bytes: usize) -> Vec<RepairPage> {
 }
 
 #[test]
-fn page_by_page_another_one_gets_all_that_it_lacks() {
+fn applying_all_pages_copies_every_missing_write() {
     let (mut store, mut other) = (Store::default(), Store::default());
     for key in 1..=50 {
         store.apply(put(key, 1, key));
@@ -136,22 +138,22 @@ fn page_by_page_another_one_gets_all_that_it_lacks() {
 }
 
 #[test]
-fn who_has_most_gets_what_is_new_alone() {
+fn a_page_contains_only_the_writes_that_the_peer_does_not_cover() {
     let mut store = Store::default();
     for key in 1..=50 {
         store.apply(put(key, 1, key));
     }
     let pages = pages(&store, &clock(&[write_id(1, 48)]), 1 << 20);
-    let names: Vec<WriteId> = pages
+    let ids: Vec<WriteId> = pages
         .iter()
         .flat_map(|page| &page.writes)
         .map(Write::id)
         .collect();
-    assert_eq!(names.len(), 2, "{names:?}");
+    assert_eq!(ids.len(), 2, "{ids:?}");
 }
 
 #[test]
-fn what_was_deleted_and_collected_elsewhere_is_thrown_away() {
+fn a_full_repair_removes_a_value_whose_tombstone_the_peer_has_collected() {
     let (mut store, mut behind) = (Store::default(), Store::default());
     behind.apply(put(1, 1, 5));
     behind.apply(put(2, 2, 6));
@@ -160,7 +162,7 @@ fn what_was_deleted_and_collected_elsewhere_is_thrown_away() {
         store.apply(write);
     }
     store.collect_tombstones(Timestamp::from_ms(50));
-    let is_full = |had| pages(&store, &clock(&[had]), 1 << 20)[0].parts[0].full;
+    let is_full = |peer_clock| pages(&store, &clock(&[peer_clock]), 1 << 20)[0].parts[0].full;
     assert!(is_full(write_id(1, 7)) && !is_full(write_id(1, 8)));
     for page in pages(&store, &clock(&[write_id(1, 5)]), 1 << 20) {
         assert_eq!(
@@ -170,19 +172,19 @@ fn what_was_deleted_and_collected_elsewhere_is_thrown_away() {
         );
         behind.apply_page(page);
     }
-    assert_eq!(held(&behind, 4), Some(write_id(1, 4)));
+    assert_eq!(current_id(&behind, 4), Some(write_id(1, 4)));
     assert_eq!(behind.collected, store.collected);
-    assert_eq!(held(&behind, 1), None);
+    assert_eq!(current_id(&behind, 1), None);
     assert_eq!(
-        held(&behind, 2),
+        current_id(&behind, 2),
         Some(write_id(2, 6)),
         "only the peer's watermark has passed it"
     );
-    assert_eq!(held(&behind, 3), Some(write_id(1, 7)));
+    assert_eq!(current_id(&behind, 3), Some(write_id(1, 7)));
 }
 
 #[test]
-fn a_list_is_the_same_whether_everybody_has_all_that_is_there_or_not() {
+fn a_list_returns_the_same_keys_for_any_stable_watermark() {
     let mut store = Store::default();
     let (number, keys) = store.begin_index();
     for write in [put(1, 1, 5), put(2, 1, 6), delete(2, 2, 7), put(3, 2, 8)] {
@@ -191,7 +193,7 @@ fn a_list_is_the_same_whether_everybody_has_all_that_is_there_or_not() {
     store.install_index(number, keys.build_index());
     store.apply(expiring(4, 9, 20));
     store.apply(expiring(5, 9, 40));
-    let wanted = ListQuery {
+    let query = ListQuery {
         prefix: "k".to_owned(),
         after: String::new(),
         limit: 9,
@@ -205,18 +207,15 @@ fn a_list_is_the_same_whether_everybody_has_all_that_is_there_or_not() {
     };
     for stable in [0, 6, 30] {
         let stable: Watermark = watermark(stable).into_iter().collect();
-        let page = store.list(&wanted, ShardRange::ALL, Timestamp::from_ms(30), &stable);
+        let page = store.list(&query, ShardRange::ALL, Timestamp::from_ms(30), &stable);
         let page = page.unwrap();
         let keys: Vec<&str> = page.keys.iter().map(Key::as_str).collect();
         assert_eq!(keys, ["k1", "k3", "k5"], "{stable:?}");
-        // A later request is told the same by all nodes: k4 has gone at 20.
+        // k4 expired at 20 ms. The timestamp keeps it hidden from this client on every node.
         assert_eq!(page.observed.timestamp, Timestamp::from_ms(20));
-        let names = [write_id(1, 5), write_id(2, 7), write_id(2, 8)];
-        for name in names
-            .iter()
-            .filter(|name| name.timestamp > stable.highest())
-        {
-            assert!(page.observed.deps.clock.get(&name.writer) >= name.timestamp);
+        let ids = [write_id(1, 5), write_id(2, 7), write_id(2, 8)];
+        for id in ids.iter().filter(|id| id.timestamp > stable.highest()) {
+            assert!(page.observed.deps.clock.get(&id.writer) >= id.timestamp);
         }
     }
     store.expire(Timestamp::from_ms(30));
@@ -252,4 +251,42 @@ fn a_digest_omits_only_the_values_that_expire_before_its_time() {
     assert_eq!(digest(&all), digest(&swept));
     assert_ne!(digest(&all), digest(&store_of(&writes[..2])));
     assert_ne!(digest(&all), digest(&store_of(&writes[1..])));
+}
+
+fn store_with(writes: impl IntoIterator<Item = Write>) -> Store {
+    let mut store = Store::default();
+    for write in writes {
+        store.apply(write);
+    }
+    store
+}
+
+#[test]
+fn an_overwritten_version_leaves_no_trace_in_the_summary_or_the_queues() {
+    let mut store = store_with([delete(1, 1, 1), expiring(1, 2, 20), put(1, 1, 3)]);
+    assert_eq!(store.summary(), store_with([put(1, 1, 3)]).summary());
+    store.expire(Timestamp::MAX);
+    assert_eq!(store.collect_tombstones(Timestamp::MAX), 0);
+    assert!(store.writes().eq([put(1, 1, 3)]));
+}
+
+#[test]
+fn the_tombstone_of_an_expired_value_is_kept_until_the_horizon_passes_its_deadline() {
+    let mut store = store_with([expiring(1, 5, 20)]);
+    store.expire(Timestamp::from_ms(19));
+    assert_eq!(store.summary().keys, 1);
+    store.expire(Timestamp::from_ms(20));
+    assert_eq!(current_id(&store, 1), Some(write_id(1, 5)));
+    assert_eq!(store.collect_tombstones(Timestamp::from_ms(19)), 0);
+    assert_eq!(store.collect_tombstones(Timestamp::from_ms(20)), 1);
+}
+
+#[test]
+fn a_snapshot_does_not_see_later_writes() {
+    let mut store = store_with([expiring(1, 5, 1_020)]);
+    let snapshot = store.snapshot();
+    store.apply(delete(1, 1, 6));
+    store.apply(put(2, 1, 7));
+    let lines: String = snapshot.lines(1).collect();
+    assert_eq!(lines, "{\"key\":\"k1\",\"value\":1,\"expires\":1.020}\n");
 }

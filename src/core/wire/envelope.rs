@@ -73,7 +73,7 @@ pub enum RejectionReason {
 }
 
 impl RejectionReason {
-    /// Its label in the metrics.
+    /// Returns the reason's metric label.
     pub fn label(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",

@@ -1,4 +1,5 @@
-//! Members by their addresses: whoever reads of a member has to be able to reach it, also by a host name.
+//! Serializes a map keyed by member with full addresses as keys. A receiver must be able to contact
+//! the members that it learns of, so it needs their host names too.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ pub(super) fn serialize<T: Serialize, S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let members = members.iter();
-    serializer.collect_map(members.map(|(member, its)| (member.address(), its)))
+    serializer.collect_map(members.map(|(member, value)| (member.address(), value)))
 }
 
 pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
@@ -21,6 +22,6 @@ pub(super) fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     let members = BTreeMap::<Address, T>::deserialize(deserializer)?;
     let members = members.into_iter();
     Ok(members
-        .map(|(address, its)| (Member::new(address), its))
+        .map(|(address, value)| (Member::new(address), value))
         .collect())
 }

@@ -14,10 +14,10 @@ use crate::core::id::writer::{Generation, Member};
 /// clocks differ.
 const CLOCK_MARGIN_MS: u64 = 100;
 
-/// A decision to forget a member. Of two about the same member the later one counts.
+/// A decision to forget a member. Of two decisions about the same member, the later one wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ForgetDecision {
-    /// The decider's wall clock.
+    /// The deciding node's wall clock at the time of the decision.
     pub decided_at: Timestamp,
     /// The node that decided.
     pub decided_by: Member,
@@ -25,12 +25,12 @@ pub struct ForgetDecision {
     pub by_operator: bool,
 }
 
-/// The sender of a message.
+/// One generation of a node, such as the sender of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
     /// The node.
     pub member: Member,
-    /// Its generation.
+    /// The node's generation.
     pub generation: Generation,
 }
 
@@ -38,8 +38,8 @@ impl ClusterState {
     /// Forgets all generations that a member has begun so far, known or not.
     pub fn forget(&mut self, member: Member, decision: ForgetDecision) {
         let until = Generation::new(decision.decided_at.ms() + CLOCK_MARGIN_MS, u64::MAX);
-        let standing = self.records.entry(member).or_default();
-        (standing.generation, standing.forgotten) = (standing.generation.max(until), true);
+        let record = self.records.entry(member).or_default();
+        (record.generation, record.forgotten) = (record.generation.max(until), true);
         self.forget_decisions.insert(member, decision);
         self.prune_forgotten();
     }

@@ -1,7 +1,8 @@
-//! An operator's decisions about the view: who was removed, who was taken back.
+//! Removal marks: operators' decisions to remove a member from the view or to add it back.
 //!
-//! One mark per member; the latest wins, so replicas agree whatever the order in which marks reach them. A mark means lives, not addresses:
-//! who restarts is free of it.
+//! Each member has at most one mark and the latest mark wins, so nodes agree regardless of the
+//! order in which marks arrive. A mark applies to generations rather than to an address, so a
+//! restart lifts the removal.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,28 +10,30 @@ use super::ClusterState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 
-/// Marks that are kept; beyond, the earliest go.
+/// The number of marks that are kept. Beyond it, the oldest marks are dropped.
 const REMOVALS_MAX: usize = 256;
 
-/// An operator's decision about one member; the largest wins.
+/// An operator's decision to remove a member from the view or to add it back. Merging keeps the
+/// latest mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RemovalMark {
-    /// When it was decided.
+    /// The time of the decision.
     pub decided_at: Timestamp,
-    /// Removed (DELETE), or taken back (PUT).
+    /// True if the member was removed (`DELETE /view`), false if it was added (`PUT /view`).
     pub removed: bool,
-    /// The lives up to this one are meant; a later one is free of the mark.
+    /// The mark applies to this generation and earlier ones.
     pub generation: Generation,
 }
 
 impl ClusterState {
-    /// Whether this life of a member stands removed.
+    /// True if an operator has removed this generation of `member` from the view.
     pub fn is_removed(&self, member: Member, generation: Generation) -> bool {
         let mark = self.removals.get(&member);
         mark.is_some_and(|mark| mark.removed && generation <= mark.generation)
     }
 
-    /// Records an operator's decision that is made here and now, later than all that are known.
+    /// Records an operator's decision. The new mark is later than all known marks, even if the wall
+    /// clock is behind.
     pub fn set_removal_mark(
         &mut self,
         member: Member,
@@ -39,11 +42,11 @@ impl ClusterState {
         wall_ms: u64,
     ) {
         let latest = self.removals.values().map(|mark| mark.decided_at).max();
-        let at = latest.unwrap_or_default().tick(Timestamp::ZERO, wall_ms);
+        let decided_at = latest.unwrap_or_default().tick(Timestamp::ZERO, wall_ms);
         self.removals.insert(
             member,
             RemovalMark {
-                decided_at: at,
+                decided_at,
                 removed,
                 generation,
             },
@@ -51,7 +54,7 @@ impl ClusterState {
         self.prune_removals();
     }
 
-    /// Takes over the marks that the other one knows.
+    /// Merges the marks of `other`, keeping the later mark for each member.
     pub(super) fn merge_removals(&mut self, other: &Self) {
         for (member, mark) in &other.removals {
             let known = self.removals.entry(*member).or_insert(*mark);

@@ -1,4 +1,4 @@
-//! What comes of the membership: things to do, things to log.
+//! The outputs of the membership state machine: effects, log events and snapshots.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,75 +10,79 @@ use crate::core::id::{Address, ShardId};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::sharding::map::MapId;
 
-/// What an operator wants to read in the log. One for each change, however many reports of it arrive.
+/// A membership change for the log. Each change produces one event, even if several peers report
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MembershipEvent {
-    /// Up for the first time.
+    /// The peer is up for the first time.
     Joined(Address),
-    /// Up again after it was lost.
+    /// The peer is up again after it was lost.
     Returned(Address),
-    /// In a new life, before the old one was missed.
+    /// The peer has started a new generation without being detected as down.
     Restarted(Address),
-    /// No longer up.
+    /// The peer is no longer up.
     Lost(Address),
-    /// Not seen up within its grace, or reported down by a peer.
+    /// The peer was not seen within its grace period, or another peer reported it down meanwhile.
     GraceEnded(Address),
-    /// Named by an operator and now awaited.
+    /// An operator has added the peer, and its grace period has begun.
     Added(Address),
-    /// Removed by an operator.
+    /// An operator has removed the node from the view.
     Removed(Address),
-    /// Taken back by an operator, or free of its mark by a new life.
+    /// The node's removal was lifted, by an operator or by a restart of that node.
     Readmitted(Address),
-    /// Forgotten by this very node.
+    /// This node has decided to forget the member.
     ForgottenLocally(Address, ForgetReason),
-    /// Forgotten by another node.
+    /// Another node has decided to forget a member.
     ForgottenByPeer {
-        /// Who.
+        /// The forgotten member.
         address: Address,
-        /// By whom.
+        /// The node that decided.
         decided_by: Member,
     },
     /// This node's generation was forgotten or superseded, so it has taken a later one.
     GenerationRenewed,
-    /// There are too many tombstones, and nobody may be forgotten for them. Derived anew whenever room is asked for.
+    /// The tombstone limit is exceeded, but no member can be forgotten. Unlike the other events,
+    /// this one repeats with every attempt.
     ForgetBlocked(ForgetBlocker),
-    /// Another shard map holds from now on.
+    /// A new shard map has become active.
     MapActivated {
-        /// Its name.
+        /// The ID of the new map.
         id: MapId,
-        /// How many shards it has.
+        /// The number of shards in the new map.
         shards: u32,
-        /// Which of them this node keeps.
+        /// The shard that this node owns in the new map, if any.
         own_shard: Option<ShardId>,
-        /// Both were derived from settings, so these differ between nodes.
+        /// True if the old and the new map are both initial maps, which means that nodes were
+        /// started with different shard settings.
         settings_conflict: bool,
     },
 }
 
-/// Why nobody is forgotten though too many deletes wait.
+/// The reason why no member is forgotten although the tombstone limit is exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetBlocker {
-    /// No member is down; one that is up holds them back.
+    /// No member is down, so a member that is up holds back tombstone collection.
     NoMemberDown,
-    /// Nobody was ever met at this member's address, so only an operator can tell whether anybody will come.
+    /// The member at this address was never seen. Only an operator can know whether it will start.
     NeverSeen(Address),
-    /// Of the members not more than half are up, nor half with the smallest address; or this node is itself out.
+    /// This node is not on the larger side of a partition, or is itself removed, forgotten, leaving
+    /// or still bootstrapping.
     Minority,
 }
 
-/// Why this node forgets a member.
+/// The reason why this node forgets a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetReason {
-    /// An operator said so.
+    /// An operator requested it.
     Operator,
-    /// It has been down for as long as the settings say.
+    /// The member has been down for `forget_after_ms`.
     Age,
-    /// Too many deletes wait for it.
+    /// Too many tombstones cannot be collected while the member is down.
     TombstoneLimit,
 }
 
 impl ForgetReason {
-    /// Its name in the metrics.
+    /// Returns the reason's metric label.
     pub fn label(self) -> &'static str {
         match self {
             Self::Operator => "operator",
@@ -88,35 +92,35 @@ impl ForgetReason {
     }
 }
 
-/// The membership as the other actors need to know it.
+/// The membership state that is published to the other actors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipSnapshot {
     /// This node's generation. The node keeps its data when it takes a later one.
     pub generation: Generation,
-    /// Who belongs, and who keeps what.
+    /// The members and shard maps.
     pub cluster: Arc<ClusterState>,
-    /// Those believed up, this node included unless removed, sorted by address.
+    /// The nodes in the view, sorted. Includes this node unless it is removed.
     pub view: Vec<Address>,
-    /// This node stands removed, and answers no client.
+    /// True if an operator has removed this node, which then serves no clients.
     pub removed: bool,
-    /// All others that are to hear of this node, and whether they stand removed, sorted by address.
+    /// The peers to send heartbeats to, sorted by address. The flag is true for a removed peer.
     pub links: Vec<(Address, bool)>,
-    /// Those of them that get its writes.
+    /// The peers to which this node pushes its writes.
     pub shard_peers: BTreeSet<Address>,
 }
 
-/// What the owner has to do, in this order.
+/// An action for the caller of the membership state machine. Effects must be performed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipEffect {
-    /// Send this datagram; its loss is no error.
+    /// Send a SWIM datagram. The protocol tolerates its loss.
     Send {
-        /// To whom.
+        /// The receiver.
         to: Address,
-        /// Its bytes.
+        /// The encoded datagram.
         bytes: Bytes,
     },
-    /// Log this.
+    /// Log an event.
     Log(MembershipEvent),
-    /// The membership has changed.
+    /// Publish a changed snapshot to the other actors.
     Changed(MembershipSnapshot),
 }

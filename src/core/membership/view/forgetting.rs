@@ -1,4 +1,5 @@
-//! Forgetting: by an operator's word, by age, to make room for deletes.
+//! Decides when to forget a member: on an operator's request, after a long downtime, or because too
+//! many tombstones are waiting for it (protocol §8).
 //!
 //! A node that is forgotten and down is not a member any more. If the two sides of a partition have
 //! forgotten each other, neither would call the other again. So a node still announces itself to
@@ -14,19 +15,21 @@ use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ForgetDecision;
 use crate::core::membership::swim::Identity;
 
-/// Each member that is up waits so much longer than the one before it until it forgets somebody by itself: the first
-/// one's decision is everywhere by then, and one is enough. For room the first one waits as long, too: a restart may be all that
-/// there is to it, and after one was forgotten the floors have to rise before anything is collected.
+/// Each member that is up waits this much longer than the one before it in address order before it
+/// forgets a member automatically. The first decision has spread by then, and one is enough.
+///
+/// At the tombstone limit the first member also waits this long. The missing member may only be
+/// restarting, and after a decision the watermarks must rise before tombstones are collected.
 const FORGET_STAGGER_MS: u64 = 5_000;
 
 impl Membership {
-    /// Takes `address` out of the view, up or not, and has everybody forget it: all lives that it has begun by now. To be said again of one
-    /// that may have been restarted since.
+    /// Removes `address` from the view and forgets all generations that it has started so far,
+    /// whether it is up or down. If the node restarts afterwards, the request must be repeated.
     pub fn forget(
         &mut self,
         address: Address,
         now: Millis,
-        wall: u64,
+        wall_ms: u64,
     ) -> (RemoveOutcome, Vec<MembershipEffect>) {
         let (member, generation) = (Member::new(address), self.generation_of(address));
         let is_peer = self.peers.contains_key(&address) || address == self.own_address;
@@ -40,80 +43,87 @@ impl Membership {
         }
         if !self.cluster.is_removed(member, generation) {
             self.cluster
-                .set_removal_mark(member, generation, true, wall);
+                .set_removal_mark(member, generation, true, wall_ms);
         }
         if !is_forgotten || !self.cluster.is_retired(member) {
-            self.record_forget_decision(address, ForgetReason::Operator, now, wall);
+            self.record_forget_decision(address, ForgetReason::Operator, now, wall_ms);
         }
         let effects = self.reconcile(now);
         debug_assert!(
             !self.is_in_view(address),
-            "the forgotten are out of the view"
+            "a forgotten member is out of the view"
         );
         (RemoveOutcome::Forgotten, effects)
     }
 
-    /// Forgets the members that have been down for as long as the settings say. To be called after each tick.
-    pub fn forget_overdue(&mut self, now: Millis, wall: u64) -> Vec<MembershipEffect> {
+    /// Forgets the members that have been down for `forget_after_ms`. Call it after each tick.
+    pub fn forget_overdue(&mut self, now: Millis, wall_ms: u64) -> Vec<MembershipEffect> {
         let after = self.config.forget_after_ms;
         if !self.may_forget() {
             self.forget_delay_start = now;
         }
-        // When a cut heals the others come back one by one: the first of them must not cost the rest their writes.
+        // When a partition heals, members return one by one. The first to return may complete a
+        // majority, which must not forget the others just before they return too.
         if after == 0 || now - self.forget_delay_start < after.min(FORGET_STAGGER_MS) {
             return Vec::new();
         }
-        let patience = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
+        let deadline_ms = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
         let overdue = self
             .down_members()
-            .filter(|(since, _)| now - since >= patience);
+            .filter(|(since, _)| now - since >= deadline_ms);
         let overdue: Vec<Address> = overdue.map(|(_, address)| address).collect();
         if overdue.is_empty() {
             return Vec::new();
         }
         for address in overdue {
-            self.record_forget_decision(address, ForgetReason::Age, now, wall);
+            self.record_forget_decision(address, ForgetReason::Age, now, wall_ms);
         }
         self.reconcile(now)
     }
 
-    /// There have been too many tombstones for so long: forgets the member that has been down for longest, or says why not. One at a
-    /// time: the next one only if there are too many for as long after that.
+    /// Forgets the member that has been down longest, because the tombstone limit has been exceeded
+    /// for `over_limit_ms`. Logs a [`ForgetBlocker`] if no member can be forgotten. Forgets one
+    /// member at a time, and waits again before the next.
     pub fn forget_longest_down(
         &mut self,
-        crowded_ms: Millis,
+        over_limit_ms: Millis,
         now: Millis,
-        wall: u64,
+        wall_ms: u64,
     ) -> Vec<MembershipEffect> {
-        let no_room = |why| vec![MembershipEffect::Log(MembershipEvent::ForgetBlocked(why))];
+        let log_blocked = |blocker| {
+            vec![MembershipEffect::Log(MembershipEvent::ForgetBlocked(
+                blocker,
+            ))]
+        };
         let Some((since, longest)) = self.down_members().min() else {
-            let why = self
+            let blocker = self
                 .never_seen_member()
                 .map_or(ForgetBlocker::NoMemberDown, ForgetBlocker::NeverSeen);
-            return no_room(why);
+            return log_blocked(blocker);
         };
         if !self.may_forget() {
-            return no_room(ForgetBlocker::Minority);
+            return log_blocked(ForgetBlocker::Minority);
         }
-        let waited = crowded_ms
+        let waited = over_limit_ms
             .min(now - since)
             .min(now - self.forget_delay_start);
         if waited < (self.forget_rank() + 1) * FORGET_STAGGER_MS {
             return Vec::new();
         }
-        self.record_forget_decision(longest, ForgetReason::TombstoneLimit, now, wall);
+        self.record_forget_decision(longest, ForgetReason::TombstoneLimit, now, wall_ms);
         self.reconcile(now)
     }
 
-    /// How many members that are up come before this node in deciding.
+    /// Returns the number of peers that are up and precede this node in address order.
     fn forget_rank(&self) -> u64 {
         let up = self.peers.iter().filter(|(_, peer)| peer.up);
         up.filter(|(address, _)| **address < self.own_address)
             .count() as u64
     }
 
-    /// Whether this node should forget others on its own account: it must not be the smaller side of
-    /// a cut that gives up the larger one. Of two equal ones, that of the smallest address decides. An operator may always.
+    /// True if this node may forget members automatically. It must be a bootstrapped member in the
+    /// view, and on the larger side of any partition. Of two equal sides, the one with the lowest
+    /// address counts as larger. Operators' requests skip this check.
     fn may_forget(&self) -> bool {
         let own = Member::new(self.own_address);
         let members: Vec<(Member, bool)> = self
@@ -122,9 +132,9 @@ impl Membership {
             .map(|member| (member, member == own || self.is_up(member)))
             .collect();
         let (all, up) = (members.len(), members.iter().filter(|(_, up)| *up).count());
-        let first = members.iter().all(|(member, up)| *up || *member > own);
-        let larger = 2 * up > all || (2 * up == all && first);
-        larger
+        let has_lowest_address = members.iter().all(|(member, up)| *up || *member > own);
+        let is_majority = 2 * up > all || (2 * up == all && has_lowest_address);
+        is_majority
             && self.bootstrapped
             && !self.left
             && !self.is_removed()
@@ -136,8 +146,8 @@ impl Membership {
         peer.is_some_and(|peer| peer.up)
     }
 
-    /// The members that are down, and since when. Those that were never met do not count: it may be this
-    /// node that is cut off.
+    /// Returns the members that are down, each with the time at which it went down. Members that
+    /// were never seen are omitted, because this node may be the isolated one.
     fn down_members(&self) -> impl Iterator<Item = (Millis, Address)> {
         let members = self.peers.iter().filter(|(address, peer)| {
             peer.generation != Generation::UNKNOWN && self.cluster.is_member(Member::new(**address))
@@ -145,14 +155,14 @@ impl Membership {
         members.filter_map(|(address, peer)| Some((peer.down_since()?, *address)))
     }
 
-    /// A member that has never been met, and is not expected any more.
+    /// Returns a member that was never seen and whose grace period has ended, if any.
     fn never_seen_member(&self) -> Option<Address> {
         let mut members = self.peers.iter();
-        let never = members.find(|(address, peer)| {
+        let never_seen = members.find(|(address, peer)| {
             let unknown = peer.generation == Generation::UNKNOWN && !peer.is_up_or_awaited();
             unknown && self.cluster.is_member(Member::new(**address))
         });
-        never.map(|(address, _)| *address)
+        never_seen.map(|(address, _)| *address)
     }
 
     fn record_forget_decision(
@@ -160,10 +170,10 @@ impl Membership {
         address: Address,
         reason: ForgetReason,
         now: Millis,
-        wall: u64,
+        wall_ms: u64,
     ) {
         let decision = ForgetDecision {
-            decided_at: Timestamp::from_ms(wall),
+            decided_at: Timestamp::from_ms(wall_ms),
             decided_by: Member::new(self.own_address),
             by_operator: reason == ForgetReason::Operator,
         };
@@ -173,7 +183,8 @@ impl Membership {
             .push(MembershipEvent::ForgottenLocally(address, reason));
     }
 
-    /// What foca still says about one that is forgotten and down is no news.
+    /// True if `identity` is a forgotten node without a peer record, so that SWIM's reports of it
+    /// being down must be ignored.
     pub(super) fn is_stale(&self, identity: Identity) -> bool {
         let Identity {
             address,
@@ -184,7 +195,8 @@ impl Membership {
             && self.cluster.is_forgotten(Member::new(address), generation)
     }
 
-    /// Lets those go who are neither up nor awaited, and do not belong.
+    /// Drops the records of non-members that are neither up nor within a grace period. At the
+    /// member limit, also drops forgotten nodes from SWIM.
     pub(super) fn prune_peers(&mut self) {
         let cluster = &self.cluster;
         self.peers.retain(|address, peer| {
@@ -192,22 +204,22 @@ impl Membership {
         });
         if self.swim.members().count() >= self.config.members_max {
             let members = self.swim.members();
-            let gone = members.filter(|(identity, up)| !up && self.is_stale(*identity));
-            let gone: Vec<Identity> = gone.map(|(identity, _)| identity).collect();
-            for identity in gone {
+            let stale = members.filter(|(identity, up)| !up && self.is_stale(*identity));
+            let stale: Vec<Identity> = stale.map(|(identity, _)| identity).collect();
+            for identity in stale {
                 self.swim.forget(identity);
             }
         }
     }
 
-    /// Announces this node to the next one of the forgotten.
+    /// Announces this node to the next forgotten member that is not retired, in round-robin order.
     pub(super) fn announce_to_forgotten(&mut self, now: Millis) {
         let forgotten = self
             .cluster
             .known_members()
             .filter(|member| !self.cluster.is_member(*member) && !self.cluster.is_retired(*member));
         let mut rest = forgotten.filter(|member| Some(*member) > self.last_announced_forgotten);
-        // After the last one the round begins anew.
+        // After the last member `next` is `None`, which restarts the cycle.
         let next = rest.next();
         drop(rest);
         self.last_announced_forgotten = next;

@@ -1,7 +1,8 @@
-//! Changes of the shard map that somebody asks for.
+//! Handles requests to change the shard map (protocol §10).
 //!
-//! Any node makes the next map, of the newest one that it knows and the nodes in its view. Nobody else is asked first: of two maps made at
-//! the same time the one with the larger id holds, and what the other one was to change has to be asked for again.
+//! Any node may create the next map, from the newest map that it knows and the nodes in its view.
+//! It does not coordinate with other nodes. Of two concurrent maps the one with the larger ID wins,
+//! and the other change must be requested again.
 
 use super::{Membership, MembershipEffect, MembershipEvent};
 use crate::core::Millis;
@@ -9,58 +10,52 @@ use crate::core::id::writer::{Generation, Member};
 use crate::core::id::{Address, ShardId};
 use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
 
-/// A change of the shard map.
+/// A requested change of the shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MapChange {
-    /// One more node keeps a shard; keys stay where they are.
+    /// Adds an owner to a shard. No key changes its shard.
     AddMember {
-        /// Who.
+        /// The new owner.
         node: Address,
-        /// Which.
+        /// The shard that the node is added to.
         shard: ShardId,
     },
-    /// The nodes in the view keep so many shards, evenly.
+    /// Spreads the nodes in the view evenly over a number of shards.
     Reshard {
-        /// How many.
+        /// The new number of shards.
         shards: usize,
     },
 }
 
-/// What became of a request to change the shard map.
+/// The result of a request to change the shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MapOutcome {
-    /// This new map is pending, here and, as it spreads, everywhere.
+    /// A map with this ID was created. It is pending, and spreads with heartbeats.
     Created(MapId),
-    /// By this map it is so already; nothing was changed.
+    /// The node already owns the shard in the map with this ID; nothing was changed.
     AlreadyMember(MapId),
-    /// There is no such shard; nothing was changed.
+    /// The shard does not exist; nothing was changed.
     NoSuchShard,
-    /// The node to be added is not in the view; nothing was changed.
+    /// The node to add is not in the view, or was never seen; nothing was changed.
     NotInView,
-    /// The node to be added keeps another shard; nothing was changed.
+    /// The node to add owns another shard; nothing was changed.
     InAnotherShard,
-    /// There are not two nodes in the view for each shard; nothing was changed.
+    /// The view has fewer than two nodes for each shard; nothing was changed.
     TooFewNodes,
-    /// This node is itself out of the view, so its word does not count; nothing was changed.
+    /// This node is removed or leaving, and may not change the map; nothing was changed.
     SelfRemoved,
 }
 
 impl Membership {
-    /// Makes the next map, as asked.
+    /// Creates a pending shard map with the requested change.
     pub fn change_map(
         &mut self,
         change: MapChange,
         now: Millis,
         wall_ms: u64,
     ) -> (MapOutcome, Vec<MembershipEffect>) {
-        let by = Member::new(self.own_address);
-        match self.build_map(
-            change,
-            MapOrigin {
-                author: by,
-                wall_ms,
-            },
-        ) {
+        let author = Member::new(self.own_address);
+        match self.build_map(change, MapOrigin { author, wall_ms }) {
             Ok(map) => {
                 self.cluster.merge_map(&map);
                 (MapOutcome::Created(map.id()), self.reconcile(now))
@@ -69,17 +64,17 @@ impl Membership {
         }
     }
 
-    fn build_map(&self, change: MapChange, made: MapOrigin) -> Result<ShardMap, MapOutcome> {
+    fn build_map(&self, change: MapChange, origin: MapOrigin) -> Result<ShardMap, MapOutcome> {
         if self.left || self.is_removed() {
             return Err(MapOutcome::SelfRemoved);
         }
         let newest = self.cluster.newest_map();
         match change {
-            MapChange::AddMember { node, shard } => self.build_map_with_member(node, shard, made),
+            MapChange::AddMember { node, shard } => self.build_map_with_member(node, shard, origin),
             MapChange::Reshard { shards } => {
                 let nodes = self.view().into_iter().map(Member::new);
-                let dealt = newest.resharded(nodes, shards, made);
-                dealt.map_err(|_| MapOutcome::TooFewNodes)
+                let map = newest.resharded(nodes, shards, origin);
+                map.map_err(|_| MapOutcome::TooFewNodes)
             }
         }
     }
@@ -88,58 +83,55 @@ impl Membership {
         &self,
         node: Address,
         shard: ShardId,
-        made: MapOrigin,
+        origin: MapOrigin,
     ) -> Result<ShardMap, MapOutcome> {
         let (newest, member) = (self.cluster.newest_map(), Member::new(node));
-        // There may be nobody at that address. A map that names it would make it a member for whom all others wait.
-        let was_heard = self.cluster.is_member(member)
+        // No node may exist at an address that was never seen. A map that listed it would make it a
+        // member, and all watermarks would wait for it.
+        let was_seen = self.cluster.is_member(member)
             && self.cluster.generation(member) != Generation::UNKNOWN;
         if !newest.has_shard(shard) {
             Err(MapOutcome::NoSuchShard)
-        } else if !self.is_in_view(node) || !was_heard {
+        } else if !self.is_in_view(node) || !was_seen {
             Err(MapOutcome::NotInView)
         } else if newest.is_owner(member, shard) {
             Err(MapOutcome::AlreadyMember(newest.id()))
         } else {
-            let next = newest.with_member(member, shard, made);
+            let next = newest.with_member(member, shard, origin);
             next.ok_or(MapOutcome::InAnotherShard)
         }
     }
 
-    /// A map that others have made at the same time may still name this node by the address that it had before. To be called after each tick.
+    /// If this node has moved to a new address, replaces its old address in the newest shard map.
+    /// Call it after each tick, because a concurrently created map may list the old address again.
     pub fn check_address_change(&mut self, now: Millis, wall_ms: u64) -> Vec<MembershipEffect> {
-        let by = Member::new(self.own_address);
-        let Some((old, ended)) = self.previous_identity.filter(|(old, _)| *old != by) else {
+        let author = Member::new(self.own_address);
+        let Some((old, ended)) = self.previous_identity.filter(|(old, _)| *old != author) else {
             return Vec::new();
         };
         let before = self.cluster.newest_map().id();
-        self.cluster.record_address_change(
-            old,
-            ended,
-            MapOrigin {
-                author: by,
-                wall_ms,
-            },
-        );
+        let origin = MapOrigin { author, wall_ms };
+        self.cluster.record_address_change(old, ended, origin);
         if self.cluster.newest_map().id() == before {
             return Vec::new();
         }
         self.reconcile(now)
     }
 
-    /// A peer goes by this map.
+    /// Merges a shard map that was received from a peer. A newer map becomes pending.
     pub fn merge_map(&mut self, map: &ShardMap, now: Millis) -> Vec<MembershipEffect> {
         self.cluster.merge_map(map);
         self.reconcile(now)
     }
 
-    /// All who are up have what is theirs by this map.
+    /// Activates the pending map with this ID. Call it once all nodes that are up have copied the
+    /// slots that the map assigns to them.
     pub fn activate_map(&mut self, map: MapId, now: Millis) -> Vec<MembershipEffect> {
         self.cluster.activate_map(map);
         self.reconcile(now)
     }
 
-    /// What is to be told about the map since this was last asked.
+    /// Returns an event if the active map has changed since the last call.
     pub(super) fn take_map_event(&mut self) -> Option<MembershipEvent> {
         let map = self.cluster.active_map();
         let id = map.id();

@@ -1,45 +1,47 @@
-//! What one node believes about one configured member.
+//! This node's record of one peer, and the events that its changes produce.
 
-use super::MembershipEvent;
+use super::effect::MembershipEvent;
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
 use crate::core::membership::swim::Identity;
 
-/// Where a member stands, as far as the view is concerned.
+/// A peer's status, which determines whether it is in the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PeerStatus {
-    /// Down, or never seen: not in the view.
+    /// The peer is down or was never seen, and is not in the view.
     Down,
-    /// Not seen up, but given the benefit of the doubt: in the view.
+    /// The peer is not up, but stays in the view until its grace period ends.
     Awaited,
-    /// In the view.
+    /// The peer is up and in the view.
     Up,
-    /// Out by an operator's decision, up or not.
+    /// An operator has removed the peer from the view. It may be up or down.
     Removed,
 }
 
-/// A configured member other than this node.
+/// This node's liveness information about one other node.
 #[derive(Debug, Clone)]
 pub(super) struct PeerRecord {
-    /// Its latest life known; `UNKNOWN` until it was met or somebody reported it.
+    /// The peer's latest known generation; `UNKNOWN` until the peer is seen or reported.
     pub(super) generation: Generation,
-    /// SWIM says that it is up.
+    /// True if SWIM reports the peer up.
     pub(super) up: bool,
-    /// Since when it is not up; `None` while it is, and before that was first looked at.
+    /// The time since which the peer has not been up. `None` while it is up, and before the first
+    /// call of [`PeerRecord::advance`].
     down_since: Option<Millis>,
-    /// Until when it is in the view without being up; `None` when that is over.
+    /// The end of the peer's grace period; `None` if it has none.
     awaited_until: Option<Millis>,
-    /// The identity that SWIM last reported down: the same news do not end a later grace.
+    /// The identity that SWIM last reported down. A repeat of that report does not end a later
+    /// grace period.
     reported_down: Option<Identity>,
-    /// It was up before, so its next coming is a return.
+    /// True if the peer has ever been up, which distinguishes a return from a first appearance.
     was_up: bool,
-    /// Standing and life when events were last derived.
+    /// The status and generation when events were last derived.
     reported: (PeerStatus, Generation),
 }
 
 impl PeerRecord {
-    fn new(awaited_until: Option<Millis>, told: PeerStatus) -> Self {
+    fn new(awaited_until: Option<Millis>, status: PeerStatus) -> Self {
         Self {
             generation: Generation::UNKNOWN,
             up: false,
@@ -47,42 +49,45 @@ impl PeerRecord {
             awaited_until,
             reported_down: None,
             was_up: false,
-            reported: (told, Generation::UNKNOWN),
+            reported: (status, Generation::UNKNOWN),
         }
     }
 
-    /// A member of `VIEW`, in the view from the start.
+    /// Returns the record of a node listed in `VIEW`, which starts with a grace period.
     pub(super) fn configured(awaited_until: Millis) -> Self {
         Self::new(Some(awaited_until), PeerStatus::Awaited)
     }
 
-    /// One that nobody named: met, heard or reported.
+    /// Returns the record of a node that is not listed in `VIEW`, without a grace period.
     pub(super) fn discovered() -> Self {
         Self::new(None, PeerStatus::Down)
     }
 
-    /// Keeps it in the view until then, though it is not up.
+    /// Starts a grace period that ends at `until`.
     pub(super) fn await_until(&mut self, until: Millis) {
         self.awaited_until = Some(until);
     }
 
-    /// Is not impressed by news that it is down in this identity: they are older than the wish to see it.
+    /// Marks the report that `identity` is down as already known, so that it does not end a grace
+    /// period.
     pub(super) fn ignore_down_report(&mut self, identity: Identity) {
         self.reported_down = Some(identity);
     }
 
-    /// Ends its grace.
+    /// Ends the peer's grace period.
     pub(super) fn end_grace(&mut self) {
         self.awaited_until = None;
     }
 
-    /// Learns of a life of it. A later one shows that it has run, so its time down begins again.
+    /// Records a generation of the peer. A later generation proves that the peer has run, so its
+    /// downtime restarts from zero.
     pub(super) fn record_generation(&mut self, generation: Generation) {
         self.down_since = self.down_since.filter(|_| generation <= self.generation);
         self.generation = self.generation.max(generation);
     }
 
-    /// Takes over what SWIM believes. Being seen ends the grace, and so does the *news* of being down.
+    /// Applies SWIM's state of the peer. The grace period ends if the peer is up, or if this is a
+    /// new report of it being down.
     pub(super) fn observe(&mut self, identity: Identity, up: bool) {
         self.record_generation(identity.generation);
         self.up = up;
@@ -95,28 +100,28 @@ impl PeerRecord {
         }
     }
 
-    /// When its grace ends, if it has one.
+    /// Returns the end of the peer's grace period, if it has one.
     pub(super) fn awaited_until(&self) -> Option<Millis> {
         self.awaited_until
     }
 
-    /// Ends a grace that is over by `now`, and notes since when it is not up.
+    /// Ends the grace period if it has expired by `now`, and records the start of any downtime.
     pub(super) fn advance(&mut self, now: Millis) {
         self.awaited_until = self.awaited_until.filter(|until| *until > now);
         self.down_since = (!self.up).then(|| self.down_since.unwrap_or(now));
     }
 
-    /// Since when it is down; `None` if it is up, or may still come.
+    /// Returns the start of the peer's downtime; `None` if it is up or within its grace period.
     pub(super) fn down_since(&self) -> Option<Millis> {
         self.down_since.filter(|_| self.awaited_until.is_none())
     }
 
-    /// Whether there is reason to keep it whoever it is.
+    /// True if the peer is up or within its grace period.
     pub(super) fn is_up_or_awaited(&self) -> bool {
         self.up || self.awaited_until.is_some()
     }
 
-    /// Where it stands, given whether a removal mark covers it.
+    /// Returns the peer's status. `removed` is true if a removal mark applies to the peer.
     pub(super) fn status(&self, removed: bool) -> PeerStatus {
         match (removed, self.up, self.awaited_until) {
             (true, _, _) => PeerStatus::Removed,
@@ -126,17 +131,17 @@ impl PeerRecord {
         }
     }
 
-    /// What happened to it since this was last asked.
+    /// Returns the event for the peer's change of status or generation since the last call, if any.
     pub(super) fn take_event(
         &mut self,
         address: Address,
         removed: bool,
     ) -> Option<MembershipEvent> {
-        let now = (self.status(removed), self.generation);
-        let (before, generation_before) = std::mem::replace(&mut self.reported, now);
+        let current = (self.status(removed), self.generation);
+        let (before, generation_before) = std::mem::replace(&mut self.reported, current);
         let was_up = self.was_up;
         self.was_up |= self.up;
-        match (before, now.0) {
+        match (before, current.0) {
             (PeerStatus::Up, PeerStatus::Up) if generation_before < self.generation => {
                 Some(MembershipEvent::Restarted(address))
             }

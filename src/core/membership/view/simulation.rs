@@ -1,5 +1,5 @@
-//! Whole clusters of [`Membership`] over a network in memory that delays, loses and cuts, in
-//! virtual time: the bounds of contract §3, over many seeds.
+//! Runs clusters of [`Membership`] in virtual time, over an in-memory network with delays, losses
+//! and partitions. Checks the time bounds of contract §3 for many seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::tests::{PARAMETERS, address};
+use super::tests::{CONFIG, address};
 use bytes::Bytes;
 
 use super::*;
@@ -19,16 +19,16 @@ const START_SPREAD_MS: u64 = 1_500;
 struct Network {
     rng: ChaCha8Rng,
     now: Millis,
-    /// By address; a killed node is not here.
+    /// The running nodes; a killed node is absent.
     nodes: BTreeMap<Address, Membership>,
-    /// By arrival, then in the order of sending.
-    flying: BTreeMap<(Millis, u64), (Address, Address, Bytes)>,
+    /// Datagrams as (sender, receiver, bytes), ordered by arrival time and then by sending order.
+    in_flight: BTreeMap<(Millis, u64), (Address, Address, Bytes)>,
     sent: u64,
-    /// Of 100 datagrams.
+    /// The percentage of datagrams that are lost.
     loss: u32,
-    /// Nodes on the other side of the cut.
-    cut: BTreeSet<Address>,
-    /// What was logged: (when, by whom, what).
+    /// The nodes on one side of the partition; empty if there is no partition.
+    partitioned: BTreeSet<Address>,
+    /// The logged events, each with its time and the node that logged it.
     log: Vec<(Millis, Address, MembershipEvent)>,
     history: String,
 }
@@ -39,16 +39,16 @@ impl Network {
             rng: ChaCha8Rng::seed_from_u64(seed),
             now: 0,
             nodes: BTreeMap::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: 0,
             loss: 0,
-            cut: BTreeSet::new(),
+            partitioned: BTreeSet::new(),
             log: Vec::new(),
             history: String::new(),
         }
     }
 
-    /// A cluster of `size` that has started, its views full.
+    /// Starts a cluster of `size` nodes, and runs it until all views are full.
     fn of(size: u8, seed: u64) -> Self {
         let mut network = Self::with_seed(seed);
         let view: Vec<Address> = (1..=size).map(address).collect();
@@ -64,7 +64,7 @@ impl Network {
         let within = network.time_until(3_000, |n| n.all_up() && n.views_are(&view));
         assert!(within.is_some(), "seed {seed}: views full within 3 s");
         let pause = network.rng.random_range(0..2_000);
-        // So that faults strike at any phase of the probing.
+        // The random delay lets faults strike at any phase of the probe cycle.
         network.run_for(pause);
         network
     }
@@ -76,12 +76,12 @@ impl Network {
         let members: Vec<Member> = view.iter().copied().map(Member::new).collect();
         let own = Member::new(identity.address);
         let cluster = ClusterState::new(own, identity.generation, &members, ShardMap::unsharded());
-        let node = Membership::new(PARAMETERS, identity, view, (cluster, None), rng, self.now);
+        let node = Membership::new(CONFIG, identity, view, (cluster, None), rng, self.now);
         self.nodes.insert(address, node);
         self.step(address, Membership::tick);
     }
 
-    /// Lets `address` act and performs what comes of it.
+    /// Calls `act` on the node at `address`, and performs the effects.
     fn step(
         &mut self,
         address: Address,
@@ -107,7 +107,8 @@ impl Network {
         self.sent += 1;
         if self.rng.random_range(0..100) >= self.loss {
             let arrival = self.now + self.rng.random_range(0..4);
-            self.flying.insert((arrival, self.sent), (from, to, bytes));
+            self.in_flight
+                .insert((arrival, self.sent), (from, to, bytes));
         }
     }
 
@@ -117,20 +118,20 @@ impl Network {
             Some((due, Some(*address)))
         });
         let arrival = self
-            .flying
+            .in_flight
             .first_key_value()
             .map(|((at, _), _)| (*at, None));
         wakes.chain(arrival).min()
     }
 
-    /// Does the next thing, if it is due by `end`.
+    /// Runs the next timer or delivery that is due by `end`. Returns false if there is none.
     fn advance(&mut self, end: Millis) -> bool {
-        let Some((due, who)) = self.next_due().filter(|(due, _)| *due <= end) else {
+        let Some((due, address)) = self.next_due().filter(|(due, _)| *due <= end) else {
             self.now = end;
             return false;
         };
         self.now = self.now.max(due);
-        match who {
+        match address {
             Some(address) => self.step(address, Membership::tick),
             None => self.deliver(),
         }
@@ -138,12 +139,13 @@ impl Network {
     }
 
     fn deliver(&mut self) {
-        let Some((_, (from, to, bytes))) = self.flying.pop_first() else {
+        let Some((_, (from, to, bytes))) = self.in_flight.pop_first() else {
             return;
         };
-        if self.cut.contains(&from) == self.cut.contains(&to) {
+        if self.partitioned.contains(&from) == self.partitioned.contains(&to) {
             self.step(to, |node, now| {
-                node.receive(&bytes, now).expect("peers send no nonsense")
+                node.receive(&bytes, now)
+                    .expect("peers send valid datagrams")
             });
         }
     }
@@ -156,7 +158,7 @@ impl Network {
         self.run_until(self.now + ms);
     }
 
-    /// How long it takes until `holds`; `None` if longer than `limit`.
+    /// Runs until `holds` is true, and returns the elapsed time; `None` if that exceeds `limit`.
     fn time_until(&mut self, limit: Millis, holds: impl Fn(&Self) -> bool) -> Option<Millis> {
         let start = self.now;
         while !holds(self) {
@@ -167,7 +169,8 @@ impl Network {
         Some(self.now - start)
     }
 
-    /// Runs for `limit` and says from when on `held` was true; `None` if it is not true at the end.
+    /// Runs for `limit`, and returns the elapsed time after which `holds` stayed true; `None` if it
+    /// is false at the end.
     fn time_until_steady(
         &mut self,
         limit: Millis,
@@ -182,7 +185,7 @@ impl Network {
         }
     }
 
-    /// Whether the views of all nodes that live are these.
+    /// True if every running node has this view.
     fn views_are(&self, view: &[Address]) -> bool {
         self.nodes.values().all(|node| node.view() == view)
     }
@@ -191,7 +194,7 @@ impl Network {
         self.nodes[&address].view()
     }
 
-    /// Whether all nodes see each other up, not only by grace.
+    /// True if SWIM reports all peers up at every node, so that no view relies on a grace period.
     fn all_up(&self) -> bool {
         self.nodes
             .values()
@@ -203,8 +206,8 @@ fn addresses(size: u8) -> Vec<Address> {
     (1..=size).map(address).collect()
 }
 
-/// Runs `scenario` for each size and seed, and says the longest time it took.
-fn worst(sizes: &[u8], seeds: u64, scenario: impl Fn(u8, u64) -> Option<Millis>) {
+/// Runs `scenario` for each size and seed, fails if it times out, and prints the longest time.
+fn assert_in_time(sizes: &[u8], seeds: u64, scenario: impl Fn(u8, u64) -> Option<Millis>) {
     for size in sizes {
         let mut longest = 0;
         for seed in 0..seeds {
@@ -218,26 +221,26 @@ fn worst(sizes: &[u8], seeds: u64, scenario: impl Fn(u8, u64) -> Option<Millis>)
 
 #[test]
 fn a_killed_node_is_gone_from_all_views_within_5_s() {
-    worst(&[3, 7, 12], 40, |size, seed| {
+    assert_in_time(&[3, 7, 12], 40, |size, seed| {
         let mut network = Network::of(size, seed);
         let rest = addresses(size - 1);
         network.nodes.remove(&address(size));
         let took = network.time_until(5_000, |n| n.views_are(&rest));
         network.run_for(10_000);
-        assert!(network.views_are(&rest), "it stays out");
+        assert!(network.views_are(&rest), "the killed node stays out");
         let lost = MembershipEvent::Lost(address(size));
-        let told = network.log.iter().filter(|(_, _, event)| *event == lost);
-        assert_eq!(told.count(), rest.len(), "each reports it once");
+        let reports = network.log.iter().filter(|(_, _, event)| *event == lost);
+        assert_eq!(reports.count(), rest.len(), "each reports it once");
         took
     });
 }
 
 #[test]
-fn a_node_cut_off_has_an_empty_view_within_5_s_and_the_others_lose_it() {
-    worst(&[3, 7, 12], 40, |size, seed| {
+fn an_isolated_node_and_the_others_drop_each_other_within_5_s() {
+    assert_in_time(&[3, 7, 12], 40, |size, seed| {
         let mut network = Network::of(size, seed);
         let lone = address(size);
-        network.cut.insert(lone);
+        network.partitioned.insert(lone);
         network.time_until(5_000, |n| {
             let others = addresses(size - 1);
             n.view_of(lone) == [lone] && others.iter().all(|a| n.view_of(*a) == others)
@@ -246,12 +249,12 @@ fn a_node_cut_off_has_an_empty_view_within_5_s_and_the_others_lose_it() {
 }
 
 #[test]
-fn several_cut_off_together_are_gone_within_5_s_and_the_others_from_their_views() {
-    worst(&[5, 7], 40, |size, seed| {
+fn the_two_sides_of_a_partition_drop_each_other_within_5_s() {
+    assert_in_time(&[5, 7], 40, |size, seed| {
         let mut network = Network::of(size, seed);
         let here = network.rng.random_range(2..size);
         let (here, there) = (addresses(here), addresses(size).split_off(here.into()));
-        network.cut = there.iter().copied().collect();
+        network.partitioned = there.iter().copied().collect();
         network.time_until(5_000, |n| {
             let sees = |side: &[Address]| side.iter().all(|a| n.view_of(*a) == side);
             sees(&here) && sees(&there)
@@ -261,25 +264,25 @@ fn several_cut_off_together_are_gone_within_5_s_and_the_others_from_their_views(
 
 #[test]
 fn after_a_heal_all_views_are_full_within_3_s() {
-    worst(&[3, 7, 12], 20, |size, seed| {
+    assert_in_time(&[3, 7, 12], 20, |size, seed| {
         let mut network = Network::of(size, seed);
         let far = network.rng.random_range(1..size);
-        network.cut = addresses(far).into_iter().collect();
-        let cut_for = network.rng.random_range(500..12_000);
-        network.run_for(cut_for);
-        network.cut.clear();
+        network.partitioned = addresses(far).into_iter().collect();
+        let partition_ms = network.rng.random_range(500..12_000);
+        network.run_for(partition_ms);
+        network.partitioned.clear();
         let full = addresses(size);
         let took = network.time_until_steady(3_000, |n| n.views_are(&full) && n.all_up());
         network.log.clear();
         network.run_for(10_000);
-        assert_eq!(network.log, [], "seed {seed}: it stays so");
+        assert_eq!(network.log, [], "seed {seed}: the views stay full");
         took
     });
 }
 
 #[test]
 fn a_restarted_node_is_back_everywhere_within_3_s_whether_it_was_missed_or_not() {
-    worst(&[3, 7, 12], 40, |size, seed| {
+    assert_in_time(&[3, 7, 12], 40, |size, seed| {
         let mut network = Network::of(size, seed);
         let full = addresses(size);
         let restarted = address(1);
@@ -299,7 +302,7 @@ fn a_restarted_node_is_back_everywhere_within_3_s_whether_it_was_missed_or_not()
 }
 
 #[test]
-fn one_datagram_in_ten_lost_removes_nobody_in_two_minutes() {
+fn losing_one_datagram_in_ten_drops_no_member_in_two_minutes() {
     for size in [3, 7, 12] {
         for seed in 0..2 {
             let mut network = Network::of(size, seed);
@@ -313,8 +316,8 @@ fn one_datagram_in_ten_lost_removes_nobody_in_two_minutes() {
 }
 
 #[test]
-fn with_one_datagram_in_ten_lost_the_killed_are_still_gone_within_5_s() {
-    worst(&[3, 7, 12], 30, |size, seed| {
+fn with_one_datagram_in_ten_lost_a_killed_node_is_still_gone_within_5_s() {
+    assert_in_time(&[3, 7, 12], 30, |size, seed| {
         let mut network = Network::of(size, seed);
         network.loss = 10;
         network.nodes.remove(&address(size));
@@ -324,13 +327,13 @@ fn with_one_datagram_in_ten_lost_the_killed_are_still_gone_within_5_s() {
 
 #[test]
 fn a_link_that_flaps_ends_in_full_views() {
-    worst(&[3, 7], 30, |size, seed| {
+    assert_in_time(&[3, 7], 30, |size, seed| {
         let mut network = Network::of(size, seed);
         for _ in 0..10 {
-            network.cut = [address(1)].into();
+            network.partitioned = [address(1)].into();
             let closed = network.rng.random_range(50..3_000);
             network.run_for(closed);
-            network.cut.clear();
+            network.partitioned.clear();
             let open = network.rng.random_range(1..600);
             network.run_for(open);
         }
@@ -340,26 +343,26 @@ fn a_link_that_flaps_ends_in_full_views() {
 }
 
 #[test]
-fn flapping_that_ends_in_a_cut_ends_in_an_empty_view() {
-    worst(&[3, 7], 40, |size, seed| {
+fn flapping_that_ends_in_a_partition_leaves_the_isolated_node_alone_in_its_view() {
+    assert_in_time(&[3, 7], 40, |size, seed| {
         let mut network = Network::of(size, seed);
         let lone = address(1);
         for _ in 0..5 {
-            network.cut = [lone].into();
+            network.partitioned = [lone].into();
             let closed = network.rng.random_range(1_500..4_000);
             network.run_for(closed);
-            network.cut.clear();
+            network.partitioned.clear();
             let open = network.rng.random_range(1..300);
             network.run_for(open);
         }
-        network.cut = [lone].into();
+        network.partitioned = [lone].into();
         network.time_until(5_000, |n| n.view_of(lone) == [lone])
     });
 }
 
 #[test]
-fn who_says_goodbye_is_gone_from_all_views_at_once() {
-    worst(&[3, 7, 12], 20, |size, seed| {
+fn a_node_that_leaves_is_gone_from_all_views_at_once() {
+    assert_in_time(&[3, 7, 12], 20, |size, seed| {
         let mut network = Network::of(size, seed);
         let leaver = address(size);
         network.step(leaver, Membership::leave);
@@ -369,26 +372,30 @@ fn who_says_goodbye_is_gone_from_all_views_at_once() {
 }
 
 #[test]
-fn a_newcomer_learns_from_the_first_it_reaches_who_is_down() {
+fn a_starting_node_learns_from_its_first_contact_which_members_are_down() {
     let mut network = Network::of(4, 1);
     network.nodes.remove(&address(4));
     network.run_for(5_000);
     network.nodes.remove(&address(1));
     network.run_for(5_000);
     network.start(address(1), &addresses(4));
-    assert_eq!(network.view_of(address(1)), addresses(4), "awaited");
+    assert_eq!(
+        network.view_of(address(1)),
+        addresses(4),
+        "within the grace period"
+    );
     let took = network.time_until(100, |n| n.views_are(&addresses(3)));
-    assert!(took.is_some(), "long before its grace ends");
+    assert!(took.is_some(), "long before the grace period ends");
 }
 
 #[test]
-fn one_seed_makes_one_history() {
+fn the_same_seed_produces_the_same_history() {
     let history = |seed| {
         let mut network = Network::of(5, seed);
         network.loss = 20;
-        network.cut = [address(1), address(2)].into();
+        network.partitioned = [address(1), address(2)].into();
         network.run_for(6_000);
-        network.cut.clear();
+        network.partitioned.clear();
         network.run_for(6_000);
         (network.history, network.sent)
     };

@@ -18,7 +18,7 @@ const OUTBOX: OutboxLimits = OutboxLimits {
 
 const ADMITTED: Option<PushResponse> = Some(PushResponse::Admitted(Timestamp::ZERO));
 
-/// A peer that has answered at 0.
+/// Returns the channel to a peer that has responded at time 0.
 fn peer() -> PeerChannel {
     let mut peer = PeerChannel::new(member(1).address(), LINK, OUTBOX);
     assert_eq!(
@@ -36,20 +36,20 @@ fn pushed(ms: u64) -> PushedWrite {
 }
 
 #[test]
-fn what_gathers_while_a_batch_is_in_flight_leaves_when_it_is_answered() {
+fn writes_queued_behind_a_batch_in_flight_are_sent_after_its_response() {
     let mut peer = peer();
     assert_eq!(peer.publish(pushed(2), 1), PublishOutcome::Queued);
-    let (flight, batch) = peer.next_push(1).unwrap();
+    let (epoch, batch) = peer.next_push(1).unwrap();
     assert_eq!(batch.writes.len(), 1);
     peer.publish(pushed(3), 1);
     assert_eq!(peer.next_push(1), None);
-    let ended = peer.finish_push(flight, ADMITTED, 2);
-    assert_eq!(ended, PushOutcome::Admitted(LinkChange::None));
+    let outcome = peer.finish_push(epoch, ADMITTED, 2);
+    assert_eq!(outcome, PushOutcome::Admitted(LinkChange::None));
     assert!(peer.next_push(2).is_some());
 }
 
 #[test]
-fn nothing_waits_for_a_peer_that_cannot_be_reached() {
+fn no_writes_are_queued_for_an_unreachable_peer() {
     let mut unknown = PeerChannel::new(member(1).address(), LINK, OUTBOX);
     assert_eq!(unknown.publish(pushed(2), 1), PublishOutcome::Skipped);
     let mut peer = peer();
@@ -61,31 +61,31 @@ fn nothing_waits_for_a_peer_that_cannot_be_reached() {
 }
 
 #[test]
-fn the_answer_to_a_batch_that_was_given_up_is_late() {
+fn responses_to_a_dropped_batch_or_from_a_superseded_generation_are_ignored() {
     let mut peer = peer();
     peer.publish(pushed(2), 1);
-    let (flight, _) = peer.next_push(1).unwrap();
+    let (epoch, _) = peer.next_push(1).unwrap();
     assert!(
         peer.record_inbound_heartbeat(writer(1).generation.next()),
-        "it has restarted"
+        "the peer has restarted"
     );
-    assert_eq!(peer.finish_push(flight, ADMITTED, 2), PushOutcome::Stale);
+    assert_eq!(peer.finish_push(epoch, ADMITTED, 2), PushOutcome::Stale);
     assert!(!peer.record_inbound_heartbeat(writer(1).generation));
     assert_eq!(
         peer.record_heartbeat_response(writer(1).generation, 3),
         None,
-        "a life that is over"
+        "this generation is superseded"
     );
 }
 
 #[test]
-fn a_push_that_fails_gives_up_what_waits() {
-    for answer in [None, Some(PushResponse::Refused(PushRefusal::Unsteady))] {
+fn a_failed_push_drops_the_backlog() {
+    for response in [None, Some(PushResponse::Refused(PushRefusal::Unsteady))] {
         let mut peer = peer();
         peer.publish(pushed(2), 1);
-        let (flight, _) = peer.next_push(1).unwrap();
+        let (epoch, _) = peer.next_push(1).unwrap();
         peer.publish(pushed(3), 1);
-        assert_eq!(peer.finish_push(flight, answer, 2), PushOutcome::Failed);
+        assert_eq!(peer.finish_push(epoch, response, 2), PushOutcome::Failed);
         assert_eq!(peer.backlog(), 0);
     }
 }
@@ -100,7 +100,7 @@ fn an_outbox_that_overflows_is_emptied() {
 }
 
 #[test]
-fn a_removed_peer_gets_no_writes_and_its_own_are_not_taken() {
+fn pushes_to_and_from_a_removed_peer_are_refused() {
     let mut peer = peer();
     assert_eq!(peer.batch_refusal(1), None);
     peer.set_removed(true);
@@ -111,10 +111,69 @@ fn a_removed_peer_gets_no_writes_and_its_own_are_not_taken() {
 }
 
 #[test]
-fn the_answer_to_a_join_that_was_asked_for_before_a_long_outage_is_not_used() {
+fn a_repair_response_is_unusable_after_a_long_outage() {
     let mut peer = peer();
     assert!(peer.may_repair(100) && peer.may_use_response(100, 700));
     peer.record_heartbeat_response(writer(1).generation, 1_500);
     assert!(!peer.may_use_response(100, 1_600) && !peer.may_repair(1_600));
     assert!(peer.may_use_response(1_550, 1_600));
+}
+
+fn respond(peer: &mut PeerChannel, now: Millis) -> Option<LinkChange> {
+    peer.record_heartbeat_response(writer(1).generation, now)
+}
+
+/// Runs `event` on a channel with one write in flight and one queued, and asserts that it drops
+/// both.
+fn assert_drops_backlog(event: impl FnOnce(&mut PeerChannel)) {
+    let mut peer = peer();
+    assert_eq!(peer.poll_transition(0), LinkTransition::None);
+    peer.publish(pushed(2), 10);
+    let (epoch, _) = peer.next_push(10).unwrap();
+    peer.publish(pushed(3), 20);
+    assert_eq!(peer.backlog(), 2);
+    event(&mut peer);
+    assert_eq!(peer.backlog(), 0);
+    assert_eq!(peer.finish_push(epoch, ADMITTED, 9_000), PushOutcome::Stale);
+}
+
+#[test]
+fn silence_an_outage_a_new_generation_and_a_removal_each_drop_the_backlog() {
+    assert_drops_backlog(|peer| {
+        assert_eq!(peer.poll_transition(499), LinkTransition::None);
+        assert_eq!(peer.poll_transition(500), LinkTransition::Broke);
+        assert_eq!(peer.poll_transition(600), LinkTransition::None);
+    });
+    assert_drops_backlog(|peer| {
+        assert_eq!(respond(peer, 600), Some(LinkChange::Recovered(600)));
+        for now in [1_000, 1_400] {
+            respond(peer, now);
+            assert_eq!(peer.poll_transition(now), LinkTransition::None);
+        }
+        respond(peer, 1_800);
+        assert_eq!(peer.poll_transition(1_800), LinkTransition::Settled);
+    });
+    assert_drops_backlog(|peer| {
+        assert!(peer.record_inbound_heartbeat(writer(1).generation.next()));
+    });
+    assert_drops_backlog(|peer| peer.set_removed(true));
+}
+
+#[test]
+fn an_accepted_push_keeps_the_link_alive() {
+    let mut peer = peer();
+    peer.publish(pushed(2), 10);
+    let (epoch, _) = peer.next_push(10).unwrap();
+    peer.finish_push(epoch, ADMITTED, 400);
+    assert_eq!(peer.link_state(899), LinkState::Steady);
+}
+
+#[test]
+fn an_inbound_heartbeat_does_not_make_the_link_steady() {
+    let mut peer = PeerChannel::new(member(1).address(), LINK, OUTBOX);
+    peer.record_inbound_heartbeat(writer(1).generation);
+    assert_eq!(peer.batch_refusal(0), Some(PushRefusal::Unsteady));
+    assert_eq!(peer.publish(pushed(2), 0), PublishOutcome::Skipped);
+    respond(&mut peer, 10);
+    assert_eq!(peer.batch_refusal(10), None);
 }

@@ -1,14 +1,10 @@
-//! Whom nobody waits for any longer.
+//! Forgetting members, and their return.
 
 use super::*;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::membership::cluster::ForgetDecision;
 
-fn members(node: &Membership) -> Vec<Address> {
-    node.cluster().members().map(Member::address).collect()
-}
-
-/// A decision that this node took by itself at 5,000 ms.
+/// Returns an automatic decision that node `number` made at 5,000 ms.
 fn decision_by(number: u8) -> ForgetDecision {
     ForgetDecision {
         decided_at: Timestamp::from_ms(5_000),
@@ -17,67 +13,70 @@ fn decision_by(number: u8) -> ForgetDecision {
     }
 }
 
-/// Node 1 of three, which has met the others, and what there is.
-fn joined(forget_after_ms: u64) -> Membership {
-    let parameters = MembershipConfig {
+/// Returns node 1 of three, which has seen the other two and finished its bootstrap.
+fn bootstrapped(forget_after_ms: u64) -> Membership {
+    let config = MembershipConfig {
         forget_after_ms,
-        ..PARAMETERS
+        ..CONFIG
     };
-    let mut node = node_with(parameters, 3);
+    let mut node = node_with(config, 3);
     for number in [2, 3] {
         meet(&mut node, &mut swim(number, 1_000), 0);
-        hear(&mut node, number, 1_000, 0);
+        heartbeat(&mut node, number, 1_000, 0);
     }
     node.set_bootstrapped(true);
     node
 }
 
 #[test]
-fn a_member_that_is_forgotten_is_waited_for_no_more_until_it_returns_in_a_later_life() {
-    let mut node = joined(0);
+fn a_forgotten_node_is_not_a_member_until_it_returns_with_a_later_generation() {
+    let mut node = bootstrapped(0);
     assert_eq!(
         node.forget(address(9), 0, 5_000).0,
         RemoveOutcome::NotInView
     );
     let (outcome, effects) = node.forget(address(3), 0, 5_000);
     assert_eq!(outcome, RemoveOutcome::Forgotten);
-    let forgets = MembershipEvent::ForgottenLocally(address(3), ForgetReason::Operator);
-    assert!(events(&effects).contains(&forgets));
+    let forgotten = MembershipEvent::ForgottenLocally(address(3), ForgetReason::Operator);
+    assert!(events(&effects).contains(&forgotten));
     assert_eq!(members(&node), view(&[1, 2]));
-    let (meeting, _) = node.merge_peer_state(stranger(3, 1_000), &cluster(3, 1_000), 1, 1);
-    assert_eq!(meeting, SenderState::Ignored);
-    // It has heard of it by then.
+    let (sender, _) = node.merge_peer_state(identity(3, 1_000), &cluster(3, 1_000), 1, 1);
+    assert_eq!(sender, SenderState::Ignored);
+    // The returning node has learned of the decision.
     let mut theirs = node.cluster().clone();
     theirs.record_generation(Member::new(address(3)), generation(9_000));
-    let (meeting, _) = node.merge_peer_state(stranger(3, 9_000), &theirs, 2, 2);
-    assert_eq!(meeting, SenderState::Current);
+    let (sender, _) = node.merge_peer_state(identity(3, 9_000), &theirs, 2, 2);
+    assert_eq!(sender, SenderState::Current);
     assert_eq!(members(&node), view(&[1, 2, 3]));
 }
 
 #[test]
-fn a_node_that_hears_that_it_was_forgotten_takes_a_later_generation() {
-    let (mut node, mut other) = (joined(0), cluster(2, 1_000));
+fn a_node_that_learns_that_it_was_forgotten_takes_a_later_generation() {
+    let (mut node, mut other) = (bootstrapped(0), cluster(2, 1_000));
     other.forget(Member::new(address(1)), decision_by(2));
-    let (meeting, effects) = node.merge_peer_state(stranger(2, 1_000), &other, 1, 5_001);
-    assert_eq!(meeting, SenderState::Current);
+    let (sender, effects) = node.merge_peer_state(identity(2, 1_000), &other, 1, 5_001);
+    assert_eq!(sender, SenderState::Current);
     assert!(events(&effects).contains(&MembershipEvent::GenerationRenewed));
-    assert!(known(&effects).generation > generation(5_000));
+    assert!(published(&effects).generation > generation(5_000));
     assert!(members(&node).contains(&address(1)));
 }
 
 #[test]
-fn who_is_down_for_as_long_as_the_settings_say_is_forgotten_once_more_than_half_have_been_up_for_a_while()
- {
-    let mut node = joined(60_000);
+fn an_overdue_member_is_forgotten_only_after_a_majority_has_been_up_for_five_seconds() {
+    let mut node = bootstrapped(60_000);
     run(&mut node, 70_000);
     node.forget_overdue(70_000, 70_000);
-    assert_eq!(members(&node), view(&[1, 2, 3]), "it may be cut off itself");
+    assert_eq!(
+        members(&node),
+        view(&[1, 2, 3]),
+        "this node may be isolated"
+    );
     meet(&mut node, &mut swim(2, 2_000), 70_001);
     node.forget_overdue(70_001, 70_001);
     assert_eq!(
         members(&node),
         view(&[1, 2, 3]),
-        "the third may be about to answer, too"
+        "node 3 may be about to return too"
     );
     node.forget_overdue(75_001, 75_001);
     assert_eq!(members(&node), view(&[1, 2]));
@@ -85,52 +84,208 @@ fn who_is_down_for_as_long_as_the_settings_say_is_forgotten_once_more_than_half_
 
 #[test]
 fn an_address_that_an_operator_has_forgotten_is_not_called_until_it_is_added() {
-    let mut node = joined(0);
+    let mut node = bootstrapped(0);
     run(&mut node, 20_000);
     node.forget(address(3), 20_000, 20_000);
     let calls = |effects: &[MembershipEffect]| receivers(effects).contains(&address(3));
     assert!(!calls(&run(&mut node, 30_000)));
     assert_eq!(node.snapshot().links, [(address(2), false)]);
 
-    let identity = Identity::new(address(1), generation(31_000));
+    let restarted = Identity::new(address(1), generation(31_000));
     let (stored, rng) = (node.cluster().clone(), ChaCha8Rng::seed_from_u64(1));
-    let mut node = Membership::new(PARAMETERS, identity, &view(&[2, 3]), (stored, None), rng, 0);
+    let mut node = Membership::new(CONFIG, restarted, &view(&[2, 3]), (stored, None), rng, 0);
     assert!(!calls(&run(&mut node, 5_000)), "although VIEW names it");
     assert!(calls(&node.add(address(3), 5_000, 36_000).1));
 }
 
 #[test]
-fn an_address_that_a_node_has_forgotten_by_itself_is_still_called() {
-    let (mut node, mut other) = (joined(0), cluster(2, 1_000));
+fn an_automatically_forgotten_address_still_gets_announcements() {
+    let (mut node, mut other) = (bootstrapped(0), cluster(2, 1_000));
     other.forget(Member::new(address(3)), decision_by(2));
     run(&mut node, 20_000);
-    node.merge_peer_state(stranger(2, 1_000), &other, 20_000, 20_000);
+    node.merge_peer_state(identity(2, 1_000), &other, 20_000, 20_000);
     assert_eq!(members(&node), view(&[1, 2]));
     assert!(receivers(&run(&mut node, 22_000)).contains(&address(3)));
 }
 
 #[test]
 fn a_node_that_an_operator_has_forgotten_renews_only_when_it_is_added() {
-    let mut node = joined(0);
+    let mut node = bootstrapped(0);
     node.forget(address(1), 0, 5_000);
-    hear(&mut node, 2, 1_000, 1);
+    heartbeat(&mut node, 2, 1_000, 1);
     assert_eq!(node.identity().generation, generation(1_000));
     let (_, effects) = node.add(address(1), 2, 5_002);
-    assert!(known(&effects).generation > generation(5_000));
+    assert!(published(&effects).generation > generation(5_000));
     assert_eq!(members(&node), view(&[1, 2, 3]));
 }
 
 #[test]
-fn a_member_whose_start_is_heard_of_late_gets_the_whole_time_before_it_is_forgotten() {
-    let mut node = joined(60_000);
+fn learning_of_a_later_generation_restarts_the_downtime_of_a_member() {
+    let mut node = bootstrapped(60_000);
     run(&mut node, 70_000);
     node.forget_overdue(70_000, 70_000);
     meet(&mut node, &mut swim(2, 2_000), 70_001);
     let mut theirs = cluster(2, 2_000);
     theirs.record_generation(Member::new(address(3)), generation(75_000));
-    node.merge_peer_state(stranger(2, 2_000), &theirs, 75_000, 75_000);
+    node.merge_peer_state(identity(2, 2_000), &theirs, 75_000, 75_000);
     node.forget_overdue(75_001, 75_001);
     assert_eq!(members(&node), view(&[1, 2, 3]));
     node.forget_overdue(135_000, 135_000);
     assert_eq!(members(&node), view(&[1, 2]));
+}
+
+/// Delivers a heartbeat from node 2, which has automatically forgotten these nodes.
+fn learn_forgotten(node: &mut Membership, numbers: &[u8], now: Millis) -> Vec<MembershipEffect> {
+    let mut theirs = cluster(2, 1_000);
+    for number in numbers {
+        theirs.forget(Member::new(address(*number)), decision_by(2));
+    }
+    node.merge_peer_state(identity(2, 1_000), &theirs, now, now)
+        .1
+}
+
+#[test]
+fn a_forgotten_node_keeps_its_link_only_while_it_is_up() {
+    let mut node = bootstrapped(0);
+    let (_, effects) = node.forget(address(3), 1, 5_000);
+    assert_eq!(node.view(), view(&[1, 2]));
+    assert_eq!(
+        published(&effects).links,
+        [(address(2), false), (address(3), true)]
+    );
+    let effects = run(&mut node, 20_000);
+    assert_eq!(published(&effects).links, [(address(2), false)]);
+    assert_eq!(
+        node.forget(address(3), 20_000, 25_000).0,
+        RemoveOutcome::Forgotten
+    );
+    assert_eq!(
+        node.remove(address(3), 20_000, 25_000).0,
+        RemoveOutcome::NotInView
+    );
+}
+
+#[test]
+fn a_node_that_has_forgotten_itself_may_not_forget_others() {
+    let mut node = bootstrapped(0);
+    let (outcome, effects) = node.forget(address(1), 0, 5_000);
+    assert_eq!(outcome, RemoveOutcome::Forgotten);
+    assert!(published(&effects).removed);
+    assert_eq!(
+        node.forget(address(3), 1, 5_001).0,
+        RemoveOutcome::SelfForgotten
+    );
+    node.add(address(1), 2, 5_002);
+    assert_eq!(
+        node.forget(address(3), 3, 5_003).0,
+        RemoveOutcome::Forgotten
+    );
+}
+
+#[test]
+fn a_member_that_was_never_seen_can_be_forgotten_and_can_start_later() {
+    let mut node = node(2);
+    assert_eq!(
+        node.forget(address(2), 0, 5_000).0,
+        RemoveOutcome::Forgotten
+    );
+    heartbeat(&mut node, 2, 4_999, 1);
+    assert_eq!(members(&node), view(&[1]));
+    heartbeat(&mut node, 2, 6_000, 2);
+    assert_eq!(members(&node), view(&[1, 2]));
+}
+
+#[test]
+fn adding_a_forgotten_address_starts_a_grace_period_without_making_it_a_member() {
+    let mut node = bootstrapped(0);
+    run(&mut node, 20_000);
+    node.forget(address(3), 20_000, 20_000);
+    assert_eq!(node.add(address(3), 21_000, 21_000).0, AddOutcome::Added);
+    run(&mut node, 30_999);
+    assert_eq!(
+        (node.view(), members(&node)),
+        (view(&[1, 3]), view(&[1, 2]))
+    );
+    run(&mut node, 31_000);
+    assert!(!node.peers.contains_key(&address(3)));
+}
+
+#[test]
+fn a_forgotten_node_that_restarts_joins_the_view_like_a_new_node() {
+    let mut node = bootstrapped(0);
+    run(&mut node, 20_000);
+    node.forget(address(3), 20_000, 20_000);
+    let effects = meet(&mut node, &mut swim(3, 21_000), 21_000);
+    assert_eq!(events(&effects), [MembershipEvent::Joined(address(3))]);
+    assert_eq!(node.view(), view(&[1, 3]));
+}
+
+#[test]
+fn gossip_that_a_forgotten_node_is_down_does_not_bring_it_back() {
+    let mut node = node(1);
+    let mut second = second_that_lost_third(1_000);
+    second.report_down(node.swim.identity());
+    let (_, report) = second.take_datagrams().pop().unwrap();
+    learn_forgotten(&mut node, &[3], 0);
+    node.receive(&report, 1).unwrap();
+    assert!(!node.peers.contains_key(&address(3)));
+    assert!(
+        node.swim
+            .members()
+            .all(|(member, _)| member.address != address(3))
+    );
+}
+
+#[test]
+fn outdated_state_from_a_peer_does_not_bring_a_forgotten_member_back() {
+    let mut node = bootstrapped(0);
+    learn_forgotten(&mut node, &[3], 0);
+    for (generation_ms, expected) in [(1_000, view(&[1, 2])), (6_000, view(&[1, 2, 3]))] {
+        let mut theirs = cluster(2, 1_000);
+        theirs.record_generation(Member::new(address(3)), generation(generation_ms));
+        node.merge_peer_state(identity(2, 1_000), &theirs, 1, 1);
+        assert_eq!(members(&node), expected);
+    }
+}
+
+#[test]
+fn a_decision_is_merged_even_from_a_superseded_sender_and_is_logged_once() {
+    let mut node = bootstrapped(0);
+    heartbeat(&mut node, 2, 2_000, 0);
+    let expected = MembershipEvent::ForgottenByPeer {
+        address: address(3),
+        decided_by: Member::new(address(2)),
+    };
+    assert_eq!(events(&learn_forgotten(&mut node, &[3], 1)), [expected]);
+    assert_eq!(events(&learn_forgotten(&mut node, &[3], 2)), []);
+}
+
+#[test]
+fn forgotten_addresses_get_one_announcement_per_round_in_turn() {
+    let mut node = node(1);
+    learn_forgotten(&mut node, &[3, 4], 0);
+    let mut contacted = receivers(&run(&mut node, 6 * ANNOUNCE_MS));
+    contacted.retain(|receiver| *receiver != address(2));
+    assert_eq!(contacted, view(&[3, 4, 3, 4]));
+}
+
+#[test]
+fn forgotten_members_do_not_count_against_the_member_limit() {
+    let config = MembershipConfig {
+        members_max: 3,
+        ..CONFIG
+    };
+    let (mut node, mut now) = (node_with(config, 1), 0);
+    for number in 2..30 {
+        let effects = meet(&mut node, &mut swim(number, 1_000), now);
+        assert!(events(&effects).contains(&MembershipEvent::Joined(address(number))));
+        heartbeat(&mut node, number, 1_000, now);
+        now += 10_000;
+        run(&mut node, now);
+        assert_eq!(
+            node.forget(address(number), now, now).0,
+            RemoveOutcome::Forgotten
+        );
+        assert!(node.peers.is_empty() && node.swim.members().count() <= 3);
+    }
 }

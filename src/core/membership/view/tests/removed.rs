@@ -1,16 +1,16 @@
-//! Who was taken out of the view by an operator, and back.
+//! Removing members from the view, and adding them back.
 
 use super::*;
 
 #[test]
-fn a_removed_member_stays_out_though_alive_until_it_restarts() {
+fn a_running_member_stays_removed_until_it_restarts() {
     let mut node = node(2);
     let mut peer = swim(2, 1_000);
     meet(&mut node, &mut peer, 0);
     let (outcome, effects) = node.remove(address(2), 1, 5_000);
     assert_eq!(outcome, RemoveOutcome::Removed);
     assert_eq!(events(&effects), [MembershipEvent::Removed(address(2))]);
-    assert_eq!(known(&effects).links, [(address(2), true)]);
+    assert_eq!(published(&effects).links, [(address(2), true)]);
     meet(&mut node, &mut peer, 2);
     assert_eq!(node.view(), view(&[1]));
     assert_eq!(
@@ -23,7 +23,7 @@ fn a_removed_member_stays_out_though_alive_until_it_restarts() {
 }
 
 #[test]
-fn a_put_takes_back_even_where_the_wall_clock_is_behind() {
+fn adding_lifts_a_removal_even_if_the_wall_clock_is_behind() {
     let mut node = node(2);
     meet(&mut node, &mut swim(2, 1_000), 0);
     node.remove(address(2), 1, 5_000);
@@ -35,7 +35,7 @@ fn a_put_takes_back_even_where_the_wall_clock_is_behind() {
 }
 
 #[test]
-fn the_latest_word_about_a_member_holds_whatever_the_order_in_which_it_arrives() {
+fn the_latest_mark_wins_regardless_of_arrival_order() {
     let member = Member::new(address(2));
     let marked = |ms, removed| {
         let mut theirs = cluster(3, 1_000);
@@ -47,24 +47,60 @@ fn the_latest_word_about_a_member_holds_whatever_the_order_in_which_it_arrives()
         let mut node = node(3);
         meet(&mut node, &mut swim(2, 1_000), 0);
         for index in order {
-            node.merge_peer_state(stranger(3, 1_000), &marks[index], 0, 0);
+            node.merge_peer_state(identity(3, 1_000), &marks[index], 0, 0);
         }
         assert!(node.view().contains(&address(2)), "{order:?}");
-        node.merge_peer_state(stranger(3, 1_000), &marked(31, true), 0, 0);
+        node.merge_peer_state(identity(3, 1_000), &marked(31, true), 0, 0);
         assert!(!node.view().contains(&address(2)), "{order:?}");
     }
 }
 
 #[test]
-fn a_node_removes_itself_and_takes_itself_back() {
+fn a_node_can_remove_itself_and_add_itself_back() {
     let mut node = node(1);
     assert_eq!(node.add(address(1), 0, 1).0, AddOutcome::AlreadyPresent);
     let (outcome, effects) = node.remove(address(1), 0, 1);
     assert_eq!(outcome, RemoveOutcome::Removed);
     assert_eq!(events(&effects), [MembershipEvent::Removed(address(1))]);
-    let known = known(&effects);
-    assert!(known.removed && known.view.is_empty());
+    let published = published(&effects);
+    assert!(published.removed && published.view.is_empty());
     assert_eq!(node.remove(address(1), 1, 1).0, RemoveOutcome::NotInView);
     assert_eq!(node.add(address(1), 2, 1).0, AddOutcome::Added);
     assert_eq!(node.view(), view(&[1]));
+}
+
+#[test]
+fn a_removed_member_gets_no_announcements() {
+    let mut node = node(2);
+    node.remove(address(2), 0, 5_000);
+    assert_eq!(receivers(&run(&mut node, 5_000)), []);
+    meet(&mut node, &mut swim(2, 1), 5_000);
+    assert_eq!(
+        node.view(),
+        view(&[1, 2]),
+        "its first generation is not marked"
+    );
+}
+
+#[test]
+fn adding_a_present_member_overrides_an_earlier_removal_that_arrives_later() {
+    let mut node = node(2);
+    meet(&mut node, &mut swim(2, 1_000), 0);
+    assert_eq!(node.add(address(2), 1, 5_001).0, AddOutcome::AlreadyPresent);
+    for (removed_at, expected) in [(5_000, view(&[1, 2])), (5_002, view(&[1]))] {
+        let mut theirs = cluster(2, 1_000);
+        theirs.set_removal_mark(Member::new(address(2)), generation(1_000), true, removed_at);
+        node.merge_peer_state(identity(2, 1_000), &theirs, 2, 2);
+        assert_eq!(node.view(), expected);
+    }
+}
+
+#[test]
+fn a_removal_of_an_earlier_generation_does_not_apply_after_a_restart() {
+    for (marked_ms, is_removed) in [(999, false), (1_000, true)] {
+        let (mut node, mut theirs) = (node(2), cluster(2, 1_000));
+        theirs.set_removal_mark(Member::new(address(1)), generation(marked_ms), true, 1);
+        node.merge_peer_state(identity(2, 1_000), &theirs, 1, 1);
+        assert_eq!(node.snapshot().removed, is_removed);
+    }
 }

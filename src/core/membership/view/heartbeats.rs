@@ -11,7 +11,7 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::swim::{Identity, is_plausible};
 
-/// Whether the rest of a heartbeat counts, once its membership state has been merged.
+/// Whether the rest of a heartbeat is used, once its membership state has been merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SenderState {
     /// The sender is a member in its current generation.
@@ -49,7 +49,8 @@ impl Membership {
             .entry(address)
             .or_insert_with(PeerRecord::discovered);
         peer.record_generation(from.generation);
-        // Only SWIM may know of a later generation that has ended. The sender has to exceed it.
+        // SWIM alone may know of a later generation that has ended. Publishing it makes the sender
+        // take a generation above it.
         if !peer.up {
             self.cluster.record_generation(from.member, peer.generation);
         }
@@ -60,10 +61,10 @@ impl Membership {
     fn log_newly_forgotten(&mut self, members_before: &BTreeSet<Member>) {
         for (member, decision) in self.cluster.decisions() {
             if members_before.contains(&member) && !self.cluster.is_member(member) {
-                let (address, by) = (member.address(), decision.decided_by);
+                let (address, decided_by) = (member.address(), decision.decided_by);
                 self.events.push(MembershipEvent::ForgottenByPeer {
                     address,
-                    decided_by: by,
+                    decided_by,
                 });
             }
         }
@@ -83,7 +84,7 @@ impl Membership {
         self.cluster.record_generation(own.member, generation);
         self.events.push(MembershipEvent::GenerationRenewed);
         self.swim.renew(generation, now);
-        // Responses to the old generation are discarded, so the new one has to ask again.
+        // Responses to the old generation are discarded, so the new one announces itself again.
         self.announce(now);
     }
 }

@@ -1,0 +1,152 @@
+//! Automatic forgetting: after a long downtime, and at the tombstone limit.
+
+use super::*;
+
+const FORGET_AFTER_MS: u64 = 60_000;
+/// A time by which every member that went down at the start has been down for `FORGET_AFTER_MS`.
+const OVERDUE: Millis = FORGET_AFTER_MS + 4_000;
+
+/// Returns node 1 at 20 s. It lost the `others` within its first 4 s, and `returned` are up again.
+fn after_outage(others: &[u8], returned: &[u8]) -> Membership {
+    let config = MembershipConfig {
+        forget_after_ms: FORGET_AFTER_MS,
+        ..CONFIG
+    };
+    let mut node = node_with(config, 1);
+    for number in others {
+        meet(&mut node, &mut swim(*number, 1_000), 0);
+        heartbeat(&mut node, *number, 1_000, 0);
+    }
+    node.set_bootstrapped(true);
+    run(&mut node, 20_000);
+    for number in returned {
+        meet(&mut node, &mut swim(*number, 2_000), 20_000);
+    }
+    node
+}
+
+fn decisions(effects: &[MembershipEffect]) -> Vec<(Address, ForgetReason)> {
+    let decision = |event| match event {
+        MembershipEvent::ForgottenLocally(address, reason) => Some((address, reason)),
+        _ => None,
+    };
+    events(effects).into_iter().filter_map(decision).collect()
+}
+
+/// Returns the members that `node` forgets at `now` because of their downtime.
+fn forgets_by_age(node: &mut Membership, now: Millis) -> Vec<Address> {
+    let decisions = decisions(&node.forget_overdue(now, now));
+    assert!(decisions.iter().all(|(_, why)| *why == ForgetReason::Age));
+    decisions.into_iter().map(|(address, _)| address).collect()
+}
+
+/// Returns the members that `node` forgets at `now` because of the tombstone limit.
+fn forgets_at_limit(node: &mut Membership, over_limit_ms: Millis, now: Millis) -> Vec<Address> {
+    let decisions = decisions(&node.forget_longest_down(over_limit_ms, now, now));
+    assert!(
+        decisions
+            .iter()
+            .all(|(_, why)| *why == ForgetReason::TombstoneLimit)
+    );
+    decisions.into_iter().map(|(address, _)| address).collect()
+}
+
+/// Asserts that `node` forgets no member by either rule, and logs `blocker` at the tombstone limit.
+fn assert_blocked(node: &mut Membership, blocker: ForgetBlocker) {
+    let now = 10 * FORGET_AFTER_MS;
+    let effects = node.forget_longest_down(now, now, now);
+    assert_eq!(events(&effects), [MembershipEvent::ForgetBlocked(blocker)]);
+    assert_eq!(forgets_by_age(node, now), []);
+}
+
+#[test]
+fn a_member_is_forgotten_once_it_has_been_down_for_the_configured_time() {
+    let mut node = after_outage(&[2, 3], &[3]);
+    assert_eq!(forgets_by_age(&mut node, FORGET_AFTER_MS), []);
+    assert_eq!(forgets_by_age(&mut node, OVERDUE), view(&[2]));
+    assert_eq!(members(&node), view(&[1, 3]));
+}
+
+#[test]
+fn a_configured_time_of_zero_disables_forgetting_by_age() {
+    let mut node = after_outage(&[2, 3], &[3]);
+    node.config.forget_after_ms = 0;
+    assert_eq!(forgets_by_age(&mut node, 1_000_000), []);
+}
+
+#[test]
+fn a_member_that_was_never_seen_is_not_forgotten_automatically() {
+    let mut node = after_outage(&[2], &[2]);
+    let mut theirs = cluster(2, 2_000);
+    theirs.record_generation(Member::new(address(3)), Generation::UNKNOWN);
+    node.merge_peer_state(identity(2, 2_000), &theirs, 20_000, 20_000);
+    assert_blocked(&mut node, ForgetBlocker::NeverSeen(address(3)));
+}
+
+#[test]
+fn the_smaller_side_of_a_partition_forgets_no_member() {
+    assert_blocked(&mut after_outage(&[2, 3], &[]), ForgetBlocker::Minority);
+}
+
+#[test]
+fn of_two_equal_sides_only_the_one_with_the_lowest_address_forgets_the_other() {
+    let mut with_lowest = after_outage(&[2, 3, 4], &[2]);
+    assert_eq!(forgets_by_age(&mut with_lowest, OVERDUE), view(&[3, 4]));
+    assert_blocked(&mut after_outage(&[0, 2, 3], &[2]), ForgetBlocker::Minority);
+}
+
+#[test]
+fn a_member_that_is_up_is_not_forgotten_automatically_even_if_it_is_removed() {
+    let mut node = after_outage(&[2, 3], &[2, 3]);
+    node.remove(address(3), 20_000, 20_000);
+    assert_blocked(&mut node, ForgetBlocker::NoMemberDown);
+}
+
+#[test]
+fn a_node_that_is_removed_forgotten_leaving_or_bootstrapping_forgets_no_member() {
+    let changes: [fn(&mut Membership); 4] = [
+        |node| drop(node.remove(address(1), 20_000, 20_000)),
+        |node| drop(node.forget(address(1), 20_000, 20_000)),
+        |node| drop(node.leave(20_000)),
+        |node| node.set_bootstrapped(false),
+    ];
+    for change in changes {
+        let mut node = after_outage(&[2, 3, 4], &[3, 4]);
+        change(&mut node);
+        assert_blocked(&mut node, ForgetBlocker::Minority);
+    }
+}
+
+#[test]
+fn a_node_waits_five_seconds_longer_for_each_lower_address_that_is_up() {
+    let mut node = after_outage(&[0, 2], &[0]);
+    assert_eq!(forgets_by_age(&mut node, FORGET_AFTER_MS + 5_000), []);
+    assert_eq!(forgets_by_age(&mut node, OVERDUE + 5_000), view(&[2]));
+
+    let mut node = after_outage(&[0, 2], &[0]);
+    assert_eq!(forgets_at_limit(&mut node, 9_999, 20_000), []);
+    assert_eq!(forgets_at_limit(&mut node, 10_000, 20_000), view(&[2]));
+}
+
+#[test]
+fn at_the_tombstone_limit_members_are_forgotten_one_at_a_time_longest_downtime_first() {
+    let mut node = after_outage(&[2, 3, 4, 5], &[2]);
+    run(&mut node, 40_000);
+    for number in [4, 5] {
+        meet(&mut node, &mut swim(number, 2_000), 40_000);
+    }
+    assert_eq!(forgets_at_limit(&mut node, 4_999, 40_000), []);
+    assert_eq!(forgets_at_limit(&mut node, 5_000, 40_000), view(&[3]));
+    assert_eq!(forgets_at_limit(&mut node, 60_000, 44_999), []);
+    assert_eq!(forgets_at_limit(&mut node, 60_000, 45_000), view(&[2]));
+}
+
+#[test]
+fn at_the_tombstone_limit_a_member_still_gets_five_seconds_to_restart() {
+    let mut node = after_outage(&[2, 3], &[2]);
+    let mut theirs = cluster(2, 2_000);
+    theirs.record_generation(Member::new(address(3)), generation(20_000));
+    node.merge_peer_state(identity(2, 2_000), &theirs, 20_000, 20_000);
+    assert_eq!(forgets_at_limit(&mut node, 60_000, 24_999), []);
+    assert_eq!(forgets_at_limit(&mut node, 60_000, 25_000), view(&[3]));
+}

@@ -1,0 +1,87 @@
+//! Recording changes for the write-ahead log, and replaying them.
+
+use super::*;
+
+fn recording(from: Slot) -> Store {
+    let mut store = Store::default();
+    store.start_change_log(from);
+    store
+}
+
+fn replayed(batches: &[StoreChanges], includes: impl Fn(Slot) -> bool) -> Store {
+    let mut store = Store::default();
+    for changes in batches {
+        store.replay(&changes.bytes, &includes).unwrap();
+    }
+    store
+}
+
+#[test]
+fn replay_reproduces_writes_collections_and_releases() {
+    let mut store = recording(0);
+    for write in [
+        put(1, 1, 5),
+        delete(2, 1, 6),
+        expiring(3, 7, 20),
+        put(4, 1, 8),
+    ] {
+        store.apply(write);
+    }
+    let first = store.take_changes();
+    store.apply(delete(5, 1, 9));
+    store.collect_tombstones(Timestamp::from_ms(6));
+    store.release(&[slot_of(&put(4, 1, 8).key)].into_iter().collect());
+    let second = store.take_changes();
+    assert_eq!(second.collected, store.collected);
+    let copy = replayed(&[first, second], |_| true);
+    assert!(copy.writes().eq(store.writes()));
+    assert_eq!((copy.summary().keys, copy.summary().tombstones), (2, 1));
+}
+
+#[test]
+fn a_full_rewrite_cycle_makes_earlier_records_obsolete() {
+    let mut store = store_with((1..=20).map(|key| put(key, 1, key)));
+    store.start_change_log(SLOTS - 5);
+    let (mut batches, mut rewritten) = (Vec::new(), SlotSet::empty());
+    while rewritten != SlotSet::all() {
+        assert!(batches.len() < 100, "an idle store completes a cycle");
+        let changes = store.take_changes();
+        rewritten = rewritten.union(&changes.complete_slots);
+        batches.push(changes);
+    }
+    assert!(batches.len() > 1, "the rewrite is incremental");
+    assert!(replayed(&batches, |_| true).writes().eq(store.writes()));
+}
+
+#[test]
+fn stores_that_replay_disjoint_slots_combine_into_the_original() {
+    let mut store = recording(0);
+    for key in 1..=10 {
+        store.apply(expiring(key, key, 20));
+        store.apply(delete(10 + key, 2, key));
+    }
+    let batches = [store.take_changes()];
+    let [mut even, odd] = [0, 1].map(|parity| replayed(&batches, |slot| slot % 2 == parity));
+    assert!(even.summary().keys > 0 && odd.summary().keys > 0);
+    even.absorb(odd);
+    assert_eq!(even.summary(), store.summary());
+    even.expire(Timestamp::MAX);
+    assert_eq!(even.collect_tombstones(Timestamp::MAX), 20);
+}
+
+#[test]
+fn replay_stops_at_a_truncated_change_and_keeps_the_earlier_ones() {
+    let mut store = recording(0);
+    store.apply(put(1, 1, 5));
+    let mut bytes = store.take_changes().bytes;
+    bytes.pop();
+    let mut copy = Store::default();
+    assert_eq!(copy.replay(&bytes, |_| true), Err(MalformedChanges));
+    assert_eq!(current_id(&copy, 1), Some(write_id(1, 5)));
+}
+
+#[test]
+fn a_store_without_a_change_log_reports_no_changes() {
+    let mut store = store_with([put(1, 1, 5)]);
+    assert_eq!(store.take_changes(), StoreChanges::default());
+}
