@@ -1,12 +1,11 @@
-//! The settle rule against its own words: data flows only over a link that has answered within the
-//! break time, and for each outage of the peer's present life, only when its settling is over.
+//! Checks [`Link`] against a naive model of protocol §5: data flows only if the peer has responded
+//! recently, and the settling period of every outage of its current generation is over.
 
 use causet::core::Millis;
+use causet::core::id::writer::Generation;
 use causet::core::replication::link::{Link, LinkRules, LinkState};
 use proptest::collection::vec;
 use proptest::prelude::*;
-
-use causet::core::id::writer::Generation;
 
 fn generation(n: u64) -> Generation {
     Generation::new(1_000 + n, 0)
@@ -20,17 +19,18 @@ const RULES: LinkRules = LinkRules {
 };
 
 #[derive(Debug, Clone, Copy)]
-enum Happens {
-    /// The peer answers a call.
-    Answer,
-    /// The peer answers in a new life.
-    AnswerReborn,
-    /// The peer's own call comes in, in a new life.
-    Reborn,
+enum PeerEvent {
+    /// The peer responds to a call.
+    Response,
+    /// A new generation of the peer responds to a call.
+    ResponseAfterRestart,
+    /// A heartbeat arrives from a new generation of the peer.
+    HeartbeatAfterRestart,
 }
 
-/// Mostly a heartbeat's time apart; sometimes about as long as breaks a link, or longer.
-fn any_history() -> impl Strategy<Value = Vec<(Millis, Happens)>> {
+/// Generates events with the gaps before them: mostly a heartbeat interval, sometimes near or
+/// beyond the thresholds of an outage.
+fn any_history() -> impl Strategy<Value = Vec<(Millis, PeerEvent)>> {
     let gap = prop_oneof![
         4 => 1_u64..300,
         2 => 490_u64..510,
@@ -38,19 +38,19 @@ fn any_history() -> impl Strategy<Value = Vec<(Millis, Happens)>> {
         1 => 990_u64..1_010,
         1 => 1_000_u64..8_000,
     ];
-    let happens = prop_oneof![
-        12 => Just(Happens::Answer),
-        1 => Just(Happens::AnswerReborn),
-        1 => Just(Happens::Reborn),
+    let event = prop_oneof![
+        12 => Just(PeerEvent::Response),
+        1 => Just(PeerEvent::ResponseAfterRestart),
+        1 => Just(PeerEvent::HeartbeatAfterRestart),
     ];
-    vec((gap, happens), 1..40)
+    vec((gap, event), 1..40)
 }
 
-/// When the peer's present life has answered.
+/// The times at which the peer's current generation has responded.
 #[derive(Debug, Default)]
-struct Answers(Vec<Millis>);
+struct Responses(Vec<Millis>);
 
-impl Answers {
+impl Responses {
     fn outages(&self) -> impl Iterator<Item = (Millis, Millis)> {
         let gaps = self.0.windows(2).map(|pair| (pair[0], pair[1]));
         gaps.filter(|(last, first)| first - last >= RULES.break_ms)
@@ -75,66 +75,70 @@ impl Answers {
         }
     }
 
-    /// Whether a long outage has ended since `asked`, or a long silence goes on.
-    fn out_since(&self, asked: Millis, now: Millis) -> bool {
+    /// True if a long outage has ended since `sent_at`, or is in progress.
+    fn had_long_outage_since(&self, sent_at: Millis, now: Millis) -> bool {
         let is_long = |last: Millis, next: Millis| next - last >= RULES.outage_long_ms;
-        let mut ended = self.outages().filter(|(_, first)| *first > asked);
+        let mut ended = self.outages().filter(|(_, first)| *first > sent_at);
         ended.any(|(last, first)| is_long(last, first))
             || self.0.last().is_none_or(|last| is_long(*last, now))
     }
 
-    /// Whether the first answer after some outage was so long ago that a join may run all the same.
-    fn long_on_trial(&self, now: Millis) -> bool {
-        let mut trials = self.outages().map(|(_, first)| first);
-        trials.any(|first| now - first >= RULES.settle_at_most_ms)
+    /// True if some outage ended at least `settle_at_most_ms` ago.
+    fn has_settled_too_long(&self, now: Millis) -> bool {
+        let mut recoveries = self.outages().map(|(_, first)| first);
+        recoveries.any(|first| now - first >= RULES.settle_at_most_ms)
     }
 }
 
 proptest! {
+    #![proptest_config(crate::seeded())]
+
     #[test]
-    fn a_link_carries_data_exactly_when_the_rule_says(history in any_history()) {
+    fn the_state_of_a_link_matches_the_model(history in any_history()) {
         let mut link = Link::new(RULES);
-        let mut answers = Answers::default();
+        let mut responses = Responses::default();
         let (mut now, mut generations) = (0, 0);
-        for (gap, happens) in history {
+        for (gap, event) in history {
             for at in [now, now + gap / 2, now + gap - 1, now + gap] {
-                let standing = link.state(at);
-                prop_assert_eq!(standing, answers.expected(at), "at {} after {:?}", at, &answers);
-                let may_join = link.may_repair(at);
-                for asked in [0, at / 2, at.saturating_sub(700), at] {
-                    let out = answers.out_since(asked, at);
-                    prop_assert_eq!(link.had_long_outage_since(asked, at), out, "asked at {}", asked);
+                let state = link.state(at);
+                prop_assert_eq!(state, responses.expected(at), "at {} after {:?}", at, &responses);
+                let may_repair = link.may_repair(at);
+                for sent_at in [0, at / 2, at.saturating_sub(700), at] {
+                    let expected = responses.had_long_outage_since(sent_at, at);
+                    let actual = link.had_long_outage_since(sent_at, at);
+                    prop_assert_eq!(actual, expected, "sent at {}", sent_at);
                 }
-                match standing {
-                    LinkState::Steady => prop_assert!(may_join),
-                    LinkState::Settling => prop_assert!(!may_join || answers.long_on_trial(at)),
-                    LinkState::Broken => prop_assert!(!may_join),
+                match state {
+                    LinkState::Steady => prop_assert!(may_repair),
+                    LinkState::Settling => {
+                        prop_assert!(!may_repair || responses.has_settled_too_long(at));
+                    }
+                    LinkState::Broken => prop_assert!(!may_repair),
                 }
             }
             now += gap;
-            match happens {
-                Happens::Answer => {
+            match event {
+                PeerEvent::Response => {
                     link.record_response(now, generation(generations));
-                    answers.0.push(now);
+                    responses.0.push(now);
                 }
-                Happens::AnswerReborn => {
+                PeerEvent::ResponseAfterRestart => {
                     generations += 1;
                     link.record_response(now, generation(generations));
-                    answers.0 = vec![now];
+                    responses.0 = vec![now];
                 }
-                Happens::Reborn => {
+                PeerEvent::HeartbeatAfterRestart => {
                     generations += 1;
                     link.record_generation(generation(generations));
-                    answers.0.clear();
+                    responses.0.clear();
                 }
             }
         }
     }
 
-    /// However a link flaps, five seconds after its first answer a join runs, if it answers at all; counted anew after
-    /// each long outage, which is settled after for itself.
+    /// The five seconds count from the first response, and restart after each long outage.
     #[test]
-    fn a_flapping_link_is_joined_over_in_the_end(gaps in vec(500_u64..1_030, 1..30)) {
+    fn a_flapping_link_allows_repairs_after_five_seconds(gaps in vec(500_u64..1_030, 1..30)) {
         let mut link = Link::new(RULES);
         link.record_response(0, generation(0));
         let (mut now, mut first) = (0, None);

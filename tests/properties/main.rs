@@ -7,12 +7,15 @@
 
 mod clocks;
 mod coverage;
+mod forgetting;
 mod histories;
 mod link;
 mod merging;
 mod metadata;
+mod outbox;
 mod parsers;
 mod queues;
+mod store;
 mod strategies;
 
 use proptest::test_runner::{Config, RngSeed};

@@ -7,7 +7,7 @@ use causet::core::sharding::map::ShardMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-pub(crate) use crate::strategies::{member, writer as stream};
+use crate::strategies::member;
 
 /// Generates the state of a node that has seen generations of some members and forgotten others.
 fn any_cluster() -> impl Strategy<Value = ClusterState> {

@@ -1,31 +1,38 @@
-//! Whatever comes from outside is understood or refused, and never breaks a replica.
+//! Input from clients and peers is either parsed or rejected, and never makes a replica panic.
 
-use std::sync::Arc;
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::{Arc, LazyLock};
 
 use causet::core::causality::buffer::BufferLimits;
 use causet::core::causality::metadata::Metadata;
-use causet::core::causality::write::{Content, Value, Version};
+use causet::core::causality::range_state::RangeState;
+use causet::core::causality::write::{Content, Value, Version, Write};
 use causet::core::id::timestamp::Timestamp;
-use causet::core::id::writer::{Generation, WriteId};
-use causet::core::id::{Address, Key};
+use causet::core::id::writer::{Generation, ShardRange, WriteId};
+use causet::core::id::{Address, Key, ShardId};
 use causet::core::membership::cluster::ClusterState;
-use causet::core::membership::swim::Datagram;
+use causet::core::membership::swim::{Datagram, Identity, Swim, Timing};
 use causet::core::replication::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
+use causet::core::sharding::slots::SlotSet;
+use causet::core::store::{PageLimits, PageQuery, Store};
+use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::{
-    self, ForwardRequest, ForwardResponse, Heartbeat, HeartbeatResponse, PushResponse, RepairQuery,
-    RepairRequest, RepairResponse, ServingStatus, WriteBatch,
+    self, ForwardRequest, ForwardResponse, ForwardedOperation, Heartbeat, HeartbeatResponse,
+    PushResponse, RepairQuery, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
 use proptest::collection::vec;
-use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
+use proptest::prelude::*;
 use proptest::sample::Index;
-use proptest::test_runner::TestCaseError;
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::merging::{member, stream};
+use crate::strategies::{any_write, member, writer};
 
-const RULES: ReplicaConfig = ReplicaConfig {
+const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 2_000,
     bootstrap_ms: 500,
     silence_ms: 750,
@@ -38,19 +45,25 @@ const RULES: ReplicaConfig = ReplicaConfig {
     },
 };
 
-/// A replica that has made some writes, and what it says.
+/// Valid encoded messages from member 0. The first is a heartbeat and the second a batch.
+static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(messages);
+
+/// Returns member `n` of an unsharded cluster of members 0 and 1.
+fn replica(n: u8) -> Replica {
+    let (own, generation) = (member(n), Generation::new(1_000, 7 + 2 * u64::from(n)));
+    let members = [member(0), member(1)];
+    let cluster = ClusterState::new(own, generation, &members, ShardMap::unsharded());
+    Replica::new(own, generation, Arc::new(cluster), CONFIG, 0)
+}
+
 fn messages() -> Vec<Vec<u8>> {
-    let (own, generation) = (member(0), Generation::new(1_000, 7));
-    let cluster = ClusterState::new(own, generation, &[own, member(1)], ShardMap::unsharded());
-    let mut replica = Replica::new(own, generation, Arc::new(cluster), RULES, 0);
-    let write = |replica: &mut Replica, n: u64| {
+    let mut replica = replica(0);
+    let [(first, after), (second, _)] = [1, 2].map(|n| {
         let key = Key::new(&format!("k{n}")).unwrap();
         let value = Content::Value(Value::new("[1,2.50]").unwrap());
         let written = replica.write(key, value, &Metadata::default(), 2_000 + n);
-        written.expect("it keeps all keys")
-    };
-    let (first, after) = write(&mut replica, 1);
-    let (second, _) = write(&mut replica, 2);
+        written.expect("an unsharded replica owns all keys")
+    });
     let batch = WriteBatch {
         writer: first.id().writer,
         after,
@@ -65,25 +78,82 @@ fn messages() -> Vec<Vec<u8>> {
         },
     };
     let wall = replica.wall_time(5_000, 0);
+    let heartbeat = replica.heartbeat(ServingStatus::Serving, wall);
+    let response = HeartbeatResponse {
+        from: heartbeat.from,
+        cluster: Some(heartbeat.cluster.clone()),
+    };
+    let map = ShardMap::initial((0..4).map(member), 2).unwrap();
+    let forward = ForwardRequest {
+        from: member(0).address(),
+        map: map.id(),
+        operation: ForwardedOperation::KeyCount(ShardId(1)),
+    };
     vec![
-        wire::encode(&replica.heartbeat(ServingStatus::Serving, wall)),
+        wire::encode(&heartbeat),
         wire::encode(&batch),
         wire::encode(&request),
+        wire::encode(&response),
+        wire::encode(&repair_response(&batch.writes)),
+        wire::encode(&forward),
+        wire::encode(&ForwardResponse::OtherMap(map)),
     ]
 }
 
-/// Bytes that were well-formed before a few of them changed, went or were added.
+/// Returns a repair page that contains `writes`.
+fn repair_response(writes: &[Write]) -> RepairResponse {
+    let mut store = Store::default();
+    let mut range_state = RangeState {
+        slots: SlotSet::all(),
+        ..RangeState::default()
+    };
+    for write in writes {
+        let id = write.id();
+        range_state.coverage.clock.raise(id.writer, id.timestamp);
+        store.apply(write.clone());
+    }
+    let query = PageQuery {
+        range_state,
+        peer_clock: RangeState::default().coverage.clock,
+        full: true,
+    };
+    RepairResponse::Page(store.read_page(vec![query], PageLimits { bytes: 1 << 20 }))
+}
+
+/// Returns a valid SWIM datagram: the longest response to an announcement.
+fn datagram() -> Vec<u8> {
+    let timing = Timing {
+        probe_period_ms: 250,
+        probe_rtt_ms: 80,
+        suspicion_ms: 1_000,
+    };
+    let [mut newcomer, mut peer] = [0, 1].map(|n| {
+        let identity = Identity::new(member(n).address(), writer(n).generation);
+        Swim::new(identity, timing, ChaCha8Rng::seed_from_u64(1))
+    });
+    newcomer.announce(peer.identity(), 0);
+    for (_, bytes) in newcomer.take_datagrams() {
+        peer.receive(&Datagram::parse(&bytes).unwrap(), 1).unwrap();
+    }
+    let responses = peer
+        .take_datagrams()
+        .into_iter()
+        .map(|(_, bytes)| bytes.to_vec());
+    responses.max_by_key(Vec::len).unwrap()
+}
+
+/// Applies each edit, given as (position, kind, byte): replace, flip a bit, remove or insert.
 fn damaged(mut bytes: Vec<u8>, damage: &[(Index, u8, u8)]) -> Vec<u8> {
-    for (at, what, byte) in damage {
+    for (position, kind, byte) in damage {
         if bytes.is_empty() {
             break;
         }
-        let at = at.index(bytes.len());
-        match what % 4 {
-            0 => bytes[at] = *byte,
-            1 => bytes[at] ^= 1 << (byte % 8),
-            2 => drop(bytes.remove(at)),
-            _ => bytes.insert(at, *byte),
+        let index = position.index(bytes.len());
+        match kind % 4 {
+            0 => bytes[index] = *byte,
+            1 => bytes[index] ^= 1 << (byte % 8),
+            2 => drop(bytes.remove(index)),
+            _ => bytes.insert(index, *byte),
         }
     }
     bytes
@@ -93,10 +163,11 @@ fn any_damage() -> impl Strategy<Value = Vec<(Index, u8, u8)>> {
     vec(any::<(Index, u8, u8)>(), 1..4)
 }
 
-/// What can be read can be passed on, and means the same then.
-fn passes_on<M: DeserializeOwned + Serialize + PartialEq>(
-    bytes: &[u8],
-) -> Result<(), TestCaseError> {
+/// If `bytes` decode as an `M`, checks that the message survives encoding and decoding again.
+fn check_round_trip<M>(bytes: &[u8]) -> Result<(), TestCaseError>
+where
+    M: DeserializeOwned + Serialize + PartialEq,
+{
     if let Ok(message) = wire::decode::<M>(bytes) {
         let again = wire::decode::<M>(&wire::encode(&message));
         prop_assert!(again.is_ok_and(|again| again == message));
@@ -104,78 +175,179 @@ fn passes_on<M: DeserializeOwned + Serialize + PartialEq>(
     Ok(())
 }
 
-fn is_read_or_refused(bytes: &[u8]) -> Result<(), TestCaseError> {
-    passes_on::<Heartbeat>(bytes)?;
-    passes_on::<HeartbeatResponse>(bytes)?;
-    passes_on::<PushResponse>(bytes)?;
-    passes_on::<RepairRequest>(bytes)?;
-    passes_on::<RepairResponse>(bytes)?;
-    let _ = wire::decode::<ForwardRequest>(bytes);
-    let _ = wire::decode::<ForwardResponse>(bytes);
+fn check_as_every_message(bytes: &[u8]) -> Result<(), TestCaseError> {
+    check_round_trip::<Heartbeat>(bytes)?;
+    check_round_trip::<HeartbeatResponse>(bytes)?;
+    check_round_trip::<WriteBatch>(bytes)?;
+    check_round_trip::<PushResponse>(bytes)?;
+    check_round_trip::<RepairRequest>(bytes)?;
+    check_round_trip::<RepairResponse>(bytes)?;
+    check_round_trip::<ForwardRequest>(bytes)?;
+    check_round_trip::<ForwardResponse>(bytes)?;
     if let Ok(batch) = wire::decode::<WriteBatch>(bytes) {
         let _ = batch.validate();
     }
     Ok(())
 }
 
+/// If `text` parses as a `T`, checks that the value prints as the same text.
+fn check_canonical<T: FromStr + Display>(text: &str) -> Result<(), TestCaseError> {
+    if let Ok(id) = text.parse::<T>() {
+        prop_assert_eq!(id.to_string(), text);
+    }
+    Ok(())
+}
+
+/// Delivers messages from a peer to member 1, runs its timers, and checks that it can still write.
+fn check_replica_survives(messages: &[Vec<u8>]) -> Result<(), TestCaseError> {
+    let mut replica = replica(1);
+    for bytes in messages {
+        if let Ok(heartbeat) = wire::decode::<Heartbeat>(bytes) {
+            replica.receive_heartbeat(Arc::new(heartbeat), 10);
+        }
+        if let Ok(batch) = wire::decode(bytes).and_then(WriteBatch::validate) {
+            replica.deliver(batch);
+        }
+    }
+    for now in [300, 600, 5_000] {
+        replica.next_repair(now);
+        let wall = replica.wall_time(5_000 + now, now);
+        replica.tick(now, wall);
+    }
+    let key = Key::new("k").unwrap();
+    let write = replica.write(key, Content::Tombstone, &Metadata::default(), 9_000);
+    prop_assert!(write.is_some());
+    Ok(())
+}
+
+/// Generates numbers that are mostly at the limits of a timestamp or of a `u64`.
+fn extreme_number() -> impl Strategy<Value = u64> {
+    let limit = Timestamp::MAX.as_u64();
+    let limits = vec![0, 1, limit - 1, limit, 1 << 63, u64::MAX - 1, u64::MAX];
+    prop_oneof![3 => proptest::sample::select(limits), 1 => any::<u64>()]
+}
+
+fn extreme_timestamp() -> impl Strategy<Value = Timestamp> {
+    extreme_number().prop_map(|number| Timestamp::try_from(number).unwrap_or(Timestamp::MAX))
+}
+
+/// Generates an encoded heartbeat from member 0 with extreme clocks and timestamps.
+fn extreme_heartbeat() -> impl Strategy<Value = Vec<u8>> {
+    let walls = [extreme_number(), extreme_number()];
+    let timestamps = [
+        extreme_timestamp(),
+        extreme_timestamp(),
+        extreme_timestamp(),
+    ];
+    (walls, timestamps).prop_map(|([raw_wall_ms, wall_ms], [closed, watermark, covered])| {
+        let mut heartbeat: Heartbeat = wire::decode(&MESSAGES[0]).unwrap();
+        heartbeat.raw_wall_ms = raw_wall_ms;
+        let report = Arc::make_mut(&mut heartbeat.report);
+        (report.wall_ms, report.closed_timestamp) = (wall_ms, closed);
+        report.watermark = [(member(0), watermark)].into_iter().collect();
+        for state in &mut report.range_states {
+            state.coverage.watermark = report.watermark.clone();
+            state.coverage.clock.raise(writer(0), covered);
+        }
+        wire::encode(&heartbeat)
+    })
+}
+
+/// Generates an encoded batch of one write with an extreme timestamp.
+fn extreme_batch() -> impl Strategy<Value = Vec<u8>> {
+    (any_write(), extreme_timestamp()).prop_map(|(mut write, timestamp)| {
+        Arc::make_mut(&mut write.version).id.timestamp = timestamp;
+        wire::encode(&WriteBatch {
+            writer: write.id().writer,
+            after: Timestamp::ZERO,
+            writes: vec![write],
+        })
+    })
+}
+
 proptest! {
+    #![proptest_config(crate::seeded())]
+
     #[test]
-    fn any_bytes_are_a_message_or_refused(bytes in vec(any::<u8>(), 0..200)) {
-        is_read_or_refused(&bytes)?;
+    fn arbitrary_bytes_are_decoded_or_rejected(bytes in vec(any::<u8>(), 0..200)) {
+        check_as_every_message(&bytes)?;
+        check_as_every_message(&[&[wire::PROTOCOL][..], &bytes].concat())?;
         let _ = Datagram::parse(&bytes);
     }
 
     #[test]
-    fn a_damaged_message_is_a_message_or_refused(which in 0..3_usize, damage in any_damage()) {
-        is_read_or_refused(&damaged(messages().swap_remove(which), &damage))?;
-    }
-
-    /// Whatever numbers a peer sends, a replica goes on.
-    #[test]
-    fn no_message_breaks_a_replica(which in 0..2_usize, damage in any_damage()) {
-        let (own, generation) = (member(1), Generation::new(1_000, 9));
-        let cluster = ClusterState::new(own, generation, &[own, member(0)], ShardMap::unsharded());
-        let mut replica = Replica::new(own, generation, Arc::new(cluster), RULES, 0);
-        let bytes = damaged(messages().swap_remove(which), &damage);
-        if let Ok(heartbeat) = wire::decode::<Heartbeat>(&bytes) {
-            replica.receive_heartbeat(Arc::new(heartbeat), 10);
-        }
-        if let Some(batch) = wire::decode::<WriteBatch>(&bytes).ok().and_then(|it| it.validate().ok()) {
-            replica.deliver(batch);
-        }
-        for now in [300, 600, 5_000] {
-            replica.next_repair(now);
-            let wall = replica.wall_time(5_000 + now, now);
-            replica.tick(now, wall);
-        }
-        let write = replica.write(Key::new("k").unwrap(), Content::Tombstone, &Metadata::default(), 9_000);
-        prop_assert!(write.is_some());
+    fn a_damaged_message_is_decoded_or_rejected(which in any::<Index>(), damage in any_damage()) {
+        let bytes = which.get(&MESSAGES);
+        check_as_every_message(bytes)?;
+        check_as_every_message(&damaged(bytes.clone(), &damage))?;
     }
 
     #[test]
-    fn an_address_prints_back_to_itself(text in "[0-9a-f:.\\[\\]]{0,40}|[0-9]{1,3}(\\.[0-9]{1,3}){3}:[0-9]{1,5}") {
+    fn a_damaged_datagram_is_parsed_or_rejected(damage in any_damage()) {
+        let valid = datagram();
+        prop_assert!(Datagram::parse(&valid).is_ok());
+        let _ = Datagram::parse(&damaged(valid, &damage));
+    }
+
+    #[test]
+    fn a_damaged_envelope_is_opened_or_rejected(damage in any_damage()) {
+        let node = |n| EnvelopeIdentity::new(Some("prod"), member(n).address());
+        let packet = node(0).seal(member(1).address(), b"payload");
+        let _ = node(1).open(&damaged(packet, &damage));
+    }
+
+    #[test]
+    fn a_replica_survives_a_damaged_message(which in 0..2_usize, damage in any_damage()) {
+        check_replica_survives(&[damaged(MESSAGES[which].clone(), &damage)])?;
+    }
+
+    #[test]
+    fn a_replica_survives_extreme_numbers_from_a_peer(
+        messages in vec(prop_oneof![extreme_heartbeat(), extreme_batch()], 1..4),
+    ) {
+        check_replica_survives(&messages)?;
+    }
+
+    #[test]
+    fn an_id_has_only_one_spelling(
+        text in ".{0,30}|[0+-]?[0-9a-fA-F]{1,17}|s[0+]?[0-9]{1,3}|[0+]?[0-9]/[0+]?[0-9]{1,2}",
+    ) {
+        check_canonical::<Generation>(&text)?;
+        check_canonical::<ShardId>(&text)?;
+        check_canonical::<ShardRange>(&text)?;
+    }
+
+    #[test]
+    fn a_printed_address_parses_as_the_same_address(
+        text in "[0-9a-f:.\\[\\]]{0,40}|[0-9]{1,3}(\\.[0-9]{1,3}){3}:[0-9]{1,5}",
+    ) {
         if let Ok(address) = text.parse::<Address>() {
             prop_assert_eq!(address.to_string().parse::<Address>().unwrap(), address);
         }
     }
 
     #[test]
-    fn any_text_is_metadata_or_refused(text in ".{0,80}|[\\[\\]{}\",:0-9a-z@./ ]{0,80}") {
+    fn arbitrary_text_is_parsed_as_metadata_or_rejected(
+        text in ".{0,80}|[\\[\\]{}\",:0-9a-z@./ ]{0,80}",
+    ) {
         if let Ok(metadata) = Metadata::from_json(&text) {
             prop_assert_eq!(Metadata::from_json(&metadata.to_json()), Ok(metadata));
         }
     }
 
     #[test]
-    fn damaged_metadata_is_metadata_or_refused(entries in vec((0..9_u8, 1..99_u64), 1..5), damage in any_damage()) {
+    fn damaged_metadata_is_parsed_or_rejected(
+        entries in vec((0..9_u8, 1..99_u64), 1..5),
+        damage in any_damage(),
+    ) {
         let mut metadata = Metadata::default();
         for (n, ms) in entries {
-            let name = WriteId { timestamp: Timestamp::from_ms(ms), writer: stream(n) };
-            metadata.observe(&Version { id: name, deps: Arc::default(), content: Content::Tombstone });
+            let id = WriteId { timestamp: Timestamp::from_ms(ms), writer: writer(n) };
+            metadata.observe(&Version { id, deps: Arc::default(), content: Content::Tombstone });
         }
         let text = damaged(metadata.to_json().into_bytes(), &damage);
-        if let Ok(read) = Metadata::from_json(&String::from_utf8_lossy(&text)) {
-            prop_assert_eq!(Metadata::from_json(&read.to_json()), Ok(read));
+        if let Ok(parsed) = Metadata::from_json(&String::from_utf8_lossy(&text)) {
+            prop_assert_eq!(Metadata::from_json(&parsed.to_json()), Ok(parsed));
         }
     }
 
@@ -186,7 +358,9 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_a_value_or_too_deep(text in "[\\[\\]{}\"\\\\,:a1 ]{0,300}") {
-        let _ = Value::new(&text);
+    fn an_accepted_value_keeps_its_text(text in "[\\[\\]{}\"\\\\,:a1 ]{0,300}") {
+        if let Some(value) = Value::new(&text) {
+            prop_assert_eq!(value.json(), text);
+        }
     }
 }
