@@ -5,7 +5,7 @@
 //! | [`Heartbeat`] | [`HeartbeatResponse`] | probe a link; spread membership and progress |
 //! | [`WriteBatch`] | [`PushResponse`] | push new writes (protocol §3) |
 //! | [`RepairRequest`] | [`RepairResponse`] | fetch missing writes (protocol §4) |
-//! | [`ForwardRequest`] | [`ForwardResponse`] | pass a client's request to an owner (protocol §9) |
+//! | [`ForwardRequest`] | [`ForwardResponse`] | forward a client's request (protocol §9) |
 //!
 //! A message is one byte with the [`PROTOCOL`] version, followed by its fields in postcard format.
 //! Postcard encodes fields and variants by position, so changing their order or types requires a
@@ -44,7 +44,10 @@ pub const PROTOCOL: u8 = 4;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     /// The message has another protocol version (`Some`) or is empty (`None`).
-    #[error("protocol version {} is not understood, only {PROTOCOL}", .0.map_or("(none)".to_owned(), |v| v.to_string()))]
+    #[error(
+        "protocol version {} is not understood, only {PROTOCOL}",
+        .0.map_or("(none)".to_owned(), |v| v.to_string())
+    )]
     Version(Option<u8>),
     /// The bytes do not decode as the expected message.
     #[error("malformed: {0}")]
