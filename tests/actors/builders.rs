@@ -1,0 +1,151 @@
+//! Addresses, writes and peer messages for the tests of `Store`, `View`, `Broadcaster` and
+//! `PeerLink`. Node `n` has the address 10.0.0.n:8090, and the actor under test runs on node 1.
+
+use std::sync::Arc;
+
+use causet::core::causality::buffer::PushedWrite;
+use causet::core::causality::clock::Watermark;
+use causet::core::causality::write::{Content, Value, Version, Write};
+use causet::core::id::timestamp::Timestamp;
+use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
+use causet::core::id::{Address, Key};
+use causet::core::membership::cluster::NodeIdentity;
+use causet::core::wire::{ProgressReport, RepairQuery, RepairRequest, ServingStatus, WriteBatch};
+use causet::messages::peers::{FetchRepair, PushWrite};
+
+pub(crate) fn address(node: u8) -> Address {
+    format!("10.0.0.{node}:8090").parse().unwrap()
+}
+
+pub(crate) fn addresses(nodes: &[u8]) -> Vec<Address> {
+    nodes.iter().copied().map(address).collect()
+}
+
+pub(crate) fn member(node: u8) -> Member {
+    Member::new(address(node))
+}
+
+/// Returns the generation in which a node starts.
+pub(crate) fn generation(node: u8) -> Generation {
+    Generation::new(1_000 + u64::from(node), 0)
+}
+
+/// Returns the identity of a node in its first generation.
+pub(crate) fn identity(node: u8) -> NodeIdentity {
+    NodeIdentity {
+        member: member(node),
+        generation: generation(node),
+    }
+}
+
+/// Returns the identity of a node after a restart.
+pub(crate) fn restarted(node: u8) -> NodeIdentity {
+    NodeIdentity {
+        member: member(node),
+        generation: Generation::new(2_000_000 + u64::from(node), 0),
+    }
+}
+
+pub(crate) fn writer(node: u8) -> Writer {
+    Writer {
+        range: ShardRange::ALL,
+        member: member(node),
+        generation: generation(node),
+    }
+}
+
+pub(crate) fn at(ms: u64) -> Timestamp {
+    Timestamp::from_ms(ms)
+}
+
+pub(crate) fn key(name: &str) -> Key {
+    Key::new(name).unwrap()
+}
+
+/// Returns a value that takes one byte.
+pub(crate) fn value() -> Value {
+    Value::new("1").unwrap()
+}
+
+/// Returns a write without dependencies that `node` made at time `ms`.
+pub(crate) fn write_by(node: u8, name: &str, ms: u64, content: Content) -> Write {
+    let version = Version {
+        id: WriteId {
+            timestamp: at(ms),
+            writer: writer(node),
+        },
+        deps: Arc::default(),
+        content,
+    };
+    Write {
+        key: key(name),
+        version: Arc::new(version),
+    }
+}
+
+/// Returns node 1's PUT of a key at time `ms`.
+pub(crate) fn put(name: &str, ms: u64) -> Write {
+    write_by(1, name, ms, Content::Value(value()))
+}
+
+/// Returns node 1's PUT, at time `ms`, of a value that expires at `deadline_ms`.
+pub(crate) fn put_expiring(name: &str, ms: u64, deadline_ms: u64) -> Write {
+    write_by(1, name, ms, Content::Expiring(value(), at(deadline_ms)))
+}
+
+/// Returns node 1's DELETE of a key at time `ms`.
+pub(crate) fn delete(name: &str, ms: u64) -> Write {
+    write_by(1, name, ms, Content::Tombstone)
+}
+
+/// Returns the timestamps of the writes in milliseconds, by which the tests identify them.
+pub(crate) fn times_of(writes: &[Write]) -> Vec<u64> {
+    writes.iter().map(|it| it.id().timestamp.ms()).collect()
+}
+
+/// Returns a batch of one write that `node` has pushed.
+pub(crate) fn batch_from(node: u8) -> WriteBatch {
+    WriteBatch {
+        writer: writer(node),
+        after: Timestamp::ZERO,
+        writes: vec![write_by(node, "k", 1, Content::Value(value()))],
+    }
+}
+
+/// Returns the request to push node 1's write at time `ms`, which follows its write at `ms - 1`.
+pub(crate) fn push_write(ms: u64, recipients: &[u8]) -> PushWrite {
+    PushWrite {
+        pushed: PushedWrite {
+            previous_timestamp: at(ms - 1),
+            write: put("k", ms),
+        },
+        recipients: Arc::new(addresses(recipients).into_iter().collect()),
+    }
+}
+
+/// Returns node 1's repair request number 7, addressed to `peer`.
+pub(crate) fn fetch_repair(peer: u8) -> FetchRepair {
+    FetchRepair {
+        peer: address(peer),
+        request: RepairRequest {
+            from: identity(1),
+            number: 7,
+            query: RepairQuery::Writes {
+                ranges: Vec::new(),
+                full: false,
+            },
+        },
+    }
+}
+
+/// Returns the report of a serving node without data. Tests tell reports apart by `wall_ms`.
+pub(crate) fn report(wall_ms: u64) -> Arc<ProgressReport> {
+    Arc::new(ProgressReport {
+        status: ServingStatus::Serving,
+        wall_ms,
+        closed_timestamp: Timestamp::ZERO,
+        watermark: Watermark::default(),
+        range_states: Vec::new(),
+        ready: true,
+    })
+}

@@ -1,0 +1,111 @@
+//! A [`PeerTransport`] that records outgoing traffic and lets the test respond to calls.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use bytes::Bytes;
+use causet::core::id::Address;
+use causet::core::wire::{self, HeartbeatResponse};
+use causet::transport::{Call, CallError, PeerTransport};
+use futures::future::LocalBoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::oneshot;
+
+#[derive(Debug, Default)]
+pub(crate) struct FakeTransport {
+    /// The immediate response to every heartbeat. With `None`, heartbeats stay pending.
+    pub(crate) heartbeat_response: RefCell<Option<HeartbeatResponse>>,
+    /// The receiver and body of every heartbeat so far.
+    pub(crate) heartbeats: RefCell<Vec<(Address, Bytes)>>,
+    pub(crate) datagrams: RefCell<Vec<(Address, Bytes)>>,
+    pub(crate) disconnects: RefCell<Vec<Address>>,
+    pending: RefCell<Vec<PendingCall>>,
+}
+
+/// A call without a response so far. If the test does not respond, the call times out.
+#[derive(Debug)]
+pub(crate) struct PendingCall {
+    pub(crate) to: Address,
+    kind: Call,
+    body: Bytes,
+    response: oneshot::Sender<Result<Bytes, CallError>>,
+}
+
+impl FakeTransport {
+    /// Removes and returns the calls of one kind that have not timed out, oldest first.
+    pub(crate) fn take_calls(&self, kind: Call) -> Vec<PendingCall> {
+        let mut pending = self.pending.borrow_mut();
+        pending.retain(|call| !call.response.is_closed());
+        pending.extract_if(.., |call| call.kind == kind).collect()
+    }
+
+    /// Removes and returns the pending call of one kind. Panics unless there is exactly one.
+    pub(crate) fn take_call(&self, kind: Call) -> PendingCall {
+        let mut calls = self.take_calls(kind);
+        assert_eq!(calls.len(), 1, "{calls:?}");
+        calls.remove(0)
+    }
+}
+
+impl PendingCall {
+    pub(crate) fn decode<M: DeserializeOwned>(&self) -> M {
+        wire::decode(&self.body).unwrap()
+    }
+
+    pub(crate) fn respond(self, message: &impl Serialize) {
+        self.finish(Ok(wire::encode(message).into()));
+    }
+
+    pub(crate) fn respond_with_garbage(self) {
+        self.finish(Ok(Bytes::from("<html>")));
+    }
+
+    pub(crate) fn fail(self) {
+        self.finish(Err(CallError::Unreachable("failed by the test".to_owned())));
+    }
+
+    fn finish(self, result: Result<Bytes, CallError>) {
+        self.response.send(result).expect("the caller still waits");
+    }
+}
+
+impl PeerTransport for FakeTransport {
+    fn call(
+        &self,
+        to: Address,
+        kind: Call,
+        body: Bytes,
+        timeout: Duration,
+    ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
+        if kind == Call::Heartbeat {
+            self.heartbeats.borrow_mut().push((to, body.clone()));
+        }
+        let (response, receiver) = oneshot::channel();
+        let call = PendingCall {
+            to,
+            kind,
+            body,
+            response,
+        };
+        match &*self.heartbeat_response.borrow() {
+            Some(response) if kind == Call::Heartbeat => call.respond(response),
+            _ => self.pending.borrow_mut().push(call),
+        }
+        let result = tokio::time::timeout(timeout, async {
+            match receiver.await {
+                Ok(result) => result,
+                Err(_) => std::future::pending().await,
+            }
+        });
+        Box::pin(async move { result.await.unwrap_or(Err(CallError::TimedOut(timeout))) })
+    }
+
+    fn datagram(&self, to: Address, bytes: Bytes) {
+        self.datagrams.borrow_mut().push((to, bytes));
+    }
+
+    fn disconnect(&self, peer: Address) {
+        self.disconnects.borrow_mut().push(peer);
+    }
+}

@@ -1,0 +1,222 @@
+//! Tests of `Store` alone. `Causality` is a probe, and the disk is a fake.
+
+mod garbage;
+mod persistence;
+mod reads;
+mod repairs;
+mod writes;
+
+use std::rc::Rc;
+
+use actix::Actor;
+use causet::actors::store::{Store, StoreParts};
+use causet::core::causality::write::Write;
+use causet::core::id::writer::ShardRange;
+use causet::core::replication::replica::Admission;
+use causet::core::sharding::placement::slot_of;
+use causet::core::sharding::slots::SlotSet;
+use causet::core::store::{ListQuery, PageLimits, Store as VersionStore};
+use causet::disk::Disk;
+use causet::messages::causality::{
+    ClientOutcome, ClientReply, ClientResponse, ConditionConfirmed, DigestComputed, Persisted,
+    StoreLimitCrossed, TombstoneLimitCrossed,
+};
+use causet::messages::store::{ApplyLocalWrite, ApplyWrites, CollectGarbage, ReadKey, ReadList};
+use causet::metrics::Metrics;
+use tokio::sync::oneshot;
+
+use crate::builders::{at, key, put, writer};
+use crate::support::{Mailbox, Received, pass, probe};
+
+/// The initial state and limits of the actor under test.
+struct Setup {
+    versions: VersionStore,
+    disk: Option<Rc<dyn Disk>>,
+    page_bytes: usize,
+    bytes_max: u64,
+    tombstones_max: u64,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self {
+            versions: VersionStore::default(),
+            disk: None,
+            page_bytes: 1 << 20,
+            bytes_max: 1 << 30,
+            tombstones_max: 1_000,
+        }
+    }
+}
+
+/// A running `Store`, with the messages that it has sent to `Causality`.
+struct Fixture {
+    actor: Mailbox<Store>,
+    confirmed: Received<ConditionConfirmed>,
+    store_limit: Received<StoreLimitCrossed>,
+    tombstone_limit: Received<TombstoneLimitCrossed>,
+    persisted: Received<Persisted>,
+    digests: Received<DigestComputed>,
+    metrics: Metrics,
+}
+
+impl Fixture {
+    /// Starts an empty store without a disk.
+    fn new() -> Self {
+        Self::start(Setup::default())
+    }
+
+    fn start(setup: Setup) -> Self {
+        let (condition_met, confirmed) = probe();
+        let (store_full, store_limit) = probe();
+        let (tombstones_full, tombstone_limit) = probe();
+        let (persisted_edge, persisted) = probe();
+        let (digest_computed, digests) = probe();
+        let metrics = Metrics::new();
+        let parts = StoreParts {
+            versions: setup.versions,
+            disk: setup.disk,
+            page_limits: PageLimits {
+                bytes: setup.page_bytes,
+            },
+            bytes_max: setup.bytes_max,
+            tombstones_max: setup.tombstones_max,
+            condition_met,
+            store_full,
+            tombstones_full,
+            persisted: persisted_edge,
+            digest_computed,
+            metrics: metrics.clone(),
+        };
+        Self {
+            actor: Mailbox::of(Store::new(parts).start()),
+            confirmed,
+            store_limit,
+            tombstone_limit,
+            persisted,
+            digests,
+            metrics,
+        }
+    }
+
+    /// Sends writes as if a peer had pushed them.
+    fn apply(&self, writes: impl IntoIterator<Item = Write>) {
+        let writes = writes.into_iter().collect();
+        self.actor.tell(ApplyWrites { writes });
+    }
+
+    /// Sends a client's write that was admitted at the write's own timestamp.
+    fn begin_write(&self, write: Write) -> oneshot::Receiver<ClientResponse> {
+        self.actor.request(|sender| {
+            let mut reply = ClientReply::new(sender);
+            let admission = Admission {
+                now: write.id().timestamp,
+                ..Admission::default()
+            };
+            reply.record_admission(admission, None);
+            ApplyLocalWrite { write, reply }
+        })
+    }
+
+    async fn write(&self, write: Write) -> Outcome {
+        Outcome::of(&self.begin_write(write).await.unwrap())
+    }
+
+    async fn read(&self, name: &str) -> Outcome {
+        self.read_at(name, 0).await
+    }
+
+    async fn read_at(&self, name: &str, now_ms: u64) -> Outcome {
+        let response = self.actor.ask(|sender| ReadKey {
+            key: key(name),
+            now: at(now_ms),
+            reply: ClientReply::new(sender),
+        });
+        Outcome::of(&response.await)
+    }
+
+    async fn list(&self, query: ListQuery, shard_range: ShardRange, now_ms: u64) -> ClientOutcome {
+        let response = self.actor.ask(|sender| ReadList {
+            query,
+            shard_range,
+            now: at(now_ms),
+            stable_watermark: std::sync::Arc::default(),
+            reply: ClientReply::new(sender),
+        });
+        response.await.outcome
+    }
+
+    /// Lists the first 100 keys of the whole store.
+    async fn list_all(&self) -> Vec<String> {
+        listed_keys(&self.list(query("", 100), ShardRange::ALL, 0).await)
+    }
+
+    /// Waits until the actor is idle, and returns the `full` flag of each [`StoreLimitCrossed`].
+    async fn store_full_reports(&self) -> Vec<bool> {
+        pass(1).await;
+        self.store_limit.borrow().iter().map(|it| it.full).collect()
+    }
+}
+
+/// A [`ClientOutcome`] in which each version is reduced to its timestamp in milliseconds.
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome {
+    Created(u64),
+    Replaced(u64),
+    Deleted(u64),
+    Found(u64),
+    Absent(Option<u64>),
+    Conflict(Option<u64>),
+}
+
+impl Outcome {
+    fn of(response: &ClientResponse) -> Self {
+        let version = response.outcome.observed_version();
+        let ms = version.map(|version| version.id.timestamp.ms());
+        match &response.outcome {
+            ClientOutcome::Created(_) => Self::Created(ms.unwrap()),
+            ClientOutcome::Replaced(_) => Self::Replaced(ms.unwrap()),
+            ClientOutcome::Deleted(_) => Self::Deleted(ms.unwrap()),
+            ClientOutcome::Found(_) => Self::Found(ms.unwrap()),
+            ClientOutcome::Absent(_) => Self::Absent(ms),
+            ClientOutcome::Conflict(_) => Self::Conflict(ms),
+            other => panic!("unexpected {other:?}"),
+        }
+    }
+}
+
+/// Returns the size that the store counts for a PUT of a one-letter key.
+fn put_bytes() -> u64 {
+    put("k", 1).weight() as u64
+}
+
+/// Returns the slots of these keys.
+fn slots_of(names: &[&str]) -> SlotSet {
+    names.iter().map(|name| slot_of(&key(name))).collect()
+}
+
+fn query(prefix: &str, limit: usize) -> ListQuery {
+    ListQuery {
+        prefix: prefix.to_owned(),
+        after: String::new(),
+        limit,
+        values: false,
+    }
+}
+
+fn listed_keys(outcome: &ClientOutcome) -> Vec<String> {
+    let ClientOutcome::Listed(page) = outcome else {
+        panic!("expected a page, got {outcome:?}");
+    };
+    page.keys.iter().map(|it| it.as_str().to_owned()).collect()
+}
+
+/// Returns a request that collects the tombstones up to `gc_horizon_ms` and expires no value.
+fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
+    CollectGarbage {
+        expire_upto: at(0),
+        recent_writers: [writer(1)].into(),
+        gc_horizon: at(gc_horizon_ms),
+        handoff_copies: SlotSet::empty(),
+    }
+}

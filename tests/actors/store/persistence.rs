@@ -1,0 +1,217 @@
+//! A store with a disk responds to writes only after it has persisted them.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use causet::core::membership::cluster::ClusterState;
+use causet::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
+use causet::core::sharding::map::ShardMap;
+use causet::core::store::Store as VersionStore;
+use causet::core::wire::{PushResponse, RepairPage};
+use causet::disk::{Disk, PersistBatch, PersistOutcome};
+use causet::messages::store::{AcknowledgePush, ApplyPage, Persist};
+use futures::future::LocalBoxFuture;
+use tokio::sync::oneshot;
+
+use super::Outcome::{Created, Found};
+use super::{Fixture, Outcome, Setup};
+use crate::builders::{at, generation, member, put, report, times_of};
+use crate::support::{answered, in_virtual_time, pass};
+
+const SUCCESS: PersistOutcome = PersistOutcome::Persisted { disk_full: false };
+
+/// A disk on which each batch stays pending until the test completes it.
+#[derive(Debug, Default)]
+struct FakeDisk(RefCell<VecDeque<(PersistBatch, oneshot::Sender<PersistOutcome>)>>);
+
+impl Disk for FakeDisk {
+    fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
+        let (sender, outcome) = oneshot::channel();
+        self.0.borrow_mut().push_back((batch, sender));
+        Box::pin(async { outcome.await.unwrap_or(PersistOutcome::Failed) })
+    }
+
+    fn finish(&self) -> LocalBoxFuture<'static, ()> {
+        Box::pin(async {})
+    }
+}
+
+impl FakeDisk {
+    /// Completes the oldest pending batch, lets the store react, and returns the batch.
+    async fn complete(&self, outcome: PersistOutcome) -> PersistBatch {
+        let (batch, sender) = self.0.borrow_mut().pop_front().expect("a pending batch");
+        sender.send(outcome).unwrap();
+        pass(1).await;
+        batch
+    }
+}
+
+fn store_with_disk() -> (Fixture, Rc<FakeDisk>) {
+    let disk = Rc::new(FakeDisk::default());
+    let mut setup = Setup {
+        disk: Some(disk.clone()),
+        ..Setup::default()
+    };
+    setup.versions.start_change_log(0);
+    (Fixture::start(setup), disk)
+}
+
+/// Returns a checkpoint that `number` distinguishes from others.
+fn checkpoint(number: u64) -> ReplicaCheckpoint {
+    let cluster = ClusterState::new(member(1), generation(1), &[], ShardMap::unsharded());
+    ReplicaCheckpoint {
+        member: member(1),
+        generation: generation(1),
+        hlc: at(number),
+        report: report(number),
+        stable: Arc::default(),
+        cluster: Arc::new(cluster),
+        merge_marks: MergeMarks::default(),
+    }
+}
+
+/// Returns the timestamps of the writes that recovery would find in this batch alone.
+fn recovered_times(batch: &PersistBatch) -> Vec<u64> {
+    let mut versions = VersionStore::default();
+    versions.replay(&batch.changes.bytes, |_| true).unwrap();
+    let mut times = times_of(&versions.writes().collect::<Vec<_>>());
+    times.sort_unstable();
+    times
+}
+
+impl Fixture {
+    async fn persist(&self, number: u64, sync: bool) {
+        let checkpoint = checkpoint(number);
+        self.actor.tell(Persist { checkpoint, sync });
+        pass(1).await;
+    }
+
+    fn begin_acknowledge(&self) -> oneshot::Receiver<PushResponse> {
+        let response = PushResponse::Admitted(at(1));
+        self.actor
+            .request(|reply| AcknowledgePush { response, reply })
+    }
+}
+
+#[test]
+fn a_client_gets_its_response_only_after_its_write_is_persisted() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        let mut response = store.begin_write(put("k", 1));
+        store.persist(1, true).await;
+        assert!(answered(&mut response).is_none());
+        assert_eq!(store.read("k").await, Found(1), "reads do not wait");
+        disk.complete(SUCCESS).await;
+        assert_eq!(Outcome::of(&answered(&mut response).unwrap()), Created(1));
+    });
+}
+
+#[test]
+fn a_push_is_acknowledged_only_after_it_is_persisted() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        store.apply([put("k", 1)]);
+        let mut response = store.begin_acknowledge();
+        store.persist(1, true).await;
+        assert_eq!(answered(&mut response), None);
+        disk.complete(SUCCESS).await;
+        assert_eq!(answered(&mut response), Some(PushResponse::Admitted(at(1))));
+    });
+}
+
+#[test]
+fn a_batch_holds_the_changes_since_the_previous_one_with_the_checkpoint_and_sync_flag() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        for (number, name, sync) in [(1, "a", true), (2, "b", false)] {
+            store.apply([put(name, number)]);
+            store.persist(number, sync).await;
+            let batch = disk.complete(SUCCESS).await;
+            assert_eq!(recovered_times(&batch), [number]);
+            assert_eq!((batch.checkpoint, batch.sync), (checkpoint(number), sync));
+            let durations = store.metrics.saves.with_label_values(&[&sync.to_string()]);
+            assert_eq!(durations.get_sample_count(), 1);
+        }
+    });
+}
+
+#[test]
+fn causality_gets_the_report_of_a_checkpoint_once_it_is_persisted() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        store.persist(5, true).await;
+        assert!(store.persisted.borrow().is_empty());
+        disk.complete(SUCCESS).await;
+        let reports = store.persisted.take().into_iter().map(|it| it.report);
+        assert_eq!(reports.collect::<Vec<_>>(), [report(5)]);
+    });
+}
+
+#[test]
+fn a_write_that_arrives_while_a_batch_is_pending_waits_for_the_next_batch() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        store.persist(1, true).await;
+        let mut response = store.begin_write(put("k", 2));
+        pass(1).await;
+        assert!(recovered_times(&disk.complete(SUCCESS).await).is_empty());
+        assert!(answered(&mut response).is_none());
+        store.persist(2, true).await;
+        assert_eq!(recovered_times(&disk.complete(SUCCESS).await), [2]);
+        assert!(answered(&mut response).is_some());
+    });
+}
+
+#[test]
+fn unpersisted_changes_keep_their_places_in_the_mailbox() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        let _response = store.begin_write(put("a", 1));
+        store.apply([put("b", 2)]);
+        let page = RepairPage::default();
+        store.actor.tell(ApplyPage { page });
+        store.read("a").await;
+        store.persist(1, true).await;
+        assert_eq!(store.actor.depth.waiting(), 3);
+        disk.complete(SUCCESS).await;
+        assert_eq!(store.actor.depth.waiting(), 0);
+    });
+}
+
+#[test]
+fn a_failed_batch_is_acknowledged_to_no_client_peer_or_actor() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        let (client, peer) = (store.begin_write(put("k", 1)), store.begin_acknowledge());
+        store.persist(1, true).await;
+        disk.complete(PersistOutcome::Failed).await;
+        assert!(client.await.is_err());
+        assert!(peer.await.is_err());
+        assert!(store.persisted.borrow().is_empty());
+    });
+}
+
+#[test]
+fn the_store_counts_as_full_while_its_disk_is_nearly_full() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        for disk_full in [true, true, false] {
+            store.persist(1, true).await;
+            disk.complete(PersistOutcome::Persisted { disk_full }).await;
+        }
+        assert_eq!(store.store_full_reports().await, [true, false]);
+    });
+}
+
+#[test]
+fn a_store_without_a_disk_ignores_persist() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.apply([put("k", 1)]);
+        store.persist(1, true).await;
+        assert!(store.persisted.borrow().is_empty());
+        assert_eq!(store.actor.depth.waiting(), 0);
+    });
+}

@@ -1,0 +1,219 @@
+//! Local and pushed writes, the checks of conditional writes, and the size limit.
+
+use causet::core::causality::metadata::{Metadata, read_token};
+use causet::core::causality::write::Write;
+use causet::core::store::Store as VersionStore;
+use causet::core::wire::PushResponse;
+use causet::messages::causality::{ClientOutcome, ClientReply, ClientResponse, ClientWrite};
+use causet::messages::lifecycle::Halt;
+use causet::messages::store::{AcknowledgePush, CheckCondition};
+use tokio::sync::oneshot;
+
+use super::Outcome::{Absent, Conflict, Created, Deleted, Found, Replaced};
+use super::{Fixture, Outcome, Setup, put_bytes};
+use crate::builders::{at, delete, key, put, put_expiring, value};
+use crate::support::{answered, in_virtual_time, pass};
+
+/// The time at which conditions are checked, in milliseconds.
+const NOW_MS: u64 = 100;
+
+impl Fixture {
+    fn begin_check(&self, change: ClientWrite) -> oneshot::Receiver<ClientResponse> {
+        self.actor.request(|sender| CheckCondition {
+            change,
+            metadata: Metadata {
+                timestamp: at(42),
+                ..Metadata::default()
+            },
+            now: at(NOW_MS),
+            change_counter: (3, 4),
+            reply: ClientReply::new(sender),
+        })
+    }
+
+    /// Returns the response to the client, or `None` if the write was confirmed to `Causality`.
+    async fn check(&self, change: ClientWrite) -> Option<Outcome> {
+        let mut response = self.begin_check(change);
+        pass(1).await;
+        let outcome = answered(&mut response).as_ref().map(Outcome::of);
+        assert_eq!(self.confirmed.take().len(), usize::from(outcome.is_none()));
+        outcome
+    }
+}
+
+/// Returns a PUT of key "k" on the condition that the key still has the version that was `read`.
+fn put_if_unchanged(read: Option<Write>) -> ClientWrite {
+    ClientWrite {
+        if_unchanged: Some(read_token(&key("k"), read.map(|write| write.id()))),
+        ..ClientWrite::put(key("k"), value())
+    }
+}
+
+#[test]
+fn a_local_write_reports_its_effect_on_the_key() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        assert_eq!(store.write(put("k", 1)).await, Created(1));
+        assert_eq!(store.write(put("k", 2)).await, Replaced(2));
+        assert_eq!(store.write(delete("k", 3)).await, Deleted(3));
+        assert_eq!(store.write(delete("k", 4)).await, Absent(Some(4)));
+        assert_eq!(store.write(put("k", 5)).await, Created(5));
+    });
+}
+
+#[test]
+fn a_local_write_treats_an_expired_value_as_absent() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.apply(["a", "b", "c"].map(|name| put_expiring(name, 1, 10)));
+        assert_eq!(store.write(put("a", 9)).await, Replaced(9));
+        assert_eq!(store.write(put("b", 10)).await, Created(10));
+        assert_eq!(store.write(delete("c", 11)).await, Absent(Some(11)));
+    });
+}
+
+#[test]
+fn the_pushed_write_with_the_largest_id_wins_in_any_order() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.apply([put("a", 1), put("a", 2), put("b", 4), put("b", 3)]);
+        assert_eq!(store.read("a").await, Found(2));
+        assert_eq!(store.read("b").await, Found(4));
+        assert_eq!(store.metrics.keys.get(), 2);
+    });
+}
+
+#[test]
+fn without_a_disk_a_push_is_acknowledged_at_once() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let response = PushResponse::Admitted(at(5));
+        let sent = store.actor.ask(|reply| AcknowledgePush { response, reply });
+        assert_eq!(sent.await, response);
+    });
+}
+
+#[test]
+fn a_delete_of_an_existing_key_is_returned_to_causality_unchanged() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.apply([put("k", 1)]);
+        let mut response = store.begin_check(ClientWrite::delete(key("k")));
+        assert_eq!(store.read("k").await, Found(1), "the check writes nothing");
+        pass(1).await;
+        assert!(answered(&mut response).is_none());
+        let check = store.confirmed.take().pop().unwrap().0;
+        assert_eq!(check.change.key, key("k"));
+        assert_eq!(check.metadata.timestamp, at(42));
+        assert_eq!(check.change_counter, (3, 4));
+        check.reply.send(ClientOutcome::Absent(None));
+        assert!(answered(&mut response).is_some(), "it carries the reply");
+    });
+}
+
+#[test]
+fn a_delete_of_an_unknown_deleted_or_expired_key_is_answered_without_a_write() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.apply([delete("deleted", 1), put_expiring("expired", 2, NOW_MS)]);
+        for (name, seen) in [
+            ("unknown", None),
+            ("deleted", Some(1)),
+            ("expired", Some(2)),
+        ] {
+            let outcome = store.check(ClientWrite::delete(key(name))).await;
+            assert_eq!(outcome, Some(Absent(seen)), "{name}");
+        }
+    });
+}
+
+#[test]
+fn a_conditional_write_is_confirmed_only_while_the_key_has_the_version_that_was_read() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let change = put_if_unchanged(Some(put("k", 1)));
+        store.apply([put("k", 1)]);
+        assert_eq!(store.check(change.clone()).await, None);
+        store.apply([put("k", 2)]);
+        assert_eq!(store.check(change.clone()).await, Some(Conflict(Some(2))));
+        store.apply([delete("k", 3)]);
+        assert_eq!(store.check(change).await, Some(Conflict(Some(3))));
+    });
+}
+
+#[test]
+fn a_conditional_create_is_confirmed_only_while_the_key_has_no_live_value() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        let create = || store.check(put_if_unchanged(None));
+        assert_eq!(create().await, None);
+        store.apply([put("k", 1)]);
+        assert_eq!(create().await, Some(Conflict(Some(1))));
+        store.apply([delete("k", 2)]);
+        assert_eq!(create().await, None);
+        store.apply([put_expiring("k", 3, NOW_MS)]);
+        assert_eq!(create().await, None);
+    });
+}
+
+#[test]
+fn reaching_the_size_limit_is_reported_once() {
+    in_virtual_time(async {
+        let store = Fixture::start(Setup {
+            bytes_max: 2 * put_bytes(),
+            ..Setup::default()
+        });
+        store.write(put("a", 1)).await;
+        store.apply([put("a", 2)]);
+        assert!(store.store_full_reports().await.is_empty());
+        store.write(put("b", 3)).await;
+        assert_eq!(store.store_full_reports().await, [true]);
+        store.write(put("c", 4)).await;
+        store.apply([put("d", 5)]);
+        assert_eq!(store.store_full_reports().await, [true]);
+        let bytes = store.metrics.store_bytes.get();
+        assert_eq!(bytes, 4 * put_bytes().cast_signed());
+    });
+}
+
+#[test]
+fn falling_below_the_size_limit_is_reported() {
+    in_virtual_time(async {
+        let store = Fixture::start(Setup {
+            bytes_max: put_bytes(),
+            ..Setup::default()
+        });
+        for write in [put("k", 1), delete("k", 2), put("k", 3)] {
+            store.apply([write]);
+        }
+        assert_eq!(store.store_full_reports().await, [true, false, true]);
+    });
+}
+
+#[test]
+fn recovered_versions_are_served_and_count_towards_the_limits_from_the_start() {
+    in_virtual_time(async {
+        let mut versions = VersionStore::default();
+        versions.apply(put("k", 1));
+        let store = Fixture::start(Setup {
+            versions,
+            bytes_max: put_bytes(),
+            ..Setup::default()
+        });
+        assert_eq!(store.store_full_reports().await, [true]);
+        assert_eq!(store.metrics.keys.get(), 1);
+        assert_eq!(store.read("k").await, Found(1));
+        assert_eq!(store.list_all().await, ["k"]);
+    });
+}
+
+#[test]
+fn halt_stops_the_actor_and_drops_the_requests_behind_it() {
+    in_virtual_time(async {
+        let store = Fixture::new();
+        store.actor.tell(Halt);
+        let response = store.begin_write(put("k", 1));
+        assert!(response.await.is_err());
+        assert!(!store.actor.is_running());
+    });
+}
