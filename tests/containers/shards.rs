@@ -12,9 +12,6 @@ use crate::support::{Connection, Metadata, Request, Response};
 const REPLICAS: usize = 6;
 const KEYS: usize = 600;
 
-/// The number of retries of a refused write. The delay starts at 10 ms and doubles: 1.27 s in all.
-const RETRIES: u32 = 7;
-
 /// The time that the contract allows for a change to reach every replica.
 const REPLICATION_TIME: Duration = Duration::from_secs(5);
 
@@ -27,7 +24,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
     let mut metadata = Metadata::none();
     for n in 0..KEYS {
         let request = put(&format!("key{n}"), &n.to_string(), &metadata);
-        let response = send_with_retries(&mut connections[n % REPLICAS], &request);
+        let response = connections[n % REPLICAS].request_with_retries(&request);
         assert_eq!(response.status, 201, "key{n}: {response:?}");
         metadata = response.metadata();
     }
@@ -174,19 +171,6 @@ fn members(cluster: &ContainerCluster, at: usize, shard: &str) -> Vec<String> {
     let response = cluster.fetch(at, &format!("/shard/members/{shard}"));
     serde_json::from_value(response.json()["shard-members"].clone())
         .unwrap_or_else(|_| panic!("{response:?}"))
-}
-
-fn send_with_retries(connection: &mut Connection, request: &Request) -> Response {
-    let mut delay = Duration::from_millis(10);
-    for _ in 0..RETRIES {
-        let response = connection.request(request).unwrap();
-        if response.status != 503 {
-            return response;
-        }
-        sleep(delay);
-        delay *= 2;
-    }
-    connection.request(request).unwrap()
 }
 
 /// Reads each key once, without retries. Given all replicas, it reads each key at the replica after

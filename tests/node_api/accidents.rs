@@ -1,4 +1,5 @@
-//! No node destroys data by itself: ordinary accidents with disks, partitions and clocks.
+//! No node destroys data by itself after an ordinary accident with disks, partitions or clocks
+//! (protocol §8 and §15).
 //!
 //! Each test stages one accident with real processes, waits until the cluster has settled, and
 //! compares its complete contents with the acknowledged writes.
@@ -14,7 +15,8 @@ use crate::support::fake_clock::FakeClock;
 use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::waiting::now;
 use crate::support::{
-    Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, always, eventually, until,
+    Cluster, Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, always, eventually, slots, tools,
+    until,
 };
 
 const HOUR_SECONDS: f64 = 3_600.0;
@@ -85,17 +87,17 @@ fn create(replica: &Replica, key: &str, body: &Value, metadata: &Metadata) -> Me
 }
 
 /// A node whose data directory is the volume with this number.
-fn on_volume(folder: &TempDir, node: usize) -> ReplicaBuilder {
-    Replica::builder().settings(&[("data-dir", &volume(folder, node))])
+fn on_volume(dir: &TempDir, node: usize) -> ReplicaBuilder {
+    Replica::builder().settings(&[("data-dir", &volume(dir, node))])
 }
 
-fn volume(folder: &TempDir, node: usize) -> String {
-    path_in(folder, &format!("volume-{node}"))
+fn volume(dir: &TempDir, node: usize) -> String {
+    path_in(dir, &format!("volume-{node}"))
 }
 
 /// Starts a cluster and waits until all its nodes have met.
-fn start(launches: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
-    let cluster = Cluster::spawn(launches.into_iter().collect());
+fn start(builders: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
+    let cluster = Cluster::spawn(builders.into_iter().collect());
     cluster.await_ready();
     cluster.await_links(TIMEOUT);
     cluster
@@ -119,8 +121,8 @@ fn await_forgotten(nodes: &[&Replica], count: u32) {
 
 #[test]
 fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
-    let folder = temp_dir();
-    let mut cluster = start((0..3).map(|node| on_volume(&folder, node)));
+    let dir = temp_dir();
+    let mut cluster = start((0..3).map(|node| on_volume(&dir, node)));
     let mut before = Session::new();
     for (node, numbers) in [0..34, 34..67, 67..100].into_iter().enumerate() {
         before.create_all(&cluster[node], "before", numbers);
@@ -129,7 +131,7 @@ fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
     cluster.stop_all();
 
     for node in 0..3 {
-        cluster[node].restart_with(&[("data-dir", &path_in(&folder, &format!("empty-{node}")))]);
+        cluster[node].restart_with(&[("data-dir", &path_in(&dir, &format!("empty-{node}")))]);
     }
     cluster.await_ready();
     let mut meanwhile = Session::new();
@@ -138,7 +140,7 @@ fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
 
     for node in 0..3 {
         cluster[node].stop();
-        cluster[node].restart_with(&[("data-dir", &volume(&folder, node))]);
+        cluster[node].restart_with(&[("data-dir", &volume(&dir, node))]);
         cluster.await_ready();
         // A rolling restart moves on once the restarted node has caught up.
         eventually(TIMEOUT, "the restarted node has the newest key", || {
@@ -163,15 +165,15 @@ fn keys_survive_a_start_of_all_replicas_without_their_volumes() {
 
 #[test]
 fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
-    let folder = temp_dir();
-    let founder = on_volume(&folder, 0);
+    let dir = temp_dir();
+    let founder = on_volume(&dir, 0);
     let founder_address = founder.address().to_string();
     let mut replicas = vec![founder.view(&founder_address).start()];
     let mut session = Session::new();
     session.create_all(&replicas[0], "alone", 0..20);
     for node in [1, 2] {
         let view: Vec<String> = replicas.iter().map(Replica::name).collect();
-        replicas.push(on_volume(&folder, node).view(view.join(",")).start());
+        replicas.push(on_volume(&dir, node).view(view.join(",")).start());
     }
     let mut cluster = Cluster::from(replicas);
     cluster.await_ready();
@@ -181,7 +183,7 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
     await_settled(&cluster, &session.contents);
     cluster.stop_all();
 
-    cluster[0].restart_with(&[("data-dir", &path_in(&folder, "new-disk"))]);
+    cluster[0].restart_with(&[("data-dir", &path_in(&dir, "new-disk"))]);
     cluster[0].await_ready();
     let mut meanwhile = Session::new();
     meanwhile.create_all(&cluster[0], "meanwhile", 0..5);
@@ -197,9 +199,10 @@ fn keys_survive_when_the_founding_replica_returns_first_with_a_new_disk() {
 
 #[test]
 fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
-    let folder = temp_dir();
+    slots::HEAVY.take_slot();
+    let dir = temp_dir();
     let settings = [("shard-count", "3"), ("tombstones-max", "100")];
-    let mut cluster = start((0..6).map(|node| on_volume(&folder, node).settings(&settings)));
+    let mut cluster = start((0..6).map(|node| on_volume(&dir, node).settings(&settings)));
     let mut session = Session::new();
     session.create_all(&cluster[0], "key", 0..300);
     // About 150 of these keys fall into each of the other two shards.
@@ -241,6 +244,10 @@ fn a_shard_whose_owners_were_both_forgotten_serves_its_keys_again() {
 fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_deleted() {
     use crate::support::contents::assert_absent;
 
+    if tools::require_program("ss", &["--version"]).is_none() {
+        return;
+    }
+    slots::HEAVY.take_slot();
     let (cluster, proxy) = Cluster::with_proxy_and_settings(3, &[("forget-after-ms", "2000")]);
     let mut majority = Session::new();
     majority.create_all(&cluster[0], "shared", 0..20);

@@ -1,14 +1,14 @@
-//! §2: bodies that are not what they should be.
+//! Malformed, oddly encoded and compressed request bodies (contract §2).
 
-use crate::support::{Metadata, Replica, Request};
+use crate::support::{Metadata, Replica, Request, ports};
 
-const NO_OBJECT: &str = "Request body is not a JSON object";
+const NOT_AN_OBJECT: &str = "Request body is not a JSON object";
 const NO_VALUE: &str = "PUT request does not specify a value";
 const BAD_ADDRESS: &str = "socket-address is missing or malformed";
 const BAD_COUNT: &str = "shard-count is missing or malformed";
 
-/// Bodies that are no JSON objects.
-const NO_OBJECTS: &[&[u8]] = &[
+/// Bodies that are not JSON objects.
+const NON_OBJECTS: &[&[u8]] = &[
     b"null",
     b"[]",
     b"[{\"value\":1}]",
@@ -31,18 +31,18 @@ const NO_OBJECTS: &[&[u8]] = &[
 ];
 
 #[test]
-fn a_put_with_a_body_that_is_no_object_does_not_specify_a_value() {
+fn a_put_whose_body_is_not_an_object_is_refused() {
     let replica = Replica::start();
-    for body in NO_OBJECTS {
-        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(*body));
-        let answer = answer.expect_error(400, NO_VALUE);
-        assert!(answer.member("detail").is_some(), "{answer:?}");
+    for body in NON_OBJECTS {
+        let response = replica.request(&Request::new("PUT", "/kvs/k").body(*body));
+        let response = response.expect_error(400, NO_VALUE);
+        assert!(response.member("detail").is_some(), "{response:?}");
     }
     replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
-fn a_put_without_body_does_not_specify_a_value() {
+fn a_put_without_a_body_is_refused() {
     let replica = Replica::start();
     let none = Request::new("PUT", "/kvs/k");
     replica.request(&none).expect_error(400, NO_VALUE);
@@ -51,7 +51,7 @@ fn a_put_without_body_does_not_specify_a_value() {
 }
 
 #[test]
-fn a_put_without_a_value_member_says_so() {
+fn a_put_without_a_value_member_is_refused() {
     let replica = Replica::start();
     for body in [
         "{}",
@@ -59,30 +59,33 @@ fn a_put_without_a_value_member_says_so() {
         r#"{"Value":1}"#,
         r#"{"values":1,"val":2}"#,
     ] {
-        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
-        answer.expect_error(400, NO_VALUE);
+        let response = replica.request(&Request::new("PUT", "/kvs/k").body(body));
+        response.expect_error(400, NO_VALUE);
     }
 }
 
 #[test]
-fn the_detail_tells_a_missing_value_from_a_body_that_is_no_object() {
+fn the_detail_distinguishes_a_missing_value_from_a_body_that_is_not_an_object() {
     let replica = Replica::start();
     let detail = |body: &str| {
-        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
-        answer.expect_error(400, NO_VALUE).member("detail").unwrap()
+        let response = replica.request(&Request::new("PUT", "/kvs/k").body(body));
+        response
+            .expect_error(400, NO_VALUE)
+            .member("detail")
+            .unwrap()
     };
     assert_ne!(detail("[]"), detail("{}"));
     assert_ne!(detail("not json"), detail("{}"));
 }
 
 #[test]
-fn a_get_or_delete_with_a_body_that_is_no_object_is_refused() {
+fn a_get_or_delete_whose_body_is_not_an_object_is_refused() {
     let replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
-    for body in NO_OBJECTS {
+    replica.create("k", "1");
+    for body in NON_OBJECTS {
         for method in ["GET", "DELETE"] {
-            let answer = replica.request(&Request::new(method, "/kvs/k").body(*body));
-            answer.expect_error(400, NO_OBJECT);
+            let response = replica.request(&Request::new(method, "/kvs/k").body(*body));
+            response.expect_error(400, NOT_AN_OBJECT);
         }
     }
     replica.get("k", &Metadata::none()).expect_status(200);
@@ -100,29 +103,26 @@ fn white_space_around_a_body_does_not_matter() {
 #[test]
 fn member_names_are_compared_after_unescaping() {
     let replica = Replica::start();
-    let v = replica
-        .put("k", "0", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let unmet = v.with_future_write();
+    let metadata = replica.create("k", "0");
+    let unsatisfied = metadata.with_future_write();
     let put = Request::new("PUT", "/kvs/k").body(r#"{"v\u0061lue":1}"#);
     replica.request(&put).expect_result(200, "replaced");
-    let body = format!(r#"{{"causal\u002dmetadata":{}}}"#, unmet.text());
+    let body = format!(r#"{{"causal\u002dmetadata":{}}}"#, unsatisfied.text());
     replica
         .request(&Request::new("GET", "/kvs/k").body(body))
         .expect_status(503);
 }
 
 #[test]
-fn a_body_with_a_member_twice_is_answered_in_json_and_harms_nothing() {
+fn a_duplicate_member_gets_a_json_response_and_the_replica_keeps_working() {
     let replica = Replica::start();
     for body in [
         r#"{"value":1,"value":2}"#,
         r#"{"value":1,"causal-metadata":null,"causal-metadata":7}"#,
     ] {
-        let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
-        assert!([200, 201, 400].contains(&answer.status), "{answer:?}");
-        answer.json();
+        let response = replica.request(&Request::new("PUT", "/kvs/k").body(body));
+        assert!([200, 201, 400].contains(&response.status), "{response:?}");
+        response.json();
     }
     replica.put("k", "3", &Metadata::none());
     assert_eq!(
@@ -131,14 +131,15 @@ fn a_body_with_a_member_twice_is_answered_in_json_and_harms_nothing() {
     );
 }
 
-/// A request of every kind that takes a body, with one that would be done, and the error of the contract for one that cannot be read.
+/// Returns, for each route that takes a body: the method, the path, a valid body, and the error for
+/// an unreadable body.
 fn requests(replica: &Replica) -> [(&'static str, &'static str, String, &'static str); 7] {
     let address = format!(r#"{{"socket-address":"{}"}}"#, replica.name());
-    let absent = r#"{"socket-address":"127.0.0.9:9"}"#.to_owned();
+    let absent = format!(r#"{{"socket-address":"{}"}}"#, ports::unused_address());
     [
         ("PUT", "/kvs/k", r#"{"value":"é"}"#.to_owned(), NO_VALUE),
-        ("GET", "/kvs/k", "{}".to_owned(), NO_OBJECT),
-        ("DELETE", "/kvs/k", "{}".to_owned(), NO_OBJECT),
+        ("GET", "/kvs/k", "{}".to_owned(), NOT_AN_OBJECT),
+        ("DELETE", "/kvs/k", "{}".to_owned(), NOT_AN_OBJECT),
         ("PUT", "/view", address.clone(), BAD_ADDRESS),
         ("DELETE", "/view", absent, BAD_ADDRESS),
         ("PUT", "/shard/add-member/s0", address, BAD_ADDRESS),
@@ -155,12 +156,12 @@ fn requests(replica: &Replica) -> [(&'static str, &'static str, String, &'static
 fn a_byte_order_mark_before_a_body_does_not_matter() {
     let (plain, marked) = (Replica::start(), Replica::start());
     let without = requests(&plain).map(|(method, path, body, _)| {
-        let answer = plain.request(&Request::new(method, path).body(body));
-        (answer.status, answer.member("result"))
+        let response = plain.request(&Request::new(method, path).body(body));
+        (response.status, response.member("result"))
     });
     let with = requests(&marked).map(|(method, path, body, _)| {
-        let answer = marked.request(&Request::new(method, path).body(format!("\u{feff}{body}")));
-        (answer.status, answer.member("result"))
+        let response = marked.request(&Request::new(method, path).body(format!("\u{feff}{body}")));
+        (response.status, response.member("result"))
     });
     assert_eq!(with, without);
     let alone = Request::new("GET", "/kvs/k").body("\u{feff}\r\n");
@@ -169,16 +170,16 @@ fn a_byte_order_mark_before_a_body_does_not_matter() {
         .expect_error(404, "Key does not exist");
 }
 
-/// The text in UTF-16 and UTF-32, in both orders of bytes, without and with a mark in front.
-fn wide(text: &str) -> Vec<(&'static str, Vec<u8>)> {
+/// Encodes `text` as UTF-16 and UTF-32, in both byte orders, with and without a byte order mark.
+fn wide_encodings(text: &str) -> Vec<(&'static str, Vec<u8>)> {
     let mut bodies = Vec::new();
     for text in [text.to_owned(), format!("\u{feff}{text}")] {
-        let short = || text.encode_utf16();
-        let long = || text.chars().map(u32::from);
-        bodies.push(("UTF-16", short().flat_map(u16::to_le_bytes).collect()));
-        bodies.push(("UTF-16", short().flat_map(u16::to_be_bytes).collect()));
-        bodies.push(("UTF-32", long().flat_map(u32::to_le_bytes).collect()));
-        bodies.push(("UTF-32", long().flat_map(u32::to_be_bytes).collect()));
+        let utf16 = || text.encode_utf16();
+        let utf32 = || text.chars().map(u32::from);
+        bodies.push(("UTF-16", utf16().flat_map(u16::to_le_bytes).collect()));
+        bodies.push(("UTF-16", utf16().flat_map(u16::to_be_bytes).collect()));
+        bodies.push(("UTF-32", utf32().flat_map(u32::to_le_bytes).collect()));
+        bodies.push(("UTF-32", utf32().flat_map(u32::to_be_bytes).collect()));
     }
     bodies
 }
@@ -187,10 +188,10 @@ fn wide(text: &str) -> Vec<(&'static str, Vec<u8>)> {
 fn a_body_in_utf_16_or_utf_32_is_refused_with_the_advice_to_send_utf_8() {
     let replica = Replica::start();
     for (method, path, body, error) in requests(&replica) {
-        for (encoding, body) in wide(&body) {
-            let answer = replica.request(&Request::new(method, path).body(body));
-            let answer = answer.expect_error(400, error);
-            let detail = answer.member("detail").unwrap();
+        for (encoding, body) in wide_encodings(&body) {
+            let response = replica.request(&Request::new(method, path).body(body));
+            let response = response.expect_error(400, error);
+            let detail = response.member("detail").unwrap();
             assert!(
                 detail.contains(encoding) && detail.contains("UTF-8"),
                 "{detail}"
@@ -220,31 +221,31 @@ fn a_body_that_cannot_be_read_is_explained_on_every_route() {
             ("{\"value\":\"a\"", "EOF"),
             ("[]", "expected a JSON object"),
         ] {
-            let answer = replica.request(&Request::new(method, path).body(body));
-            let answer = answer.expect_error(400, error);
-            let detail = answer.member("detail").unwrap_or_default();
+            let response = replica.request(&Request::new(method, path).body(body));
+            let response = response.expect_error(400, error);
+            let detail = response.member("detail").unwrap_or_default();
             assert!(detail.contains(cause), "{body}: {detail}");
         }
         let latin = Request::new(method, path).body(*b"{\"value\":\"caf\xe9\",}");
-        let answer = replica.request(&latin).expect_error(400, error);
-        assert!(answer.member("detail").unwrap().contains("not UTF-8"));
+        let response = replica.request(&latin).expect_error(400, error);
+        assert!(response.member("detail").unwrap().contains("not UTF-8"));
     }
 }
 
 #[test]
-fn what_was_read_and_is_no_address_or_count_is_refused_without_a_detail() {
+fn valid_json_without_an_address_or_count_is_refused_without_a_detail() {
     let replica = Replica::start();
     for (method, path, _, error) in &requests(&replica)[3..] {
         for body in ["", "{}", r#"{"socket-address":7,"shard-count":"x"}"#] {
-            let answer = replica.request(&Request::new(method, path).body(body));
-            assert_eq!(answer.status, 400);
-            assert_eq!(answer.text(), format!(r#"{{"error":"{error}"}}"#));
+            let response = replica.request(&Request::new(method, path).body(body));
+            assert_eq!(response.status, 400);
+            assert_eq!(response.text(), format!(r#"{{"error":"{error}"}}"#));
         }
     }
 }
 
 #[test]
-fn a_compressed_body_is_refused_by_the_name_of_its_encoding() {
+fn a_compressed_body_is_refused_and_the_detail_names_its_encoding() {
     let replica = Replica::start();
     let encodings = [
         "gzip",
@@ -258,23 +259,23 @@ fn a_compressed_body_is_refused_by_the_name_of_its_encoding() {
     for (method, path, body, _) in requests(&replica) {
         for encoding in encodings {
             let request = Request::new(method, path).header("Content-Encoding", encoding);
-            let answer = replica.request(&request.body(body.clone()));
-            let answer = answer.expect_error(415, "Content-Encoding is not supported");
-            assert!(answer.member("detail").unwrap().contains(encoding));
-            assert_eq!(answer.header("accept-encoding"), Some("identity"));
+            let response = replica.request(&request.body(body.clone()));
+            let response = response.expect_error(415, "Content-Encoding is not supported");
+            assert!(response.member("detail").unwrap().contains(encoding));
+            assert_eq!(response.header("accept-encoding"), Some("identity"));
         }
     }
     replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
-fn a_body_that_is_not_compressed_may_say_so() {
+fn a_content_encoding_that_means_no_compression_is_accepted() {
     let replica = Replica::start();
     for encoding in ["identity", "", "Identity", "identity, identity", "UTF-8"] {
         let put = Request::new("PUT", "/kvs/k").header("Content-Encoding", encoding);
         let status = replica.request(&put.body(r#"{"value":1}"#)).status;
         assert!([200, 201].contains(&status), "{encoding}");
     }
-    let nothing = Request::new("GET", "/kvs/k").header("Content-Encoding", "gzip");
-    replica.request(&nothing).expect_result(200, "found");
+    let without_body = Request::new("GET", "/kvs/k").header("Content-Encoding", "gzip");
+    replica.request(&without_body).expect_result(200, "found");
 }

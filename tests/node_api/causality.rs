@@ -1,24 +1,27 @@
-//! §2: what clients see who roam between replicas, and what replicas agree on.
+//! Causal consistency for clients that move between replicas, and convergence (contract §2).
 
 use std::thread;
 
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, until};
+use crate::support::contents::assert_lists;
+use crate::support::{
+    Cluster, Connection, Metadata, Replica, TIMEOUT, eventually, requests, slots, until,
+};
 
-/// Rounds of a test that looks for a race.
+/// The number of repetitions in tests that look for a race.
 const ROUNDS: usize = 50;
 
 #[test]
 fn a_client_reads_its_own_writes_at_every_replica() {
     let cluster = Cluster::start(3);
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for round in 0..ROUNDS {
         let value = round.to_string();
-        v = cluster[round % 3].ask_waiting_put("k", &value, &v);
+        metadata = cluster[round % 3].put_waiting("k", &value, &metadata);
         let found = cluster[(round + 1) % 3]
-            .get_waiting("k", &v)
+            .get_waiting("k", &metadata)
             .expect_status(200);
         assert_eq!(found.member("value").unwrap(), value);
-        v = found.metadata();
+        metadata = found.metadata();
     }
 }
 
@@ -44,22 +47,20 @@ fn a_client_never_reads_backwards() {
 }
 
 #[test]
-fn who_sees_the_answer_can_see_the_question() {
+fn a_client_that_sees_a_reply_also_sees_the_question() {
     let cluster = Cluster::start(3);
     for round in 0..ROUNDS {
-        let (question, answer) = (format!("q{round}"), format!("a{round}"));
-        let asked = cluster[0]
-            .put(&question, "\"?\"", &Metadata::none())
-            .expect_status(201)
-            .metadata();
+        let (question, reply) = (format!("q{round}"), format!("a{round}"));
+        let target = cluster[0].create(&question, "\"?\"");
         let read = cluster[1]
-            .get_waiting(&question, &asked)
+            .get_waiting(&question, &target)
             .expect_status(200)
             .metadata();
-        cluster[1].put(&answer, "\"!\"", &read).expect_status(201);
-        // A reader without any metadata polls for the answer where both arrive over different links.
-        let found = eventually(TIMEOUT, "the answer arrives", || {
-            cluster[2].get(&answer, &Metadata::none()).check_status(200)
+        cluster[1].put(&reply, "\"!\"", &read).expect_status(201);
+        // The question and the reply reach the third replica over different links. The reader
+        // starts without metadata.
+        let found = eventually(TIMEOUT, "the reply arrives", || {
+            cluster[2].get(&reply, &Metadata::none()).check_status(200)
         });
         cluster[2]
             .get(&question, &found.metadata())
@@ -71,15 +72,12 @@ fn who_sees_the_answer_can_see_the_question() {
 }
 
 #[test]
-fn a_later_write_wins_over_what_its_client_had_read() {
+fn a_write_wins_over_the_value_that_its_client_had_read() {
     let cluster = Cluster::start(2);
     for round in 0..ROUNDS {
         let key = format!("k{round}");
-        let first = cluster[0]
-            .put(&key, "1", &Metadata::none())
-            .expect_status(201)
-            .metadata();
-        let second = cluster[1].ask_waiting_put(&key, "2", &first);
+        let first = cluster[0].create(&key, "1");
+        let second = cluster[1].put_waiting(&key, "2", &first);
         let found = cluster[0].get_waiting(&key, &second).expect_status(200);
         assert_eq!(found.member("value").unwrap(), "2");
     }
@@ -87,57 +85,44 @@ fn a_later_write_wins_over_what_its_client_had_read() {
 }
 
 #[test]
-fn a_delete_elsewhere_is_never_undone_by_what_it_deleted() {
+fn a_delete_at_another_replica_is_not_undone_by_the_deleted_write() {
     let cluster = Cluster::start(2);
     for round in 0..ROUNDS {
         let key = format!("k{round}");
-        let put = cluster[0]
-            .put(&key, "1", &Metadata::none())
-            .expect_status(201)
-            .metadata();
+        let put = cluster[0].create(&key, "1");
         cluster[1].get_waiting(&key, &put).expect_status(200);
         let deleted = cluster[1]
             .delete(&key, &put)
             .expect_result(200, "deleted")
             .metadata();
-        let answer = cluster[0].get_waiting(&key, &deleted);
-        let v = answer.expect_error(404, "Key does not exist").metadata();
-        assert!(v.covers(&deleted), "{v:?} {deleted:?}");
+        let response = cluster[0].get_waiting(&key, &deleted);
+        let metadata = response.expect_error(404, "Key does not exist").metadata();
+        assert!(metadata.covers(&deleted), "{metadata:?} {deleted:?}");
     }
     cluster.await_convergence(TIMEOUT);
-    let left: u64 = (0..ROUNDS)
-        .map(|round| {
-            u64::from(
-                cluster[1]
-                    .get(&format!("k{round}"), &Metadata::none())
-                    .status
-                    != 404,
-            )
-        })
-        .sum();
-    assert_eq!(left, 0);
+    for round in 0..ROUNDS {
+        let key = format!("k{round}");
+        cluster[1].get(&key, &Metadata::none()).expect_status(404);
+    }
 }
 
 #[test]
-fn what_a_404_tells_is_not_forgotten_at_another_replica() {
+fn the_metadata_of_a_404_carries_the_delete_to_another_replica() {
     let cluster = Cluster::start(2);
-    let put = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let put = cluster[0].create("k", "1");
     cluster[1].get_waiting("k", &put).expect_status(200);
     cluster[0].delete("k", &put).expect_status(200);
-    let told = cluster[0]
+    let absent = cluster[0]
         .get("k", &Metadata::none())
         .expect_status(404)
         .metadata();
     cluster[1]
-        .get_waiting("k", &told)
+        .get_waiting("k", &absent)
         .expect_error(404, "Key does not exist");
 }
 
 #[test]
-fn concurrent_writes_to_one_key_end_in_the_same_value_everywhere() {
+fn concurrent_writes_to_one_key_converge() {
     let cluster = Cluster::start(3);
     for round in 0..ROUNDS {
         let key = format!("k{round}");
@@ -166,18 +151,15 @@ fn concurrent_writes_to_one_key_end_in_the_same_value_everywhere() {
 }
 
 #[test]
-fn concurrent_puts_and_deletes_end_alike_everywhere() {
+fn concurrent_puts_and_deletes_converge() {
     let cluster = Cluster::start(2);
     for round in 0..ROUNDS {
         let key = format!("k{round}");
-        let put = cluster[0]
-            .put(&key, "1", &Metadata::none())
-            .expect_status(201)
-            .metadata();
+        let put = cluster[0].create(&key, "1");
         cluster[1].get_waiting(&key, &put).expect_status(200);
         thread::scope(|scope| {
             scope.spawn(|| {
-                // Created, if the delete has got here first.
+                // The status is 201 if the delete arrived first.
                 let status = cluster[0].put(&key, "2", &put).status;
                 assert!([200, 201].contains(&status));
             });
@@ -193,76 +175,111 @@ fn concurrent_puts_and_deletes_end_alike_everywhere() {
 #[test]
 fn a_client_that_keeps_only_the_newest_metadata_loses_nothing() {
     let cluster = Cluster::start(3);
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for round in 0..ROUNDS {
-        v = cluster[round % 3].ask_waiting_put(&format!("k{round}"), "1", &v);
+        metadata = cluster[round % 3].put_waiting(&format!("k{round}"), "1", &metadata);
     }
     for replica in cluster.iter() {
         for round in 0..ROUNDS {
             let key = format!("k{round}");
-            replica.get_waiting(&key, &v).expect_result(200, "found");
+            replica
+                .get_waiting(&key, &metadata)
+                .expect_result(200, "found");
         }
     }
 }
 
 #[test]
-fn a_write_is_answered_without_waiting_for_replicas_that_do_not_answer() {
+fn a_fast_chain_of_writes_across_replicas_succeeds_with_simple_retries() {
+    const LENGTH: usize = 1_000;
+    slots::HEAVY.take_slot();
+    let cluster = Cluster::start(3);
+    let mut connections: Vec<Connection> = cluster.iter().map(Replica::connect).collect();
+    let mut metadata = Metadata::none();
+    for n in 0..LENGTH {
+        let request = requests::put(&format!("k{n}"), &n.to_string(), &metadata);
+        let response = connections[n % 3].request_with_retries(&request);
+        metadata = response.expect_result(201, "created").metadata();
+    }
+    let expected = (0..LENGTH).map(|n| (format!("k{n}"), n.into())).collect();
+    for replica in cluster.iter() {
+        assert_lists(replica, &expected, &metadata);
+        for word in [
+            "parked_requests",
+            "causal_buffer",
+            "outbox_writes",
+            "mailbox_depth",
+        ] {
+            until(TIMEOUT, &format!("the {word} gauges are 0"), || {
+                let metrics = replica.metrics();
+                let gauges = metrics.gauges(word);
+                !gauges.is_empty() && gauges.iter().all(|(_, value)| *value < 0.5)
+            });
+        }
+    }
+}
+
+#[test]
+fn a_write_does_not_wait_for_unresponsive_replicas() {
     let cluster = Cluster::start(3);
     cluster[1].freeze();
     cluster[2].freeze();
-    let v = cluster[0]
+    let metadata = cluster[0]
         .put("k", "1", &Metadata::none())
         .expect_result(201, "created")
         .metadata();
-    let v = cluster[0]
-        .put("k", "2", &v)
+    let metadata = cluster[0]
+        .put("k", "2", &metadata)
         .expect_result(200, "replaced")
         .metadata();
-    let v = cluster[0]
-        .delete("k", &v)
+    let metadata = cluster[0]
+        .delete("k", &metadata)
         .expect_result(200, "deleted")
         .metadata();
-    // They still count as up, so nobody had noticed anything when the writes were answered.
+    // The frozen replicas are still in the view, so the writes did not wait for failure detection.
     assert_eq!(cluster[0].view(), cluster.names());
     cluster[1].thaw();
     cluster[2].thaw();
     cluster[1]
-        .get_waiting("k", &v)
+        .get_waiting("k", &metadata)
         .expect_error(404, "Key does not exist");
 }
 
 #[test]
-fn the_last_replica_alive_takes_writes() {
+fn the_last_running_replica_accepts_writes() {
     let mut cluster = Cluster::start(3);
-    let v = cluster[1]
-        .put("before", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    cluster[0].get_waiting("before", &v).expect_status(200);
+    let metadata = cluster[1].create("before", "1");
+    cluster[0]
+        .get_waiting("before", &metadata)
+        .expect_status(200);
     cluster[1].kill();
     cluster[2].kill();
-    let v = cluster[0]
-        .put("at-once", "1", &v)
+    let metadata = cluster[0]
+        .put("at-once", "1", &metadata)
         .expect_result(201, "created")
         .metadata();
-    until(TIMEOUT, "it is alone", || {
+    until(TIMEOUT, "the replica is alone in its view", || {
         cluster[0].view() == cluster.names_of(&[0])
     });
-    let v = cluster[0]
-        .put("alone", "1", &v)
+    let metadata = cluster[0]
+        .put("alone", "1", &metadata)
         .expect_result(201, "created")
         .metadata();
-    cluster[0].get("before", &v).expect_result(200, "found");
-    cluster[0].delete("alone", &v).expect_result(200, "deleted");
+    cluster[0]
+        .get("before", &metadata)
+        .expect_result(200, "found");
+    cluster[0]
+        .delete("alone", &metadata)
+        .expect_result(200, "deleted");
 }
 
 impl Replica {
-    /// PUT that waits for what `v` depends on; the metadata of its answer.
+    /// Sends a PUT that waits for its dependencies, and returns the response's metadata.
     #[track_caller]
-    fn ask_waiting_put(&self, key: &str, value: &str, v: &Metadata) -> Metadata {
-        let request = crate::support::requests::put(key, value, v).header("Prefer", "wait=15");
-        let answer = self.request(&request);
-        assert!([200, 201].contains(&answer.status), "{answer:?}");
-        answer.metadata()
+    fn put_waiting(&self, key: &str, value: &str, metadata: &Metadata) -> Metadata {
+        let request = requests::put(key, value, metadata).header("Prefer", "wait=15");
+        let response = self.request(&request);
+        assert!([200, 201].contains(&response.status), "{response:?}");
+        response.metadata()
     }
 }

@@ -1,19 +1,19 @@
-//! §2 on the wire: connections that carry many requests, chunks, half requests and no requests.
+//! HTTP framing: keep-alive, pipelining, chunks, partial requests and garbage (contract §2).
 
 use crate::support::requests::{delete, get, put};
 use crate::support::{Metadata, Replica, Request};
 
 #[test]
-fn a_connection_lives_on_after_a_get_with_a_body() {
+fn a_connection_stays_open_after_a_get_with_a_body() {
     let replica = Replica::start();
     let mut connection = replica.connect();
     for value in ["1", "2", "3", "4", "5"] {
-        let v = connection
+        let metadata = connection
             .request(&put("k", value, &Metadata::none()))
             .unwrap()
             .metadata();
         let found = connection
-            .request(&get("k", &v))
+            .request(&get("k", &metadata))
             .unwrap()
             .expect_status(200);
         assert_eq!(found.member("value").unwrap(), value);
@@ -33,18 +33,18 @@ fn a_connection_lives_on_after_a_get_with_a_body() {
 }
 
 #[test]
-fn a_connection_lives_on_after_errors() {
+fn a_connection_stays_open_after_errors() {
     let replica = Replica::start();
     let mut connection = replica.connect();
     let bad = Request::new("GET", "/kvs/k").body("not json");
-    let unmet = get("k", &Metadata::unsatisfiable());
+    let unsatisfied = get("k", &Metadata::unsatisfiable());
     for _ in 0..3 {
         connection.request(&bad).unwrap().expect_status(400);
-        connection.request(&unmet).unwrap().expect_status(503);
+        connection.request(&unsatisfied).unwrap().expect_status(503);
         let nowhere = Request::new("PUT", "/kvs/a/b").body(r#"{"value":1}"#);
         connection.request(&nowhere).unwrap().expect_status(404);
-        let brew = Request::new("POST", "/kvs/k").body(r#"{"value":1}"#);
-        connection.request(&brew).unwrap().expect_status(405);
+        let post = Request::new("POST", "/kvs/k").body(r#"{"value":1}"#);
+        connection.request(&post).unwrap().expect_status(405);
         connection
             .request(&get("k", &Metadata::none()))
             .unwrap()
@@ -53,7 +53,7 @@ fn a_connection_lives_on_after_errors() {
 }
 
 #[test]
-fn requests_sent_at_once_are_answered_in_order() {
+fn pipelined_requests_are_answered_in_order() {
     let replica = Replica::start();
     let requests = [
         put("k", "1", &Metadata::none()),
@@ -76,12 +76,12 @@ fn bodies_may_come_in_chunks() {
     let replica = Replica::start();
     let put = Request::new("PUT", "/kvs/k").chunks(&[b"{\"val", b"ue\":\"\xc3", b"\xa9\"", b"}"]);
     let mut connection = replica.connect();
-    let v = connection
+    let metadata = connection
         .request(&put)
         .unwrap()
         .expect_result(201, "created")
         .metadata();
-    let body = format!("{{\"causal-metadata\":{}}}", v.text());
+    let body = format!("{{\"causal-metadata\":{}}}", metadata.text());
     let (head, tail) = body.as_bytes().split_at(9);
     let get = Request::new("GET", "/kvs/k").chunks(&[head, tail]);
     let found = connection
@@ -98,10 +98,8 @@ fn a_body_may_come_in_two_parts() {
     let (first, second) = bytes.split_at(bytes.len() - 20);
     let mut connection = replica.connect();
     connection.send(first).unwrap();
-    // Somebody else is served in between.
-    replica
-        .put("other", "1", &Metadata::none())
-        .expect_status(201);
+    // Other clients are served in the meantime.
+    replica.create("other", "1");
     replica.get("k", &Metadata::none()).expect_status(404);
     connection.send(second).unwrap();
     connection
@@ -118,9 +116,9 @@ fn a_client_that_expects_100_continue_is_served() {
 }
 
 #[test]
-fn an_old_client_that_closes_after_every_request_is_served() {
+fn an_http_1_0_client_is_served() {
     let replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     let mut connection = replica.connect();
     connection.send(b"GET /kvs/k HTTP/1.0\r\n\r\n").unwrap();
     connection
@@ -131,7 +129,7 @@ fn an_old_client_that_closes_after_every_request_is_served() {
 }
 
 #[test]
-fn what_is_no_http_ends_its_connection_and_harms_nobody() {
+fn invalid_http_closes_only_its_own_connection() {
     let replica = Replica::start();
     let garbage: &[&[u8]] = &[
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n",
@@ -145,7 +143,7 @@ fn what_is_no_http_ends_its_connection_and_harms_nobody() {
         let mut connection = replica.connect();
         connection.send(bytes).unwrap();
         match connection.read_response() {
-            Ok(answer) => assert!((400..500).contains(&answer.status), "{answer:?}"),
+            Ok(response) => assert!((400..500).contains(&response.status), "{response:?}"),
             Err(_) => assert!(connection.gets_closed()),
         }
     }
@@ -155,15 +153,15 @@ fn what_is_no_http_ends_its_connection_and_harms_nobody() {
 }
 
 #[test]
-fn a_head_without_end_is_refused() {
+fn an_endless_request_head_is_refused() {
     let replica = Replica::start();
     let mut connection = replica.connect();
-    // The server may close before all of it is sent: then it has refused it.
+    // A send fails if the server has already refused the request and closed the connection.
     let _ = connection.send(b"GET /kvs/k HTTP/1.1\r\n");
     let line = format!("X-Filler: {}\r\n", "x".repeat(1_000)).into_bytes();
     while connection.send(&line).is_ok() && !connection.has_input() {}
-    if let Ok(answer) = connection.read_response() {
-        assert!((400..500).contains(&answer.status), "{answer:?}");
+    if let Ok(response) = connection.read_response() {
+        assert!((400..500).contains(&response.status), "{response:?}");
     }
     replica.fetch("/health").expect_status(200);
 }
@@ -193,14 +191,14 @@ fn every_error_once_the_head_has_parsed_is_json() {
         Request::new("GET", "/shard/nothing"),
     ];
     for request in requests {
-        let answer = replica.request(&request);
+        let response = replica.request(&request);
         assert!(
-            (400..600).contains(&answer.status),
-            "{request:?}: {answer:?}"
+            (400..600).contains(&response.status),
+            "{request:?}: {response:?}"
         );
         assert!(
-            answer.json()["error"].is_string(),
-            "{request:?}: {answer:?}"
+            response.json()["error"].is_string(),
+            "{request:?}: {response:?}"
         );
     }
 }

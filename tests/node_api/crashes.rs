@@ -1,26 +1,26 @@
-//! §1 to §3 under crashes: what is written survives as long as anybody has it.
+//! A write survives crashes as long as one replica has it (contract §1 to §3).
 
 use std::thread;
 
 use crate::support::requests::get;
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, until};
+use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually, requests, slots, until};
 
 #[test]
-fn writes_of_a_dead_replica_reach_all_through_those_that_have_them() {
+fn writes_of_a_crashed_replica_spread_through_the_replicas_that_have_them() {
     let mut cluster = Cluster::start(3);
     cluster[2].freeze();
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for i in 0..50 {
-        v = cluster[0]
-            .put(&format!("k{i}"), "1", &v)
+        metadata = cluster[0]
+            .put(&format!("k{i}"), "1", &metadata)
             .expect_status(201)
             .metadata();
     }
-    cluster[1].get_waiting("k49", &v).expect_status(200);
+    cluster[1].get_waiting("k49", &metadata).expect_status(200);
     cluster[0].kill();
     cluster[2].thaw();
-    let found = eventually(TIMEOUT, "they arrive", || {
-        cluster[2].get("k49", &v).check_status(200)
+    let found = eventually(TIMEOUT, "the writes arrive", || {
+        cluster[2].get("k49", &metadata).check_status(200)
     });
     for i in 0..50 {
         cluster[2]
@@ -32,14 +32,14 @@ fn writes_of_a_dead_replica_reach_all_through_those_that_have_them() {
 #[test]
 fn a_replica_that_keeps_crashing_does_not_disturb_the_others() {
     let mut cluster = Cluster::start(3);
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for round in 0..5 {
         cluster[2].kill();
         for i in 0..40 {
             let key = format!("k{round}-{i}");
-            // It follows the writes of the other one: a 503 is a wait, never a failure.
-            let put = crate::support::requests::put(&key, "1", &v).header("Prefer", "wait=15");
-            v = cluster[i % 2]
+            // Each write depends on one at the other replica, so it must wait to avoid a 503.
+            let put = requests::put(&key, "1", &metadata).header("Prefer", "wait=15");
+            metadata = cluster[i % 2]
                 .request(&put)
                 .expect_result(201, "created")
                 .metadata();
@@ -51,29 +51,33 @@ fn a_replica_that_keeps_crashing_does_not_disturb_the_others() {
     }
     cluster.await_ready();
     cluster.await_convergence(TIMEOUT);
-    cluster[2].get("k4-39", &v).expect_result(200, "found");
+    cluster[2]
+        .get("k4-39", &metadata)
+        .expect_result(200, "found");
 }
 
 #[test]
-fn a_replica_that_crashes_while_it_writes_reuses_no_name_of_a_write() {
+fn a_restarted_replica_reuses_no_write_id() {
     let mut cluster = Cluster::start(2);
     let mut seen = Vec::new();
     for round in 0..4 {
         for i in 0..10 {
             let (key, value) = (format!("k{i}"), format!("{round}"));
-            let v = cluster[1].put(&key, &value, &Metadata::none()).metadata();
-            seen.push((key, round, v));
+            let metadata = cluster[1].put(&key, &value, &Metadata::none()).metadata();
+            seen.push((key, round, metadata));
         }
-        let (key, _, v) = seen.last().unwrap();
-        cluster[0].get_waiting(key, v).expect_status(200);
+        let (key, _, metadata) = seen.last().unwrap();
+        cluster[0].get_waiting(key, metadata).expect_status(200);
         cluster[1].kill();
         cluster[1].restart();
         cluster[1].await_ready();
     }
     cluster.await_convergence(TIMEOUT);
-    for (key, round, v) in &seen {
+    for (key, round, metadata) in &seen {
         for replica in cluster.iter() {
-            let found = replica.get_waiting(key, v).expect_result(200, "found");
+            let found = replica
+                .get_waiting(key, metadata)
+                .expect_result(200, "found");
             let value: i32 = found.member("value").unwrap().parse().unwrap();
             assert_eq!(value, 3, "{key} of round {round} came back");
         }
@@ -81,38 +85,37 @@ fn a_replica_that_crashes_while_it_writes_reuses_no_name_of_a_write() {
 }
 
 #[test]
-fn newcomers_that_start_together_take_the_one_with_the_data_for_their_source() {
+fn newcomers_that_start_together_bootstrap_from_the_replica_that_has_data() {
     let first = Replica::start();
-    let v = first
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let metadata = first.create("k", "1");
     let (second, third) = (Replica::builder(), Replica::builder());
-    let all = [&second, &third].map(|launch| launch.address().to_string());
+    let all = [&second, &third].map(|builder| builder.address().to_string());
     let view = format!("{},{},{}", all[0], all[1], first.name());
     let newcomers = [second.view(view.clone()).spawn(), third.view(view).spawn()];
     for newcomer in &newcomers {
         let served = eventually(TIMEOUT, "the newcomer serves", || {
-            let answer = newcomer.try_request(&get("k", &Metadata::none()));
-            answer.ok().filter(|answer| answer.status != 503).ok_or(())
+            let response = newcomer.try_request(&get("k", &Metadata::none()));
+            response
+                .ok()
+                .filter(|response| response.status != 503)
+                .ok_or(())
         });
         assert_eq!(served.expect_status(200).member("value").unwrap(), "1");
-        newcomer.get("k", &v).expect_result(200, "found");
+        newcomer.get("k", &metadata).expect_result(200, "found");
     }
 }
 
-/// About 8 MiB in values of many sizes: several pages of a join.
+/// Writes about 8 MiB in values of many sizes, so that a bootstrap takes several pages.
 fn fill(replica: &Replica) {
     for i in 0..400 {
         let value = format!("\"{}\"", "x".repeat(i * 100));
-        replica
-            .put(&format!("k{i}"), &value, &Metadata::none())
-            .expect_status(201);
+        replica.create(&format!("k{i}"), &value);
     }
 }
 
 #[test]
-fn a_newcomer_takes_over_much_data_while_writes_go_on() {
+fn a_newcomer_bootstraps_several_pages_while_writes_continue() {
+    slots::HEAVY.take_slot();
     let first = Replica::start();
     fill(&first);
     let newcomer = thread::scope(|scope| {
@@ -121,20 +124,18 @@ fn a_newcomer_takes_over_much_data_while_writes_go_on() {
                 first
                     .put(&format!("k{i}"), &i.to_string(), &Metadata::none())
                     .expect_status(200);
-                first
-                    .put(&format!("new{i}"), &i.to_string(), &Metadata::none())
-                    .expect_status(201);
+                first.create(&format!("new{i}"), &i.to_string());
             }
         });
         let newcomer = Replica::builder().view(first.name()).start();
-        // Ready means that it has at least what was there before it came.
+        // A ready replica has at least the keys that existed before its start.
         newcomer
             .get("k399", &Metadata::none())
             .expect_result(200, "found");
         writer.join().unwrap();
         newcomer
     });
-    until(TIMEOUT, "both hold the same", || {
+    until(TIMEOUT, "both replicas converge", || {
         first.data_summary() == newcomer.data_summary()
     });
     for i in 0..300 {
@@ -147,32 +148,32 @@ fn a_newcomer_takes_over_much_data_while_writes_go_on() {
 
 #[test]
 fn a_value_of_the_largest_size_reaches_the_others() {
+    slots::HEAVY.take_slot();
     let cluster = Cluster::start(2);
     let value = format!("\"{}\"", "x".repeat((8 << 20) - 1_000));
-    let v = cluster[0]
-        .put("k", &value, &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let found = cluster[1].get_waiting("k", &v).expect_status(200);
+    let metadata = cluster[0].create("k", &value);
+    let found = cluster[1].get_waiting("k", &metadata).expect_status(200);
     assert!(
         found.member("value") == Some(value),
-        "it has changed on its way"
+        "the replicated value differs"
     );
-    let v = cluster[1]
-        .put("after", "1", &v)
+    let metadata = cluster[1]
+        .put("after", "1", &metadata)
         .expect_status(201)
         .metadata();
-    cluster[0].get_waiting("after", &v).expect_status(200);
+    cluster[0]
+        .get_waiting("after", &metadata)
+        .expect_status(200);
 }
 
 #[test]
-fn a_replica_that_was_down_and_not_deleted_comes_back_though_its_deletion_was_asked() {
+fn a_refused_delete_of_a_down_replica_does_not_keep_it_out_of_the_view() {
     let mut cluster = Cluster::start(2);
     let name = cluster[1].name();
     cluster[1].kill();
     cluster.await_views(TIMEOUT, &[0], &[0]);
-    let answer = cluster[0].change_view("DELETE", &name);
-    answer.expect_error(404, "View has no such replica");
+    let response = cluster[0].change_view("DELETE", &name);
+    response.expect_error(404, "View has no such replica");
     cluster[1].restart();
     cluster.await_ready();
 }
@@ -186,8 +187,7 @@ fn buffers_outboxes_and_parked_requests_are_empty_again_after_a_burst() {
                 let mut connection = replica.connect();
                 for n in 0..300 {
                     let key = format!("k{}", (n * (i + 1)) % 100);
-                    let put =
-                        crate::support::requests::put(&key, &n.to_string(), &Metadata::none());
+                    let put = requests::put(&key, &n.to_string(), &Metadata::none());
                     let status = connection.request(&put).unwrap().status;
                     assert!([200, 201].contains(&status));
                 }

@@ -1,12 +1,12 @@
-//! §2: errors by route, method and state, and which of several errors is answered.
+//! Errors by route and method, and the order of checks (contract §2).
 
 use crate::support::requests::{delete, get};
 use crate::support::{Metadata, Replica, Request, Response};
 
 const NO_VALUE: &str = "PUT request does not specify a value";
-const NO_OBJECT: &str = "Request body is not a JSON object";
+const NOT_AN_OBJECT: &str = "Request body is not a JSON object";
 const MALFORMED: &str = "causal-metadata is malformed";
-const UNMET: &str = "Causal dependencies not satisfied; try again later";
+const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 const LONG: &str = "Key is too long";
 const ABSENT: &str = "Key does not exist";
 
@@ -14,12 +14,8 @@ fn long_key() -> String {
     "k".repeat(51)
 }
 
-fn unsatisfiable() -> Metadata {
-    Metadata::unsatisfiable()
-}
-
-fn put_without_value(replica: &Replica, key: &str, v: &Metadata) -> Response {
-    let body = format!(r#"{{"causal-metadata":{}}}"#, v.text());
+fn put_without_value(replica: &Replica, key: &str, metadata: &Metadata) -> Response {
+    let body = format!(r#"{{"causal-metadata":{}}}"#, metadata.text());
     replica.request(&Request::new("PUT", &format!("/kvs/{key}")).body(body))
 }
 
@@ -35,35 +31,35 @@ fn an_absent_key_does_not_exist() {
 }
 
 #[test]
-fn a_404_brings_metadata_that_covers_the_delete_it_reports() {
+fn the_metadata_of_a_404_covers_the_delete() {
     let replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     let deleted = replica
         .delete("k", &Metadata::none())
         .expect_status(200)
         .metadata();
     for request in [get("k", &Metadata::none()), delete("k", &Metadata::none())] {
-        let answer = replica.request(&request).expect_error(404, ABSENT);
-        assert!(answer.metadata().covers(&deleted), "{answer:?} {deleted:?}");
+        let response = replica.request(&request).expect_error(404, ABSENT);
+        assert!(
+            response.metadata().covers(&deleted),
+            "{response:?} {deleted:?}"
+        );
     }
 }
 
 #[test]
-fn a_404_of_a_key_that_never_was_gives_the_metadata_back() {
+fn a_404_for_a_key_that_never_existed_returns_the_metadata_unchanged() {
     let replica = Replica::start();
-    let v = replica
-        .put("other", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let answer = replica.get("absent", &v).expect_error(404, ABSENT);
+    let metadata = replica.create("other", "1");
+    let response = replica.get("absent", &metadata).expect_error(404, ABSENT);
     assert!(
-        answer.metadata().covers(&v) && v.covers(&answer.metadata()),
-        "{answer:?} {v:?}"
+        response.metadata().covers(&metadata) && metadata.covers(&response.metadata()),
+        "{response:?} {metadata:?}"
     );
 }
 
 #[test]
-fn paths_that_are_no_keys_have_no_route() {
+fn paths_that_are_not_keys_have_no_route() {
     let replica = Replica::start();
     for path in [
         "/kvs/", "/kvs", "/kvs/a/b", "/kvs/a/", "/kvs//", "/", "/nothing", "/views", "/Kvs/a",
@@ -78,24 +74,24 @@ fn paths_that_are_no_keys_have_no_route() {
 }
 
 #[test]
-fn other_methods_are_refused_with_those_allowed() {
+fn other_methods_are_refused_with_an_allow_header() {
     let replica = Replica::start();
     for method in ["POST", "PATCH", "OPTIONS", "BREW"] {
-        let answer = replica.request(&Request::new(method, "/kvs/k").body(r#"{"value":1}"#));
-        assert_methods(&answer.expect_status(405), &["DELETE", "GET", "PUT"]);
+        let response = replica.request(&Request::new(method, "/kvs/k").body(r#"{"value":1}"#));
+        assert_methods(&response.expect_status(405), &["DELETE", "GET", "PUT"]);
     }
     replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[track_caller]
-fn assert_methods(answer: &Response, allowed: &[&str]) {
-    let header = answer.header("allow").expect("Allow");
+fn assert_methods(response: &Response, allowed: &[&str]) {
+    let header = response.header("allow").expect("Allow");
     let methods: Vec<&str> = header.split(',').map(str::trim).collect();
     for method in allowed {
         assert!(methods.contains(method), "{method} is not in {header}");
     }
     assert!(!methods.contains(&"POST"), "{header}");
-    assert!(answer.json()["error"].is_string(), "{answer:?}");
+    assert!(response.json()["error"].is_string(), "{response:?}");
 }
 
 #[test]
@@ -104,26 +100,26 @@ fn the_other_routes_refuse_other_methods_too() {
     let view = replica.request(&Request::new("POST", "/view").body("{}"));
     assert_methods(&view.expect_status(405), &["DELETE", "GET", "PUT"]);
     for path in ["/health", "/ready", "/metrics"] {
-        let answer = replica.request(&Request::new("PUT", path).body("{}"));
-        assert_methods(&answer.expect_status(405), &["GET"]);
+        let response = replica.request(&Request::new("PUT", path).body("{}"));
+        assert_methods(&response.expect_status(405), &["GET"]);
     }
 }
 
 #[test]
-fn a_body_that_is_no_object_comes_before_everything_else() {
+fn the_body_is_checked_first() {
     let replica = Replica::start();
     let key = long_key();
-    let ask = |method: &str| {
+    let send = |method: &str| {
         let request = Request::new(method, &format!("/kvs/{key}"));
         replica.request(&request.header("Causal-Metadata", "7").body("[]"))
     };
-    ask("PUT").expect_error(400, NO_VALUE);
-    ask("GET").expect_error(400, NO_OBJECT);
-    ask("DELETE").expect_error(400, NO_OBJECT);
+    send("PUT").expect_error(400, NO_VALUE);
+    send("GET").expect_error(400, NOT_AN_OBJECT);
+    send("DELETE").expect_error(400, NOT_AN_OBJECT);
 }
 
 #[test]
-fn malformed_metadata_comes_before_a_missing_value_a_long_key_and_an_absent_one() {
+fn malformed_metadata_is_reported_before_errors_of_the_value_and_the_key() {
     let replica = Replica::start();
     let bad = Metadata::raw("7");
     for key in ["k", &long_key()] {
@@ -135,28 +131,30 @@ fn malformed_metadata_comes_before_a_missing_value_a_long_key_and_an_absent_one(
 }
 
 #[test]
-fn unmet_dependencies_come_before_a_missing_value_a_long_key_and_an_absent_one() {
+fn unsatisfied_dependencies_are_reported_before_errors_of_the_value_and_the_key() {
     let replica = Replica::start();
     for key in ["k", &long_key()] {
-        put_without_value(&replica, key, &unsatisfiable()).expect_error(503, UNMET);
+        put_without_value(&replica, key, &Metadata::unsatisfiable()).expect_error(503, UNSATISFIED);
         replica
-            .put(key, "1", &unsatisfiable())
-            .expect_error(503, UNMET);
-        replica.get(key, &unsatisfiable()).expect_error(503, UNMET);
+            .put(key, "1", &Metadata::unsatisfiable())
+            .expect_error(503, UNSATISFIED);
         replica
-            .delete(key, &unsatisfiable())
-            .expect_error(503, UNMET);
+            .get(key, &Metadata::unsatisfiable())
+            .expect_error(503, UNSATISFIED);
+        replica
+            .delete(key, &Metadata::unsatisfiable())
+            .expect_error(503, UNSATISFIED);
     }
 }
 
 #[test]
-fn a_missing_value_comes_before_a_long_key() {
+fn a_missing_value_is_reported_before_a_long_key() {
     let replica = Replica::start();
     put_without_value(&replica, &long_key(), &Metadata::none()).expect_error(400, NO_VALUE);
 }
 
 #[test]
-fn a_long_key_comes_before_an_absent_one() {
+fn a_long_key_is_reported_before_an_absent_one() {
     let replica = Replica::start();
     replica
         .get(&long_key(), &Metadata::none())
@@ -169,17 +167,18 @@ fn a_long_key_comes_before_an_absent_one() {
 #[test]
 fn a_refused_write_changes_nothing() {
     let replica = Replica::start();
-    let v = replica
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let metadata = replica.create("k", "1");
     let before = replica.data_summary();
-    replica.put("k", "2", &unsatisfiable()).expect_status(503);
+    replica
+        .put("k", "2", &Metadata::unsatisfiable())
+        .expect_status(503);
     replica
         .put("k", "2", &Metadata::raw("7"))
         .expect_status(400);
-    put_without_value(&replica, "k", &v).expect_status(400);
-    replica.delete("k", &unsatisfiable()).expect_status(503);
-    replica.delete("absent", &v).expect_status(404);
+    put_without_value(&replica, "k", &metadata).expect_status(400);
+    replica
+        .delete("k", &Metadata::unsatisfiable())
+        .expect_status(503);
+    replica.delete("absent", &metadata).expect_status(404);
     assert_eq!(replica.data_summary(), before);
 }

@@ -1,24 +1,26 @@
-//! §2: what a key is.
+//! Length, encoding and identity of keys (contract §2).
 
 use crate::support::{Cluster, Metadata, Replica};
 
 #[test]
-fn a_key_of_fifty_characters_is_fine_and_one_of_fifty_one_is_too_long() {
+fn a_key_may_have_fifty_characters_but_not_fifty_one() {
     let replica = Replica::start();
     for character in ["k", "%C3%A9", "%F0%9F%98%80", "%2F", "%00"] {
         let fine = character.repeat(50);
-        let v = replica
+        let metadata = replica
             .put(&fine, "1", &Metadata::none())
             .expect_result(201, "created")
             .metadata();
-        replica.get(&fine, &v).expect_result(200, "found");
+        replica.get(&fine, &metadata).expect_result(200, "found");
         let long = character.repeat(51);
         replica
-            .put(&long, "1", &v)
+            .put(&long, "1", &metadata)
             .expect_error(400, "Key is too long");
-        replica.get(&long, &v).expect_error(400, "Key is too long");
         replica
-            .delete(&long, &v)
+            .get(&long, &metadata)
+            .expect_error(400, "Key is too long");
+        replica
+            .delete(&long, &metadata)
             .expect_error(400, "Key is too long");
     }
 }
@@ -88,13 +90,12 @@ fn spellings_that_decode_to_the_same_text_are_the_same_key() {
         ("-_.~", "%2D%5F%2E%7E"),
         ("%2b", "+"),
     ] {
-        let v = replica
-            .put(one, &format!("{one:?}"), &Metadata::none())
-            .expect_status(201)
-            .metadata();
-        let found = replica.get(other, &v).expect_result(200, "found");
+        let metadata = replica.create(one, &format!("{one:?}"));
+        let found = replica.get(other, &metadata).expect_result(200, "found");
         assert_eq!(found.member("value").unwrap(), format!("{one:?}"));
-        replica.delete(other, &v).expect_result(200, "deleted");
+        replica
+            .delete(other, &metadata)
+            .expect_result(200, "deleted");
         replica.get(one, &Metadata::none()).expect_status(404);
     }
 }
@@ -123,7 +124,7 @@ fn a_key_that_is_not_utf_8_is_refused() {
 }
 
 #[test]
-fn strange_keys_reach_the_other_replicas_as_they_are() {
+fn keys_with_special_characters_replicate_unchanged() {
     let cluster = Cluster::start(2);
     for key in ["a%2Fb", "%00", "%252F", "%F0%9F%98%80", "%20", "%22%5C"] {
         let put = cluster[0]

@@ -1,28 +1,28 @@
-//! §2: what a client may use up, and the answers beyond it.
+//! Limits on size, memory, connections and time, and the responses beyond them (contract §2).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use socket2::{Domain, Socket, Type};
 
 use crate::support::requests::{get, put};
-use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, until};
+use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, slots, until};
 
 const TOO_LARGE: &str = "Value is too large";
 
-/// A PUT whose body has exactly this many bytes.
-fn put_of(bytes: usize) -> String {
+/// Returns a PUT body of exactly this many bytes.
+fn body_of_size(bytes: usize) -> String {
     let frame = r#"{"value":""}"#.len();
     format!(r#"{{"value":"{}"}}"#, "x".repeat(bytes - frame))
 }
 
 #[test]
-fn a_body_of_the_limit_is_fine_and_one_byte_more_is_too_large() {
+fn a_body_may_reach_the_limit_but_not_exceed_it() {
     let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
-    let fine = Request::new("PUT", "/kvs/k").body(put_of(1_000));
-    replica.request(&fine).expect_result(201, "created");
-    let large = Request::new("PUT", "/kvs/k").body(put_of(1_001));
+    let at_limit = Request::new("PUT", "/kvs/k").body(body_of_size(1_000));
+    replica.request(&at_limit).expect_result(201, "created");
+    let large = Request::new("PUT", "/kvs/k").body(body_of_size(1_001));
     replica.request(&large).expect_error(413, TOO_LARGE);
     let found = replica.get("k", &Metadata::none()).expect_status(200);
     assert_eq!(
@@ -36,9 +36,9 @@ fn a_body_in_chunks_beyond_the_limit_is_too_large() {
     let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
-    let fine = Request::new("PUT", "/kvs/k").chunks(&[put_of(1_000).as_bytes()]);
-    replica.request(&fine).expect_result(201, "created");
-    let body = put_of(1_001);
+    let at_limit = Request::new("PUT", "/kvs/k").chunks(&[body_of_size(1_000).as_bytes()]);
+    replica.request(&at_limit).expect_result(201, "created");
+    let body = body_of_size(1_001);
     let (head, tail) = body.as_bytes().split_at(500);
     let large = Request::new("PUT", "/kvs/k").chunks(&[head, tail]);
     replica.request(&large).expect_error(413, TOO_LARGE);
@@ -50,24 +50,25 @@ fn a_get_or_delete_with_a_body_beyond_the_limit_is_too_large() {
         .settings(&[("body-max-bytes", "1000")])
         .start();
     for method in ["GET", "DELETE"] {
-        let request = Request::new(method, "/kvs/k").body(put_of(1_001));
+        let request = Request::new(method, "/kvs/k").body(body_of_size(1_001));
         replica.request(&request).expect_error(413, TOO_LARGE);
     }
 }
 
 #[test]
 fn the_default_limit_of_a_body_is_eight_mebibytes() {
+    slots::HEAVY.take_slot();
     let replica = Replica::start();
-    let fine = Request::new("PUT", "/kvs/k").body(put_of(8 << 20));
-    replica.request(&fine).expect_result(201, "created");
-    let large = Request::new("PUT", "/kvs/k").body(put_of((8 << 20) + 1));
+    let at_limit = Request::new("PUT", "/kvs/k").body(body_of_size(8 << 20));
+    replica.request(&at_limit).expect_result(201, "created");
+    let large = Request::new("PUT", "/kvs/k").body(body_of_size((8 << 20) + 1));
     replica.request(&large).expect_error(413, TOO_LARGE);
     let found = replica.get("k", &Metadata::none()).expect_status(200);
     assert!(found.body.len() > (8 << 20) - 100);
 }
 
 #[test]
-fn a_body_far_beyond_the_limit_is_answered_before_all_of_it_has_come() {
+fn a_body_far_beyond_the_limit_is_refused_before_it_is_complete() {
     let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000")])
         .start();
@@ -75,16 +76,16 @@ fn a_body_far_beyond_the_limit_is_answered_before_all_of_it_has_come() {
         let mut connection = replica.connect();
         let head = format!("PUT /kvs/k HTTP/1.1\r\nHost: r\r\n{frame}\r\n\r\n");
         connection.send(head.as_bytes()).unwrap();
-        // It reads as a chunk of 1022 bytes, and as part of a plain body just as well.
+        // These bytes are valid both as a chunk of 1,022 bytes and as part of a plain body.
         let chunk = format!("3fe\r\n{}\r\n", "x".repeat(0x3fe));
         while !connection.has_input() && connection.send(chunk.as_bytes()).is_ok() {}
-        let answer = connection.read_response().unwrap();
-        answer.expect_error(413, TOO_LARGE);
+        let response = connection.read_response().unwrap();
+        response.expect_error(413, TOO_LARGE);
     }
 }
 
 #[test]
-fn a_declared_length_over_the_limit_is_answered_without_the_body() {
+fn a_declared_length_over_the_limit_is_refused_without_the_body() {
     let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000"), ("client-timeout-ms", "600000")])
         .start();
@@ -100,20 +101,20 @@ fn a_declared_length_over_the_limit_is_answered_without_the_body() {
 
 const KIB: usize = 1 << 10;
 
-/// Puts values until the store is full; the keys that are in.
+/// Writes values until the store is full, and returns the stored keys.
 fn fill(replica: &Replica) -> Vec<String> {
     let value = format!("\"{}\"", "x".repeat(4 * KIB));
     let mut keys = Vec::new();
     loop {
         let key = format!("k{}", keys.len());
         match replica.put(&key, &value, &Metadata::none()) {
-            answer if answer.status == 201 => keys.push(key),
-            answer => {
-                answer.expect_error(507, "Store is full");
+            response if response.status == 201 => keys.push(key),
+            response => {
+                response.expect_error(507, "Store is full");
                 return keys;
             }
         }
-        assert!(keys.len() < 100, "a store of 64 KiB is never full");
+        assert!(keys.len() < 100, "the store of 64 KiB does not fill up");
     }
 }
 
@@ -143,86 +144,86 @@ fn a_full_store_refuses_puts_and_still_reads_and_deletes() {
 }
 
 #[test]
-fn beyond_the_limit_of_parked_requests_the_answer_is_503_at_once() {
+fn a_request_beyond_the_limit_of_parked_requests_is_refused_at_once() {
     let replica = Replica::builder().settings(&[("parked-max", "1")]).start();
-    let unmet = Metadata::unsatisfiable();
-    let request = get("k", &unmet).header("Prefer", "wait=20");
+    let unsatisfied = Metadata::unsatisfiable();
+    let request = get("k", &unsatisfied).header("Prefer", "wait=20");
     let mut first = replica.connect();
     first.send(&request.bytes()).unwrap();
     replica.await_gauge("causet_parked_requests", 1);
     let mut second = replica.connect();
     second.send(&request.bytes()).unwrap();
-    let answer = second.read_response().unwrap().expect_status(503);
-    assert!(answer.json()["error"].is_string(), "{answer:?}");
-    assert!(!first.has_input(), "the first one still waits");
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    let response = second.read_response().unwrap().expect_status(503);
+    assert!(response.json()["error"].is_string(), "{response:?}");
+    assert!(!first.has_input(), "the first request is still parked");
+    replica.create("k", "1");
 }
 
 #[test]
-fn bodies_of_requests_that_wait_count_until_their_clients_are_gone() {
+fn bodies_of_parked_requests_count_against_the_limit_until_their_clients_disconnect() {
     let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000"), ("bodies-max-bytes", "1000")])
         .start();
-    let large = Request::new("PUT", "/kvs/k").body(put_of(600));
-    let unmet = Metadata::unsatisfiable();
+    let large = Request::new("PUT", "/kvs/k").body(body_of_size(600));
+    let unsatisfied = Metadata::unsatisfiable();
     let parked = Request::new("PUT", "/kvs/p")
-        .body(put_of(600))
-        .header("Causal-Metadata", unmet.text())
+        .body(body_of_size(600))
+        .header("Causal-Metadata", unsatisfied.text())
         .header("Prefer", "wait=20");
     let mut waiting = replica.connect();
     waiting.send(&parked.bytes()).unwrap();
-    // Asked before, the other request could hold what this one needs.
+    // If the next request came first, it could use up the budget that the parked one needs.
     replica.await_gauge("causet_parked_requests", 1);
     replica
         .request(&large)
         .expect_error(503, "Overloaded; try again later");
     drop(waiting);
-    until(TIMEOUT, "what its client held is free", || {
+    until(TIMEOUT, "the budget is released", || {
         [200, 201].contains(&replica.request(&large).status)
     });
 }
 
 #[test]
-fn a_client_that_does_not_finish_its_head_is_cut_off() {
+fn a_client_that_does_not_finish_its_request_head_is_disconnected() {
     let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let mut connection = replica.connect();
     connection.send(b"GET /kvs/k HTTP/1.1\r\nHost: ").unwrap();
-    if let Ok(answer) = connection.read_response() {
-        answer.expect_status(408);
+    if let Ok(response) = connection.read_response() {
+        response.expect_status(408);
     }
     assert!(connection.gets_closed());
 }
 
 #[test]
-fn a_client_that_does_not_finish_its_body_is_cut_off() {
+fn a_client_that_does_not_finish_its_body_is_disconnected() {
     let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let bytes = put("k", "1", &Metadata::none()).bytes();
     let mut connection = replica.connect();
     connection.send(&bytes[..bytes.len() - 5]).unwrap();
-    if let Ok(answer) = connection.read_response() {
-        answer.expect_status(408);
+    if let Ok(response) = connection.read_response() {
+        response.expect_status(408);
     }
     assert!(connection.gets_closed());
     replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
-fn a_client_that_drips_its_body_is_cut_off() {
+fn a_client_that_sends_its_body_too_slowly_is_disconnected() {
     let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let mut connection = replica.connect();
     let head = b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nContent-Length: 1000000\r\n\r\n";
     connection.send(head).unwrap();
-    until(TIMEOUT, "the replica has had enough", || {
+    until(TIMEOUT, "the replica gives up", || {
         connection.send(b" ").is_err() || connection.has_input()
     });
-    if let Ok(answer) = connection.read_response() {
-        answer.expect_status(408);
+    if let Ok(response) = connection.read_response() {
+        response.expect_status(408);
     }
 }
 
@@ -249,19 +250,20 @@ fn more_connections_than_allowed_wait_and_are_served_later() {
 }
 
 #[test]
-fn overload_is_answered_as_such_and_passes() {
+fn an_overloaded_replica_returns_503_and_recovers() {
+    slots::HEAVY.take_slot();
     let replica = Replica::builder().settings(&[("mailbox-max", "1")]).start();
     let refused = AtomicBool::new(false);
     let write = |client: usize| {
         for i in 0..20 {
-            let answer = replica.put(&format!("k{client}-{i}"), "1", &Metadata::none());
-            if ![200, 201].contains(&answer.status) {
-                answer.expect_error(503, "Overloaded; try again later");
+            let response = replica.put(&format!("k{client}-{i}"), "1", &Metadata::none());
+            if ![200, 201].contains(&response.status) {
+                response.expect_error(503, "Overloaded; try again later");
                 refused.store(true, Ordering::Relaxed);
             }
         }
     };
-    until(TIMEOUT, "some are refused", || {
+    until(TIMEOUT, "a request is refused", || {
         std::thread::scope(|scope| {
             for client in 0..32 {
                 scope.spawn(move || write(client));
@@ -275,20 +277,19 @@ fn overload_is_answered_as_such_and_passes() {
 }
 
 #[test]
-fn a_client_that_reads_nothing_of_its_answer_is_cut_off() {
+fn a_client_that_does_not_read_its_response_is_disconnected() {
+    slots::HEAVY.take_slot();
     let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
     let large = format!("\"{}\"", "x".repeat(8_000_000));
-    replica
-        .put("k", &large, &Metadata::none())
-        .expect_status(201);
+    replica.create("k", &large);
     let client = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-    // Too small for the answer, so that the rest of it stays with the replica.
+    // The response does not fit into this buffer, so the replica must hold the rest.
     client.set_recv_buffer_size(4_096).unwrap();
     client.connect(&replica.address().into()).unwrap();
     client.send(&get("k", &Metadata::none()).bytes()).unwrap();
-    until(TIMEOUT, "the replica has had enough", || {
+    until(TIMEOUT, "the replica gives up", || {
         client.send(b" ").is_err()
     });
 }
@@ -296,8 +297,9 @@ fn a_client_that_reads_nothing_of_its_answer_is_cut_off() {
 #[cfg(target_os = "linux")]
 #[test]
 fn clients_that_read_a_large_value_share_its_memory() {
+    slots::HEAVY.take_slot();
     let replica = Replica::start();
-    let large = Request::new("PUT", "/kvs/k").body(put_of(8 << 20));
+    let large = Request::new("PUT", "/kvs/k").body(body_of_size(8 << 20));
     replica.request(&large).expect_result(201, "created");
     let before = replica.memory();
     let mut readers: Vec<_> = (0..40)
@@ -307,9 +309,12 @@ fn clients_that_read_a_large_value_share_its_memory() {
             reader
         })
         .collect();
-    until(TIMEOUT, "all are being answered", || {
+    until(TIMEOUT, "all responses have started", || {
         readers.iter_mut().all(Connection::has_input)
     });
-    let more = replica.memory().saturating_sub(before);
-    assert!(more < 100 << 20, "{more} bytes for 40 answers of 8 MiB");
+    let growth = replica.memory().saturating_sub(before);
+    assert!(
+        growth < 100 << 20,
+        "{growth} bytes for 40 responses of 8 MiB"
+    );
 }

@@ -1,63 +1,73 @@
-//! §3: the rows of `/view`.
+//! GET, PUT and DELETE on `/view` (contract §3).
 
+use std::net::{TcpListener, UdpSocket};
 use std::time::Duration;
 
 use serde_json::json;
 
 use crate::support::waiting::{now, pause};
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually, until};
+use crate::support::{Cluster, Replica, Request, TIMEOUT, eventually, ports, until};
 
-const BAD: &str = "socket-address is missing or malformed";
-
-/// Nobody answers here: a loopback address that no test uses, and the discard port.
-const NOBODY: &str = "127.0.0.9:9";
+const BAD_ADDRESS: &str = "socket-address is missing or malformed";
 
 #[test]
 fn every_view_of_a_cluster_has_all_replicas_sorted_numerically() {
     let cluster = Cluster::start(3);
     for replica in cluster.iter() {
-        let answer = replica.fetch("/view").expect_status(200);
-        assert_eq!(answer.header("content-type"), Some("application/json"));
-        assert_eq!(answer.json(), json!({"view": cluster.names()}));
+        let response = replica.fetch("/view").expect_status(200);
+        assert_eq!(response.header("content-type"), Some("application/json"));
+        assert_eq!(response.json(), json!({"view": cluster.names()}));
     }
 }
 
 #[test]
 fn views_are_sorted_by_number_and_not_by_text() {
     let replica = Replica::start();
-    let added = ["127.0.0.10:80", "127.0.0.9:1000", "127.0.0.9:999"];
+    // A port with four digits sorts before the test ports by number, but after them as text.
+    let bind = |port| {
+        Some((
+            TcpListener::bind(("127.0.0.9", port)).ok()?,
+            UdpSocket::bind(("127.0.0.9", port)).ok()?,
+        ))
+    };
+    let (listener, _socket) = (9_000..10_000).find_map(bind).expect("a free port");
+    let low_port = listener.local_addr().unwrap().to_string();
+    let high_port = format!("127.0.0.9:{}", ports::take());
+    let high_ip = format!("127.0.0.10:{}", ports::take());
+    let added = [&high_ip, &high_port, &low_port];
     for address in added {
         replica
             .change_view("PUT", address)
             .expect_result(201, "added");
     }
-    let own = replica.name();
-    let sorted = [&own, "127.0.0.9:999", "127.0.0.9:1000", "127.0.0.10:80"];
+    let sorted = [replica.name(), low_port, high_port, high_ip];
     assert_eq!(replica.view(), sorted);
 }
 
 #[test]
 fn an_added_address_is_in_the_view_at_once_and_then_already_present() {
     let replica = Replica::start();
+    let unused = ports::unused_address();
     replica
-        .change_view("PUT", NOBODY)
+        .change_view("PUT", &unused)
         .expect_result(201, "added");
-    assert!(replica.view().contains(&NOBODY.to_owned()));
+    assert!(replica.view().contains(&unused));
     replica
-        .change_view("PUT", NOBODY)
+        .change_view("PUT", &unused)
         .expect_result(200, "already present");
 }
 
 #[test]
-fn an_address_that_nobody_answers_at_is_dropped_after_the_grace() {
+fn an_address_that_never_responds_is_dropped_after_the_grace_period() {
     let replica = Replica::builder()
         .settings(&[("startup-grace-ms", "1000")])
         .start();
+    let unused = ports::unused_address();
     replica
-        .change_view("PUT", NOBODY)
+        .change_view("PUT", &unused)
         .expect_result(201, "added");
-    assert!(replica.view().contains(&NOBODY.to_owned()));
-    // One second of grace, and the time in which a silent replica is noticed.
+    assert!(replica.view().contains(&unused));
+    // The deadline is the grace period plus the bound for failure detection.
     eventually(Duration::from_secs(1 + 5), "the address is dropped", || {
         let view = replica.view();
         if view == [replica.name()] {
@@ -68,10 +78,10 @@ fn an_address_that_nobody_answers_at_is_dropped_after_the_grace() {
     });
 }
 
-/// A replica keeps a peer that nobody ever saw for this long, and then as long as noticing takes at most.
+/// Asserts that a peer that never responds stays in the view for `grace`, and leaves it within the
+/// bound for failure detection after that.
 fn assert_grace(settings: &[(&str, &str)], grace: Duration) {
-    let nobody = Replica::builder();
-    let name = nobody.address().to_string();
+    let name = ports::unused_address();
     let start = now();
     let replica = Replica::builder()
         .view(name.clone())
@@ -80,9 +90,12 @@ fn assert_grace(settings: &[(&str, &str)], grace: Duration) {
     replica.await_ready();
     let rounding = Duration::from_millis(100);
     while start.elapsed() + rounding < grace {
-        let (view, asked) = (replica.view(), start.elapsed());
+        let (view, elapsed) = (replica.view(), start.elapsed());
         let kept = view.contains(&name);
-        assert!(kept || asked + rounding >= grace, "dropped after {asked:?}");
+        assert!(
+            kept || elapsed + rounding >= grace,
+            "dropped after {elapsed:?}"
+        );
         pause();
     }
     until(Duration::from_secs(5), "the address is dropped", || {
@@ -91,7 +104,7 @@ fn assert_grace(settings: &[(&str, &str)], grace: Duration) {
 }
 
 #[test]
-fn peers_never_seen_stay_in_the_view_for_the_grace_and_no_longer() {
+fn a_peer_that_never_responds_stays_in_the_view_only_for_the_grace_period() {
     assert_grace(&[("startup-grace-ms", "3000")], Duration::from_secs(3));
 }
 
@@ -101,7 +114,7 @@ fn the_default_grace_is_ten_seconds() {
 }
 
 #[test]
-fn naming_oneself_is_already_present() {
+fn a_replicas_own_address_is_already_present() {
     let replica = Replica::start();
     let name = replica.name();
     replica
@@ -113,29 +126,31 @@ fn naming_oneself_is_already_present() {
 #[test]
 fn a_deleted_address_is_out_of_the_view() {
     let replica = Replica::start();
-    replica.change_view("PUT", NOBODY).expect_status(201);
+    let unused = ports::unused_address();
+    replica.change_view("PUT", &unused).expect_status(201);
     replica
-        .change_view("DELETE", NOBODY)
+        .change_view("DELETE", &unused)
         .expect_result(200, "deleted");
     assert_eq!(replica.view(), [replica.name()]);
     replica
-        .change_view("DELETE", NOBODY)
+        .change_view("DELETE", &unused)
         .expect_error(404, "View has no such replica");
     replica
-        .change_view("PUT", NOBODY)
+        .change_view("PUT", &unused)
         .expect_result(201, "added");
 }
 
 #[test]
 fn an_address_that_is_not_in_the_view_cannot_be_deleted() {
     let replica = Replica::start();
+    let unused = ports::unused_address();
     replica
-        .change_view("DELETE", NOBODY)
+        .change_view("DELETE", &unused)
         .expect_error(404, "View has no such replica");
 }
 
-/// Bodies of requests that name no replica.
-pub(crate) fn bodies_without_an_address() -> Vec<String> {
+/// Returns request bodies without a valid `socket-address`.
+pub(super) fn bodies_without_an_address() -> Vec<String> {
     let mut bodies: Vec<String> = [
         "",
         "{}",
@@ -175,7 +190,7 @@ fn a_bad_or_missing_address_is_refused() {
     for body in bodies_without_an_address() {
         for method in ["PUT", "DELETE"] {
             let request = Request::new(method, "/view").body(body.clone());
-            replica.request(&request).expect_error(400, BAD);
+            replica.request(&request).expect_error(400, BAD_ADDRESS);
         }
     }
     assert_eq!(replica.view(), [replica.name()]);
@@ -187,36 +202,30 @@ fn a_put_and_a_delete_of_the_view_without_body_are_refused() {
     for method in ["PUT", "DELETE"] {
         replica
             .request(&Request::new(method, "/view"))
-            .expect_error(400, BAD);
+            .expect_error(400, BAD_ADDRESS);
     }
 }
 
 #[test]
 fn a_live_replica_that_is_added_enters_every_view_and_shares_its_data() {
     let cluster = Cluster::start(2);
-    let shared = cluster[0]
-        .put("shared", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let loner = Replica::start();
-    let brought = loner
-        .put("brought", "2", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let shared = cluster[0].create("shared", "1");
+    let standalone = Replica::start();
+    let brought = standalone.create("brought", "2");
     cluster[0]
-        .change_view("PUT", &loner.name())
+        .change_view("PUT", &standalone.name())
         .expect_result(201, "added");
-    for replica in cluster.iter().chain([&loner]) {
-        eventually(TIMEOUT, "everybody sees everybody", || {
+    for replica in cluster.iter().chain([&standalone]) {
+        eventually(TIMEOUT, "the view has all three replicas", || {
             let view = replica.view();
             let all = cluster.names().iter().all(|name| view.contains(name));
-            if all && view.contains(&loner.name()) && view.len() == 3 {
+            if all && view.contains(&standalone.name()) && view.len() == 3 {
                 Ok(())
             } else {
                 Err(view)
             }
         });
-        eventually(TIMEOUT, "everybody has the data", || {
+        eventually(TIMEOUT, "the replica has both keys", || {
             replica.get_waiting("shared", &shared).check_status(200)?;
             replica.get_waiting("brought", &brought).check_status(200)
         });
@@ -224,7 +233,7 @@ fn a_live_replica_that_is_added_enters_every_view_and_shares_its_data() {
 }
 
 #[test]
-fn a_replica_that_is_down_and_named_is_awaited_for_the_grace() {
+fn a_down_replica_that_is_added_stays_in_the_view_for_the_grace_period() {
     let mut cluster = Cluster::with_settings(2, &[("startup-grace-ms", "1500")]);
     let name = cluster[1].name();
     cluster[1].kill();
@@ -245,9 +254,13 @@ fn a_newcomer_drops_a_peer_that_the_others_know_to_be_down() {
     cluster[2].kill();
     cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
     let newcomer = Replica::builder().view(cluster.names().join(",")).start();
-    // Half of the ten seconds for which it would wait for a peer of which nobody knows anything.
-    until(Duration::from_secs(5), "the view has who is up", || {
-        let view = newcomer.view();
-        view.len() == 3 && !view.contains(&down)
-    });
+    // This is half of the grace period, which applies only if no member knows the peer to be down.
+    until(
+        Duration::from_secs(5),
+        "the view has only the running replicas",
+        || {
+            let view = newcomer.view();
+            view.len() == 3 && !view.contains(&down)
+        },
+    );
 }

@@ -1,4 +1,5 @@
-//! §3: a live replica that a client takes out of the view stays out, until it is named or restarted.
+//! A running replica that is deleted from the view stays out until it is added again or restarts
+//! (contract §3).
 
 use std::time::Duration;
 
@@ -7,11 +8,11 @@ use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, always, event
 
 const REMOVED: &str = "Replica was removed from the view";
 
-/// Long enough for every heartbeat, probe and suspicion to have had its turn.
-const WELL_OVER_DETECTION: Duration = Duration::from_secs(4);
+/// Long enough for several heartbeats, probes and suspicion timeouts.
+const PAST_DETECTION: Duration = Duration::from_secs(4);
 
-/// A cluster of three whose last replica was deleted from the view at the first.
-fn with_the_last_removed() -> Cluster {
+/// Starts three replicas and deletes the last one from the view, through the first.
+fn with_last_replica_removed() -> Cluster {
     let cluster = Cluster::start(3);
     let name = cluster[2].name();
     cluster[0]
@@ -25,7 +26,7 @@ fn with_the_last_removed() -> Cluster {
 
 #[track_caller]
 fn await_removed(replica: &Replica) {
-    eventually(TIMEOUT, "it knows that it is removed", || {
+    eventually(TIMEOUT, "the replica learns of its removal", || {
         replica.get("k", &Metadata::none()).check_status(503)
     })
     .expect_error(503, REMOVED);
@@ -33,7 +34,7 @@ fn await_removed(replica: &Replica) {
 
 #[test]
 fn a_delete_spreads_to_all_views_and_the_removed_replica_refuses_clients() {
-    let cluster = with_the_last_removed();
+    let cluster = with_last_replica_removed();
     let removed = &cluster[2];
     removed
         .put("k", "1", &Metadata::none())
@@ -53,10 +54,10 @@ fn a_delete_spreads_to_all_views_and_the_removed_replica_refuses_clients() {
 }
 
 #[test]
-fn a_removed_replica_that_lives_stays_out() {
-    let cluster = with_the_last_removed();
+fn a_removed_replica_that_keeps_running_stays_out() {
+    let cluster = with_last_replica_removed();
     let others = cluster.names_of(&[0, 1]);
-    always(now(), WELL_OVER_DETECTION, || {
+    always(now(), PAST_DETECTION, || {
         assert_eq!(cluster[0].view(), others);
         assert_eq!(cluster[1].view(), others);
         cluster[2]
@@ -66,45 +67,41 @@ fn a_removed_replica_that_lives_stays_out() {
 }
 
 #[test]
-fn a_removed_replica_comes_back_when_a_put_names_it() {
-    let cluster = with_the_last_removed();
-    let v = cluster[0]
-        .put("meanwhile", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+fn a_removed_replica_comes_back_when_it_is_added() {
+    let cluster = with_last_replica_removed();
+    let metadata = cluster[0].create("meanwhile", "1");
     let name = cluster[2].name();
     cluster[1]
         .change_view("PUT", &name)
         .expect_result(201, "added");
     cluster.await_ready();
-    eventually(TIMEOUT, "it has caught up", || {
-        cluster[2].get("meanwhile", &v).check_status(200)
+    eventually(TIMEOUT, "the replica catches up", || {
+        cluster[2].get("meanwhile", &metadata).check_status(200)
     });
-    let v = cluster[2]
-        .put("back", "1", &v)
+    let metadata = cluster[2]
+        .put("back", "1", &metadata)
         .expect_result(201, "created")
         .metadata();
     cluster[0]
-        .get_waiting("back", &v)
+        .get_waiting("back", &metadata)
         .expect_result(200, "found");
     cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn a_removed_replica_comes_back_when_it_restarts() {
-    let mut cluster = with_the_last_removed();
-    let v = cluster[0]
-        .put("meanwhile", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let mut cluster = with_last_replica_removed();
+    let metadata = cluster[0].create("meanwhile", "1");
     cluster[2].kill();
     cluster[2].restart();
     cluster.await_ready();
-    cluster[2].get("meanwhile", &v).expect_result(200, "found");
+    cluster[2]
+        .get("meanwhile", &metadata)
+        .expect_result(200, "found");
 }
 
 #[test]
-fn a_removed_replica_may_be_removed_and_named_again_and_again() {
+fn a_replica_can_be_removed_and_added_repeatedly() {
     let cluster = Cluster::start(2);
     let name = cluster[1].name();
     for _ in 0..3 {
@@ -126,7 +123,7 @@ fn a_removed_replica_may_be_removed_and_named_again_and_again() {
 }
 
 #[test]
-fn a_replica_can_be_told_itself_that_it_is_removed() {
+fn a_replica_can_be_asked_to_remove_itself() {
     let cluster = Cluster::start(2);
     let name = cluster[1].name();
     cluster[1]
@@ -137,20 +134,21 @@ fn a_replica_can_be_told_itself_that_it_is_removed() {
 }
 
 #[test]
-fn writes_taken_before_the_removal_are_not_lost() {
+fn writes_accepted_before_the_removal_are_not_lost() {
     let cluster = Cluster::start(3);
-    let v = cluster[2]
-        .put("before", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    cluster[0].get_waiting("before", &v).expect_status(200);
+    let metadata = cluster[2].create("before", "1");
+    cluster[0]
+        .get_waiting("before", &metadata)
+        .expect_status(200);
     let name = cluster[2].name();
     cluster[0]
         .change_view("DELETE", &name)
         .expect_result(200, "deleted");
-    cluster[0].get("before", &v).expect_result(200, "found");
+    cluster[0]
+        .get("before", &metadata)
+        .expect_result(200, "found");
     cluster[1]
-        .get_waiting("before", &v)
+        .get_waiting("before", &metadata)
         .expect_result(200, "found");
 }
 
@@ -172,14 +170,14 @@ fn a_parked_request_of_a_removed_replica_is_answered() {
         .change_view("DELETE", &name)
         .expect_result(200, "deleted");
     parked.read_response().unwrap().expect_error(503, REMOVED);
-    until(TIMEOUT, "it knows that it is removed", || {
+    until(TIMEOUT, "the replica learns of its removal", || {
         cluster[1].fetch("/ready").status == 503
     });
 }
 
 #[test]
-fn a_removal_outlives_restarts_of_those_who_know_it() {
-    let mut cluster = with_the_last_removed();
+fn a_removal_survives_a_rolling_restart_of_the_other_replicas() {
+    let mut cluster = with_last_replica_removed();
     for restarted in [0, 1] {
         cluster[restarted].kill();
         cluster[restarted].restart();
@@ -187,7 +185,7 @@ fn a_removal_outlives_restarts_of_those_who_know_it() {
         cluster.await_views(TIMEOUT, &[0, 1], &[0, 1]);
     }
     let others = cluster.names_of(&[0, 1]);
-    always(now(), WELL_OVER_DETECTION, || {
+    always(now(), PAST_DETECTION, || {
         assert_eq!(cluster[0].view(), others);
         assert_eq!(cluster[1].view(), others);
         cluster[2]

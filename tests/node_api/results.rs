@@ -1,75 +1,71 @@
-//! §2, the table of requests: what PUT, GET and DELETE answer when all is well.
+//! Successful PUT, GET and DELETE requests (contract §2).
 
-use crate::support::{Metadata, Replica, Request};
+use crate::support::{Metadata, Replica, Request, Response};
 
 #[test]
 fn the_first_put_creates_and_the_second_replaces() {
     let replica = Replica::start();
-    let v = replica
+    let metadata = replica
         .put("k", "1", &Metadata::none())
         .expect_result(201, "created")
         .metadata();
-    let v = replica
-        .put("k", "2", &v)
+    let metadata = replica
+        .put("k", "2", &metadata)
         .expect_result(200, "replaced")
         .metadata();
-    assert_eq!(replica.get("k", &v).member("value").unwrap(), "2");
+    assert_eq!(replica.get("k", &metadata).member("value").unwrap(), "2");
 }
 
 #[test]
-fn a_get_finds_the_value_and_brings_metadata() {
+fn a_get_returns_the_value_and_metadata() {
     let replica = Replica::start();
-    let put = replica
-        .put("k", "\"tea\"", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let put = replica.create("k", "\"tea\"");
     let found = replica.get("k", &put).expect_result(200, "found");
     assert_eq!(found.member("value").unwrap(), "\"tea\"");
     assert!(found.metadata().covers(&put), "{found:?} {put:?}");
 }
 
 #[test]
-fn a_delete_deletes_and_the_key_is_gone() {
+fn a_deleted_key_does_not_exist() {
     let replica = Replica::start();
-    let v = replica
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let v = replica
-        .delete("k", &v)
+    let metadata = replica.create("k", "1");
+    let metadata = replica
+        .delete("k", &metadata)
         .expect_result(200, "deleted")
         .metadata();
-    replica.get("k", &v).expect_error(404, "Key does not exist");
+    replica
+        .get("k", &metadata)
+        .expect_error(404, "Key does not exist");
     replica
         .get("k", &Metadata::none())
         .expect_error(404, "Key does not exist");
     replica
-        .delete("k", &v)
+        .delete("k", &metadata)
         .expect_error(404, "Key does not exist");
 }
 
 #[test]
 fn a_put_after_a_delete_creates() {
     let replica = Replica::start();
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for value in ["1", "2", "3"] {
-        v = replica
-            .put("k", value, &v)
+        metadata = replica
+            .put("k", value, &metadata)
             .expect_result(201, "created")
             .metadata();
-        assert_eq!(replica.get("k", &v).member("value").unwrap(), value);
-        v = replica
-            .delete("k", &v)
+        assert_eq!(replica.get("k", &metadata).member("value").unwrap(), value);
+        metadata = replica
+            .delete("k", &metadata)
             .expect_result(200, "deleted")
             .metadata();
     }
 }
 
 #[test]
-fn results_have_no_members_but_those_of_the_contract() {
+fn results_have_only_the_members_of_the_contract() {
     let replica = Replica::start();
-    let members = |answer: &crate::support::Response| {
-        let json = answer.json();
+    let members = |response: &Response| {
+        let json = response.json();
         let names: Vec<_> = json.as_object().unwrap().keys().cloned().collect();
         names
     };
@@ -84,10 +80,7 @@ fn results_have_no_members_but_those_of_the_contract() {
 #[test]
 fn a_delete_is_a_write_that_later_metadata_depends_on() {
     let replica = Replica::start();
-    let put = replica
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let put = replica.create("k", "1");
     let deleted = replica.delete("k", &put).expect_status(200).metadata();
     assert!(
         deleted.covers(&put) && !put.covers(&deleted),
@@ -96,20 +89,14 @@ fn a_delete_is_a_write_that_later_metadata_depends_on() {
 }
 
 #[test]
-fn metadata_of_an_answer_covers_what_the_client_sent() {
+fn the_metadata_of_a_response_covers_the_metadata_of_its_request() {
     let replica = Replica::start();
-    let mine = replica
-        .put("a", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let yours = replica
-        .put("b", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let put = replica.put("c", "1", &mine).expect_status(201).metadata();
-    assert!(put.covers(&mine), "{put:?} {mine:?}");
+    let first = replica.create("a", "1");
+    let second = replica.create("b", "1");
+    let put = replica.put("c", "1", &first).expect_status(201).metadata();
+    assert!(put.covers(&first), "{put:?} {first:?}");
     let found = replica.get("b", &put).expect_status(200).metadata();
-    assert!(found.covers(&put) && found.covers(&yours), "{found:?}");
+    assert!(found.covers(&put) && found.covers(&second), "{found:?}");
     let deleted = replica.delete("a", &found).expect_status(200).metadata();
     assert!(deleted.covers(&found), "{deleted:?} {found:?}");
 }
@@ -117,10 +104,7 @@ fn metadata_of_an_answer_covers_what_the_client_sent() {
 #[test]
 fn every_write_makes_metadata_that_older_metadata_does_not_cover() {
     let replica = Replica::start();
-    let mut last = replica
-        .put("k", "0", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let mut last = replica.create("k", "0");
     for value in ["1", "2", "3"] {
         let next = replica.put("k", value, &last).expect_status(200).metadata();
         assert!(
@@ -136,8 +120,8 @@ fn old_metadata_is_always_satisfiable() {
     let replica = Replica::start();
     let mut all = vec![Metadata::none()];
     for value in ["1", "2", "3"] {
-        let v = replica.put("k", value, all.last().unwrap()).metadata();
-        all.push(v);
+        let metadata = replica.put("k", value, all.last().unwrap()).metadata();
+        all.push(metadata);
     }
     for old in &all {
         replica.get("k", old).expect_result(200, "found");
@@ -159,27 +143,30 @@ fn a_key_is_not_changed_by_writes_to_others() {
     }
     replica.delete("k50", &Metadata::none()).expect_status(200);
     for i in (0..100).filter(|i| *i != 50) {
-        let answer = replica
+        let response = replica
             .get(&format!("k{i}"), &Metadata::none())
             .expect_status(200);
-        assert_eq!(answer.member("value").unwrap(), i.to_string());
+        assert_eq!(response.member("value").unwrap(), i.to_string());
     }
 }
 
 #[test]
 fn the_content_type_of_a_request_does_not_matter() {
     let replica = Replica::start();
-    for kind in [
+    for content_type in [
         "application/x-www-form-urlencoded",
         "text/plain",
         "nonsense",
         "application/json",
     ] {
-        let put = Request::new("PUT", "/kvs/k").header("Content-Type", kind);
-        let answer = replica.request(&put.body(format!("{{\"value\":{kind:?}}}")));
-        assert!([200, 201].contains(&answer.status), "{kind}: {answer:?}");
-        assert_eq!(answer.header("content-type"), Some("application/json"));
+        let put = Request::new("PUT", "/kvs/k").header("Content-Type", content_type);
+        let response = replica.request(&put.body(format!("{{\"value\":{content_type:?}}}")));
+        assert!(
+            [200, 201].contains(&response.status),
+            "{content_type}: {response:?}"
+        );
+        assert_eq!(response.header("content-type"), Some("application/json"));
         let found = replica.get("k", &Metadata::none()).expect_status(200);
-        assert_eq!(found.member("value").unwrap(), format!("{kind:?}"));
+        assert_eq!(found.member("value").unwrap(), format!("{content_type:?}"));
     }
 }

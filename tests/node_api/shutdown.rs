@@ -1,81 +1,79 @@
-//! §3 and §5: a replica that is asked to stop says goodbye.
+//! Graceful shutdown on SIGTERM (contract §3 and §5).
 
 use std::time::Duration;
 
 use crate::support::requests::{get, put};
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
 
-/// A stop takes less than this: the outboxes have a second at most.
-const STOPPED: Duration = Duration::from_secs(2);
+/// The bound for a stop. Flushing the outboxes takes at most one second of it.
+const STOP_BOUND: Duration = Duration::from_secs(2);
 
-/// Sooner than any silence could be noticed: probes and the suspicion after them take longer.
-const AT_ONCE: Duration = Duration::from_secs(1);
+/// Shorter than failure detection, so only an announced departure meets this bound.
+const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_stopped_replica_exits_with_0_and_is_gone_from_the_views_at_once() {
     let mut cluster = Cluster::start(3);
     cluster[2].terminate();
-    let status = cluster[2].await_exit(STOPPED);
+    let status = cluster[2].await_exit(STOP_BOUND);
     assert_eq!(status.code(), Some(0), "{status}");
-    cluster.await_views(AT_ONCE, &[0, 1], &[0, 1]);
+    cluster.await_views(DEPARTURE_BOUND, &[0, 1], &[0, 1]);
 }
 
 #[test]
 fn a_stopped_replica_that_is_alone_exits_with_0() {
     let mut replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     replica.terminate();
-    assert_eq!(replica.await_exit(STOPPED).code(), Some(0));
+    assert_eq!(replica.await_exit(STOP_BOUND).code(), Some(0));
 }
 
 #[test]
 fn the_last_writes_before_a_stop_reach_the_others() {
     let mut cluster = Cluster::start(2);
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for i in 0..100 {
-        v = cluster[1]
-            .put(&format!("k{i}"), "1", &v)
+        metadata = cluster[1]
+            .put(&format!("k{i}"), "1", &metadata)
             .expect_status(201)
             .metadata();
     }
     cluster[1].terminate();
-    assert_eq!(cluster[1].await_exit(STOPPED).code(), Some(0));
+    assert_eq!(cluster[1].await_exit(STOP_BOUND).code(), Some(0));
     cluster[0]
-        .get_waiting("k99", &v)
+        .get_waiting("k99", &metadata)
         .expect_result(200, "found");
 }
 
 #[test]
 fn a_parked_request_is_answered_before_the_stop() {
     let mut replica = Replica::start();
-    let unmet = Metadata::unsatisfiable();
+    let unsatisfied = Metadata::unsatisfiable();
     let mut parked = replica.connect();
     parked
-        .send(&get("k", &unmet).header("Prefer", "wait=20").bytes())
+        .send(&get("k", &unsatisfied).header("Prefer", "wait=20").bytes())
         .unwrap();
     replica.await_gauge("causet_parked_requests", 1);
     replica.terminate();
-    let answer = parked.read_response().unwrap();
-    answer.expect_error(503, "Replica is shutting down");
-    assert_eq!(replica.await_exit(STOPPED).code(), Some(0));
+    let response = parked.read_response().unwrap();
+    response.expect_error(503, "Replica is shutting down");
+    assert_eq!(replica.await_exit(STOP_BOUND).code(), Some(0));
 }
 
 #[test]
-fn a_stopping_replica_is_not_ready_and_takes_no_more_requests() {
-    let patient = [("link-break-ms", "20000"), ("flush-ms", "5000")];
-    let mut cluster = Cluster::with_settings(2, &patient);
-    // The write cannot be handed over, so the stop takes its time and can be watched.
+fn a_stopping_replica_is_not_ready_and_refuses_requests() {
+    let settings = [("link-break-ms", "20000"), ("flush-ms", "5000")];
+    let mut cluster = Cluster::with_settings(2, &settings);
+    // The write cannot reach the frozen peer, so the stop lasts long enough to observe.
     cluster[0].freeze();
-    cluster[1]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201);
+    cluster[1].create("k", "1");
     cluster[1].terminate();
     let is_ready = Request::new("GET", "/ready");
-    eventually(TIMEOUT, "it is not ready", || {
-        let answer = cluster[1]
+    eventually(TIMEOUT, "the replica is not ready", || {
+        let response = cluster[1]
             .try_request(&is_ready)
             .map_err(|e| e.to_string())?;
-        answer
+        response
             .check_status(503)
             .map_err(|other| format!("{other:?}"))
     });
@@ -83,8 +81,8 @@ fn a_stopping_replica_is_not_ready_and_takes_no_more_requests() {
         put("k", "2", &Metadata::none()),
         get("k", &Metadata::none()),
     ] {
-        let answer = cluster[1].request(&request);
-        answer.expect_error(503, "Replica is shutting down");
+        let response = cluster[1].request(&request);
+        response.expect_error(503, "Replica is shutting down");
     }
     cluster[0].thaw();
     assert_eq!(cluster[1].await_exit(TIMEOUT).code(), Some(0));
@@ -100,19 +98,16 @@ fn an_open_idle_connection_does_not_hold_up_a_stop() {
     let mut half = replica.connect();
     half.send(b"GET /kvs/k HTTP/1.1\r\n").unwrap();
     replica.terminate();
-    assert_eq!(replica.await_exit(STOPPED).code(), Some(0));
+    assert_eq!(replica.await_exit(STOP_BOUND).code(), Some(0));
 }
 
 #[test]
 fn a_stopped_replica_comes_back_when_it_is_started_again() {
     let mut cluster = Cluster::start(2);
     cluster[1].terminate();
-    cluster[1].await_exit(STOPPED);
-    let v = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    cluster[1].await_exit(STOP_BOUND);
+    let metadata = cluster[0].create("k", "1");
     cluster[1].restart();
     cluster.await_ready();
-    cluster[1].get("k", &v).expect_result(200, "found");
+    cluster[1].get("k", &metadata).expect_result(200, "found");
 }

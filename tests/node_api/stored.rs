@@ -1,4 +1,4 @@
-//! Data directories of every format open with all their keys.
+//! Data directories of every format open with all their keys (protocol §14).
 //!
 //! `tests/fixtures/directory-1` has the directories of three replicas in format 1, and a client's
 //! metadata. `directory-1-resharded` and `directory-2` have longer histories; see their READMEs.
@@ -10,9 +10,9 @@ use crate::support::contents::{Contents, assert_absent, assert_serves, await_set
 use crate::support::files::{TempDir, path_in, temp_dir};
 use crate::support::{Cluster, Metadata, Replica, ReplicaBuilder, TIMEOUT, ports};
 
-const FIRST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
+const FORMAT_1: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-1");
 
-const SECOND: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-2");
+const FORMAT_2: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-2");
 
 const RESHARDED: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -38,62 +38,61 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Starts the first `count` replicas of a fixture at new addresses, on copies of their directories.
-fn start(fixture: &str, folder: &TempDir, count: usize) -> Cluster {
-    let launch = |n: usize| {
+fn start(fixture: &str, dir: &TempDir, count: usize) -> Cluster {
+    let builder = |n: usize| {
         let name = format!("replica-{n}");
-        copy(&Path::new(fixture).join(&name), &folder.path().join(&name));
-        Replica::builder().settings(&[("data-dir", &path_in(folder, &name))])
+        copy(&Path::new(fixture).join(&name), &dir.path().join(&name));
+        Replica::builder().settings(&[("data-dir", &path_in(dir, &name))])
     };
-    let cluster = Cluster::spawn((1..=count).map(launch).collect());
+    let cluster = Cluster::spawn((1..=count).map(builder).collect());
     cluster.await_ready();
     cluster
 }
 
 /// Every replica serves [`KEYS`] to the fixture's client, and not the key that it deleted.
 fn assert_has_keys(fixture: &str, cluster: &Cluster) {
-    let seen = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
-    let seen = Metadata::raw(seen.trim().to_owned());
+    let metadata = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
+    let metadata = Metadata::raw(metadata.trim().to_owned());
     for replica in cluster.iter() {
         for (key, value) in KEYS {
-            let found = replica.get_waiting(key, &seen).expect_result(200, "found");
+            let found = replica
+                .get_waiting(key, &metadata)
+                .expect_result(200, "found");
             assert_eq!(found.member("value").unwrap(), value, "{key}");
         }
-        let gone = replica.get_waiting("gone", &seen);
+        let gone = replica.get_waiting("gone", &metadata);
         gone.expect_error(404, "Key does not exist");
     }
 }
 
 #[test]
-fn what_the_first_version_has_stored_is_all_there_for_whoever_has_seen_it() {
-    let folder = temp_dir();
-    let cluster = start(FIRST, &folder, 3);
-    assert_has_keys(FIRST, &cluster);
+fn format_1_opens_with_its_keys_and_accepts_the_metadata_of_its_client() {
+    let dir = temp_dir();
+    let cluster = start(FORMAT_1, &dir, 3);
+    assert_has_keys(FORMAT_1, &cluster);
     cluster.await_convergence(TIMEOUT);
 }
 
 #[test]
 fn format_2_opens_with_its_keys_and_a_returning_replica_restores_no_deleted_key() {
     for count in [3, 4] {
-        let folder = temp_dir();
-        let cluster = start(SECOND, &folder, count);
+        let dir = temp_dir();
+        let cluster = start(FORMAT_2, &dir, count);
         cluster.await_convergence(TIMEOUT);
-        assert_has_keys(SECOND, &cluster);
+        assert_has_keys(FORMAT_2, &cluster);
     }
 }
 
 /// Starts the first `count` nodes of [`RESHARDED`] on copies of their directories.
-fn start_resharded(folder: &TempDir, count: u8) -> Cluster {
-    let launch = |n: u8| {
+fn start_resharded(dir: &TempDir, count: u8) -> Cluster {
+    let builder = |n: u8| {
         let name = format!("node-{n}");
-        copy(
-            &Path::new(RESHARDED).join(&name),
-            &folder.path().join(&name),
-        );
-        let directory = path_in(folder, &name);
+        copy(&Path::new(RESHARDED).join(&name), &dir.path().join(&name));
+        let directory = path_in(dir, &name);
         let settings = [("data-dir", directory.as_str()), ("shard-count", "2")];
         ReplicaBuilder::fixed(([127, 0, 40, n], RESHARDED_PORT).into()).settings(&settings)
     };
-    let cluster = Cluster::spawn((1..=count).map(launch).collect());
+    let cluster = Cluster::spawn((1..=count).map(builder).collect());
     cluster.await_ready();
     cluster
 }
@@ -133,8 +132,8 @@ impl Expected {
 
 #[test]
 fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node() {
-    let (_port, folder) = (ports::reserve(RESHARDED_PORT), temp_dir());
-    let (cluster, expected) = (start_resharded(&folder, 5), Expected::read());
+    let (_port, dir) = (ports::reserve(RESHARDED_PORT), temp_dir());
+    let (cluster, expected) = (start_resharded(&dir, 5), Expected::read());
     // With its metadata the client sees the deletes that node 4 missed, even before a repair.
     expected.assert_served_by(&cluster);
     await_settled(&cluster, &expected.contents);
@@ -143,8 +142,8 @@ fn resharded_directories_open_with_exactly_their_keys_without_the_forgotten_node
 
 #[test]
 fn resharded_directories_open_with_exactly_their_keys_when_the_forgotten_node_returns() {
-    let (_port, folder) = (ports::reserve(RESHARDED_PORT), temp_dir());
-    let (cluster, expected) = (start_resharded(&folder, 6), Expected::read());
+    let (_port, dir) = (ports::reserve(RESHARDED_PORT), temp_dir());
+    let (cluster, expected) = (start_resharded(&dir, 6), Expected::read());
     await_settled(&cluster, &expected.contents);
     expected.assert_served_by(&cluster);
 }

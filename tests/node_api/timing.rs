@@ -1,30 +1,37 @@
-//! §3: the table of timings at default settings, but for cuts. Bounds are the contract's.
+//! The time bounds of contract §3 at default settings. Partitions have their own module.
 
 use std::time::Duration;
 
 use crate::support::waiting::now;
-use crate::support::{Cluster, Metadata, Replica, TIMEOUT, always, eventually, until};
+use crate::support::{
+    Cluster, Metadata, Replica, Request, TIMEOUT, always, eventually, requests, until,
+};
 
-/// A replica that is killed or cut off is gone from all views within this.
-const GONE: Duration = Duration::from_secs(5);
-/// A restarted one is in all views and caught up within this; so are all after the last start.
-const BACK: Duration = Duration::from_secs(3);
-/// A replica that is reached again has converged within this.
-const CONVERGED: Duration = Duration::from_secs(5);
-/// Between heartbeats, where a test makes them rare: what came by them would take half as long in the median.
-const RARE: [(&str, &str); 2] = [("heartbeat-ms", "2000"), ("link-break-ms", "6000")];
-const FAR_BELOW_A_HEARTBEAT: Duration = Duration::from_millis(500);
+/// The bound for an unreachable replica to leave all views.
+const DETECTION_BOUND: Duration = Duration::from_secs(5);
+/// The bound for a started replica to be in all views and to catch up.
+const START_BOUND: Duration = Duration::from_secs(3);
+/// The bound for a replica to converge once it is reachable again.
+const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
+/// With these settings, a write that only a heartbeat triggers takes a median of one second.
+const RARE_HEARTBEATS: [(&str, &str); 2] = [("heartbeat-ms", "2000"), ("link-break-ms", "6000")];
+const PUSH_BOUND: Duration = Duration::from_millis(500);
 
 #[test]
 fn all_views_are_full_within_three_seconds_of_the_last_start() {
-    let launches = (0..3).map(|_| Replica::builder()).collect();
-    let cluster = Cluster::spawn(launches);
-    // From here on the client waits for listeners as well: that is part of the bound.
+    let builders = (0..3).map(|_| Replica::builder()).collect();
+    let cluster = Cluster::spawn(builders);
+    // The bound includes the time that the replicas need to start listening.
     let started = now();
     let all = cluster.names();
-    eventually(BACK, "all views are full", || {
-        let get = crate::support::Request::new("GET", "/view");
-        let view = |replica: &Replica| replica.try_request(&get).ok().map(|answer| answer.json());
+    eventually(START_BOUND, "all views are full", || {
+        let get = Request::new("GET", "/view");
+        let view = |replica: &Replica| {
+            replica
+                .try_request(&get)
+                .ok()
+                .map(|response| response.json())
+        };
         let full = serde_json::json!({"view": all});
         let views: Vec<_> = cluster.iter().map(view).collect();
         if views.iter().all(|view| *view == Some(full.clone())) {
@@ -33,15 +40,15 @@ fn all_views_are_full_within_three_seconds_of_the_last_start() {
             Err(views)
         }
     });
-    // A view is full from the start, of replicas that nobody has met yet: now all have.
-    cluster.await_links(BACK.saturating_sub(started.elapsed()));
+    // A view is full before the first contact with the peers, so the links must be checked too.
+    cluster.await_links(START_BOUND.saturating_sub(started.elapsed()));
 }
 
 #[test]
 fn full_views_stay_full() {
     let cluster = Cluster::start(3);
     let all = cluster.names();
-    always(now(), GONE, || {
+    always(now(), DETECTION_BOUND, || {
         for replica in cluster.iter() {
             assert_eq!(replica.view(), all);
         }
@@ -52,86 +59,80 @@ fn full_views_stay_full() {
 fn a_killed_replica_is_gone_from_all_views_within_five_seconds() {
     let mut cluster = Cluster::start(3);
     cluster[2].kill();
-    cluster.await_views(GONE, &[0, 1], &[0, 1]);
+    cluster.await_views(DETECTION_BOUND, &[0, 1], &[0, 1]);
 }
 
 #[test]
 fn a_frozen_replica_is_gone_from_all_views_within_five_seconds_and_comes_back() {
     let cluster = Cluster::start(3);
     cluster[2].freeze();
-    cluster.await_views(GONE, &[0, 1], &[0, 1]);
-    let v = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    cluster.await_views(DETECTION_BOUND, &[0, 1], &[0, 1]);
+    let metadata = cluster[0].create("k", "1");
     cluster[2].thaw();
-    cluster.await_views(GONE, &[0, 1, 2], &[0, 1, 2]);
-    eventually(CONVERGED, "it has caught up", || {
-        cluster[2].get("k", &v).check_status(200)
+    cluster.await_views(DETECTION_BOUND, &[0, 1, 2], &[0, 1, 2]);
+    eventually(CONVERGENCE_BOUND, "the replica catches up", || {
+        cluster[2].get("k", &metadata).check_status(200)
     });
 }
 
 #[test]
 fn a_restarted_replica_is_in_all_views_and_caught_up_within_three_seconds() {
     let mut cluster = Cluster::start(3);
-    cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201);
+    cluster[0].create("k", "1");
     cluster[2].kill();
-    cluster.await_views(GONE, &[0, 1], &[0, 1]);
-    let v = cluster[0]
+    cluster.await_views(DETECTION_BOUND, &[0, 1], &[0, 1]);
+    let metadata = cluster[0]
         .put("k", "2", &Metadata::none())
         .expect_status(200)
         .metadata();
     cluster[2].restart();
     let restarted = now();
-    let get = crate::support::requests::get("k", &v);
-    eventually(BACK, "it has caught up", || {
-        let answer = cluster[2].try_request(&get).map_err(|e| e.to_string())?;
-        answer
+    let get = requests::get("k", &metadata);
+    eventually(START_BOUND, "the replica catches up", || {
+        let response = cluster[2].try_request(&get).map_err(|e| e.to_string())?;
+        response
             .check_status(200)
             .map_err(|other| format!("{other:?}"))
     });
-    let left = BACK.saturating_sub(restarted.elapsed());
-    cluster.await_views(left, &[0, 1, 2], &[0, 1, 2]);
+    let remaining = START_BOUND.saturating_sub(restarted.elapsed());
+    cluster.await_views(remaining, &[0, 1, 2], &[0, 1, 2]);
 }
 
 #[test]
-fn a_replica_restarted_before_anybody_missed_it_is_caught_up_within_three_seconds() {
+fn a_replica_restarted_before_its_failure_is_detected_catches_up_within_three_seconds() {
     let mut cluster = Cluster::start(2);
-    let v = cluster[1]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    cluster[0].get_waiting("k", &v).expect_status(200);
+    let metadata = cluster[1].create("k", "1");
+    cluster[0].get_waiting("k", &metadata).expect_status(200);
     for round in 0..3 {
         cluster[1].kill();
         cluster[1].restart();
-        let get = crate::support::requests::get("k", &v);
-        eventually(BACK, "it has caught up", || {
-            let answer = cluster[1].try_request(&get).map_err(|e| e.to_string())?;
-            answer
+        let get = requests::get("k", &metadata);
+        eventually(START_BOUND, "the replica catches up", || {
+            let response = cluster[1].try_request(&get).map_err(|e| e.to_string())?;
+            response
                 .check_status(200)
                 .map_err(|other| format!("round {round}: {other:?}"))
         });
-        cluster.await_views(BACK, &[0, 1], &[0, 1]);
+        cluster.await_views(START_BOUND, &[0, 1], &[0, 1]);
     }
 }
 
 #[test]
 fn a_write_reaches_the_others_at_once_and_not_on_a_timer() {
-    let cluster = Cluster::with_settings(2, &RARE);
-    let mut v = Metadata::none();
+    let cluster = Cluster::with_settings(2, &RARE_HEARTBEATS);
+    let mut metadata = Metadata::none();
     let mut delays: Vec<Duration> = (0..11)
         .map(|round| {
-            v = cluster[0].put("k", &round.to_string(), &v).metadata();
+            metadata = cluster[0]
+                .put("k", &round.to_string(), &metadata)
+                .metadata();
             let written = now();
-            until(TIMEOUT, "it is there", || {
-                cluster[1].get("k", &v).status == 200
+            until(TIMEOUT, "the write arrives", || {
+                cluster[1].get("k", &metadata).status == 200
             });
             written.elapsed()
         })
         .collect();
     delays.sort_unstable();
-    assert!(delays[5] < FAR_BELOW_A_HEARTBEAT, "{delays:?}");
+    assert!(delays[5] < PUSH_BOUND, "{delays:?}");
 }

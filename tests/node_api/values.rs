@@ -1,4 +1,4 @@
-//! §2: any JSON value is a value, and its text comes back as it was sent.
+//! Any JSON value can be stored, and its text is returned exactly as it was sent (contract §2).
 
 use crate::support::{Cluster, Metadata, Replica};
 
@@ -50,7 +50,7 @@ const STRUCTURES: &[&str] = &[
 
 /// Writes the text as a value and reads it back.
 #[track_caller]
-fn assert_kept(replica: &Replica, text: &str) {
+fn assert_round_trips(replica: &Replica, text: &str) {
     let put = replica.put("k", text, &Metadata::none());
     assert!([200, 201].contains(&put.status), "{text}: {put:?}");
     let found = replica
@@ -60,36 +60,36 @@ fn assert_kept(replica: &Replica, text: &str) {
 }
 
 #[track_caller]
-fn assert_all_kept(texts: &[&str]) {
+fn assert_all_round_trip(texts: &[&str]) {
     let replica = Replica::start();
     for text in texts {
-        assert_kept(&replica, text);
+        assert_round_trips(&replica, text);
     }
 }
 
-/// A value of that depth, and its text.
+/// Returns the text of a value that is nested `depth` levels deep.
 fn nested(depth: usize, open: &str, close: &str) -> String {
     format!("{}{}", open.repeat(depth), close.repeat(depth))
 }
 
 #[test]
-fn null_zero_false_and_empty_things_are_values() {
-    assert_all_kept(SCALARS);
+fn null_zero_false_and_empty_containers_are_values() {
+    assert_all_round_trip(SCALARS);
 }
 
 #[test]
 fn numbers_keep_their_digits() {
-    assert_all_kept(NUMBERS);
+    assert_all_round_trip(NUMBERS);
 }
 
 #[test]
 fn strings_keep_their_characters_and_escapes() {
-    assert_all_kept(TEXTS);
+    assert_all_round_trip(TEXTS);
 }
 
 #[test]
 fn objects_keep_their_members_and_their_order() {
-    assert_all_kept(STRUCTURES);
+    assert_all_round_trip(STRUCTURES);
 }
 
 #[test]
@@ -109,9 +109,7 @@ fn values_come_back_the_same_from_a_replica_that_joined_later() {
     let first = Replica::start();
     let texts = [SCALARS, NUMBERS, TEXTS, STRUCTURES].concat();
     for (i, text) in texts.iter().enumerate() {
-        first
-            .put(&format!("k{i}"), text, &Metadata::none())
-            .expect_status(201);
+        first.create(&format!("k{i}"), text);
     }
     let second = Replica::builder().view(first.name()).start();
     for (i, text) in texts.iter().enumerate() {
@@ -126,7 +124,7 @@ fn values_come_back_the_same_from_a_replica_that_joined_later() {
 fn a_value_nested_128_deep_is_kept() {
     let mixed = format!("{}null{}", "[{\"a\":".repeat(64), "}]".repeat(64));
     let objects = format!("{}1{}", "{\"a\":".repeat(128), "}".repeat(128));
-    assert_all_kept(&[&nested(128, "[", "]"), &mixed, &objects]);
+    assert_all_round_trip(&[&nested(128, "[", "]"), &mixed, &objects]);
 }
 
 #[test]
@@ -134,30 +132,30 @@ fn a_value_nested_129_deep_is_refused() {
     let replica = Replica::start();
     let objects = format!("{}1{}", "{\"a\":".repeat(129), "}".repeat(129));
     for text in [nested(129, "[", "]"), objects, nested(100_000, "[", "]")] {
-        let answer = replica
+        let response = replica
             .put("k", &text, &Metadata::none())
             .expect_error(400, "PUT request does not specify a value");
         assert!(
-            answer.member("detail").unwrap().contains("128"),
-            "{answer:?}"
+            response.member("detail").unwrap().contains("128"),
+            "{response:?}"
         );
     }
     replica.get("k", &Metadata::none()).expect_status(404);
 }
 
 #[test]
-fn brackets_inside_strings_are_no_depth() {
+fn brackets_inside_strings_do_not_count_as_nesting() {
     let shallow = format!("[\"{}\\\"[\"]", "[{".repeat(500));
-    assert_all_kept(&[&shallow]);
+    assert_all_round_trip(&[&shallow]);
 }
 
 #[test]
 fn a_value_of_a_mebibyte_is_kept() {
-    assert_all_kept(&[&format!("\"{}\"", "x".repeat(1 << 20))]);
+    assert_all_round_trip(&[&format!("\"{}\"", "x".repeat(1 << 20))]);
 }
 
 #[test]
-fn a_deep_value_travels_to_the_other_replicas() {
+fn a_deeply_nested_value_replicates() {
     let cluster = Cluster::start(2);
     let deep = nested(128, "[", "]");
     let put = cluster[0]

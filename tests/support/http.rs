@@ -13,7 +13,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::metadata::Metadata;
-use super::waiting::{TIMEOUT, eventually};
+use super::waiting::{TIMEOUT, eventually, sleep};
 
 /// Longer than any wait that a test requests from a replica.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -127,6 +127,19 @@ impl Connection {
         let sent = self.send(&request.bytes());
         let response = self.read_response();
         response.map_err(|error| sent.err().unwrap_or(error))
+    }
+
+    /// Sends a request as a simple client does. After a 503 it retries up to seven times, with a
+    /// delay that starts at 10 ms and doubles: 1.27 s in all.
+    pub(crate) fn request_with_retries(&mut self, request: &Request) -> Response {
+        for retry in 0..7 {
+            let response = self.request(request).unwrap();
+            if response.status != 503 {
+                return response;
+            }
+            sleep(Duration::from_millis(10 << retry));
+        }
+        self.request(request).unwrap()
     }
 
     pub(crate) fn read_response(&mut self) -> io::Result<Response> {

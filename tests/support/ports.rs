@@ -58,6 +58,11 @@ pub(crate) fn reserve(port: u16) -> File {
     file
 }
 
+/// Reserves a port and returns its loopback address, at which nothing listens.
+pub(crate) fn unused_address() -> String {
+    loopback(take()).to_string()
+}
+
 /// Returns `127.0.0.1:port`.
 pub(crate) fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()

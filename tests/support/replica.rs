@@ -268,6 +268,13 @@ impl Replica {
         self.request(&requests::put(key, value, metadata))
     }
 
+    /// Writes a new key without dependencies, asserts status 201, and returns the metadata.
+    #[track_caller]
+    pub(crate) fn create(&self, key: &str, value: &str) -> Metadata {
+        let response = self.put(key, value, &Metadata::none());
+        response.expect_status(201).metadata()
+    }
+
     #[track_caller]
     pub(crate) fn get(&self, key: &str, metadata: &Metadata) -> Response {
         self.request(&requests::get(key, metadata))

@@ -1,4 +1,4 @@
-//! §4: shards are dealt anew.
+//! `PUT /shard/reshard`: validation, concurrent requests and shutdown (contract §4).
 
 use std::thread;
 
@@ -9,12 +9,12 @@ use crate::support::{Cluster, Replica, Request, Response, TIMEOUT, eventually};
 
 const TOO_FEW: &str = "Not enough nodes to provide fault tolerance with requested shard count";
 
-fn reshard(asked: &Replica, body: &str) -> Response {
-    asked.request(&Request::new("PUT", "/shard/reshard").body(body))
+fn reshard(target: &Replica, body: &str) -> Response {
+    target.request(&Request::new("PUT", "/shard/reshard").body(body))
 }
 
 #[test]
-fn a_shard_count_that_is_no_whole_number_from_one_on_is_refused() {
+fn a_shard_count_that_is_not_a_positive_integer_is_refused() {
     let replica = Replica::start();
     let mut bodies: Vec<String> = ["", "{}", "null", "[2]", "2", "not json"]
         .map(str::to_owned)
@@ -54,15 +54,15 @@ fn a_shard_count_that_leaves_a_shard_with_one_node_is_refused() {
 }
 
 #[test]
-fn when_a_reshard_is_answered_every_node_goes_by_the_new_shards() {
+fn after_a_reshard_returns_every_node_uses_the_new_map() {
     for cluster in [Cluster::start(4), sharded(5, 1)] {
-        let answer = reshard(&cluster[1], r#"{"shard-count":2}"#);
-        answer.expect_result(200, "resharded");
+        let response = reshard(&cluster[1], r#"{"shard-count":2}"#);
+        response.expect_result(200, "resharded");
         for replica in cluster.iter() {
             let ids = replica.fetch("/shard/ids").json();
             assert_eq!(ids, json!({"shard-ids": ["s0", "s1"]}));
             let own = shard_of_node(replica);
-            assert!(own.is_string(), "everybody keeps one");
+            assert!(own.is_string(), "every node is in a shard");
             replica.await_gauge("causet_shards", 2);
             replica.await_gauge("causet_shard_map_epoch", 2);
             replica.await_gauge("causet_shard", 1);
@@ -73,20 +73,20 @@ fn when_a_reshard_is_answered_every_node_goes_by_the_new_shards() {
 }
 
 #[test]
-fn of_two_reshards_at_once_to_different_numbers_one_may_be_told_that_the_other_holds() {
+fn one_of_two_conflicting_reshards_may_be_reported_as_superseded() {
     let cluster = sharded(6, 2);
-    let at_once = || {
+    let race = || {
         thread::scope(|scope| {
-            let asked = [(0, 3), (5, 1)].map(|(node, shards)| {
+            let requests = [(0, 3), (5, 1)].map(|(node, shards)| {
                 let (replica, body) = (&cluster[node], json!({ "shard-count": shards }));
-                let answer = scope.spawn(move || reshard(replica, &body.to_string()));
-                (shards, answer)
+                let response = scope.spawn(move || reshard(replica, &body.to_string()));
+                (shards, response)
             });
-            asked.map(|(shards, answer)| (shards, answer.join().unwrap()))
+            requests.map(|(shards, response)| (shards, response.join().unwrap()))
         })
     };
-    let (holds, refused) = eventually(TIMEOUT, "they get in each other's way", || {
-        let [one, other] = at_once();
+    let (winner, refused) = eventually(TIMEOUT, "two reshards conflict", || {
+        let [one, other] = race();
         match (one.1.status, other.1.status) {
             (200, 503) => Ok((one.0, other.1)),
             (503, 200) => Ok((other.0, one.1)),
@@ -96,15 +96,15 @@ fn of_two_reshards_at_once_to_different_numbers_one_may_be_told_that_the_other_h
     refused.expect_error(503, "Another reshard has taken the place of this one");
     for replica in cluster.iter() {
         let ids = replica.fetch("/shard/ids").json();
-        assert_eq!(ids["shard-ids"].as_array().map(Vec::len), Some(holds));
+        assert_eq!(ids["shard-ids"].as_array().map(Vec::len), Some(winner));
     }
 }
 
 #[test]
-fn a_client_whose_reshard_is_not_over_is_answered_before_a_stop() {
+fn a_pending_reshard_request_is_answered_before_a_stop() {
     let settings = [("shard-count", "2"), ("suspicion-ms", "60000")];
     let mut cluster = Cluster::with_settings(4, &settings);
-    // Nothing is dealt anew before it has answered, or counts for lost.
+    // The reshard cannot finish until the frozen node responds or is declared down.
     cluster[3].freeze();
     let mut client = cluster[0].connect();
     let body = r#"{"shard-count":1}"#;
@@ -115,7 +115,7 @@ fn a_client_whose_reshard_is_not_over_is_answered_before_a_stop() {
     client.read_head().unwrap().expect_status(100);
     client.send(body).unwrap();
     cluster[0].terminate();
-    let answer = client.read_response().unwrap();
-    answer.expect_error(503, "Replica is shutting down");
+    let response = client.read_response().unwrap();
+    response.expect_error(503, "Replica is shutting down");
     assert_eq!(cluster[0].await_exit(TIMEOUT).code(), Some(0));
 }

@@ -1,15 +1,15 @@
-//! §2 and §5 as HTTP libraries, browsers, caches and monitors use them: real ones where they are
-//! small, else their bytes.
+//! The API as HTTP libraries, browsers, caches and monitors use it (contract §2 and §5). The tests
+//! run curl and urllib3, and imitate the requests of the others.
 
 use std::process::Command;
 
-use super::shards::{holder, what_nobody_has};
+use super::shards::{await_parked, remote_future_write};
 use crate::support::requests::{delete, get, put};
 use crate::support::{
     Metadata, Process, Replica, ReplicaBuilder, Request, Response, TIMEOUT, run, tools, until,
 };
 
-/// As `curl --http2` and Java's `HttpClient` send every request.
+/// Adds the headers that `curl --http2` and Java's `HttpClient` send with every request.
 fn with_upgrade(request: Request) -> Request {
     request
         .header("Connection", "Upgrade, HTTP2-Settings")
@@ -18,17 +18,17 @@ fn with_upgrade(request: Request) -> Request {
 }
 
 #[test]
-fn an_offer_to_change_the_protocol_is_declined_and_the_connection_said_to_end() {
+fn an_upgrade_offer_is_declined_and_the_response_announces_the_close() {
     let replica = Replica::start();
     let mut connection = replica.connect();
-    let answer = connection.request(&with_upgrade(put("k", "1", &Metadata::none())));
-    let answer = answer.unwrap().expect_result(201, "created");
-    assert_eq!(answer.header("connection"), Some("close"));
+    let response = connection.request(&with_upgrade(put("k", "1", &Metadata::none())));
+    let response = response.unwrap().expect_result(201, "created");
+    assert_eq!(response.header("connection"), Some("close"));
     assert!(connection.gets_closed());
 }
 
 #[test]
-fn curl_with_http2_is_told_of_each_connection_that_ends() {
+fn curl_with_http2_gets_a_close_header_on_every_response() {
     let Some(mut curl) = tools::require_program("curl", &["--http2", "--version"]) else {
         return;
     };
@@ -41,7 +41,7 @@ fn curl_with_http2_is_told_of_each_connection_that_ends() {
     assert_eq!(statuses, "201 close\n".repeat(300));
 }
 
-/// It repeats a request by itself, a PUT or DELETE, too, where 503 comes with `Retry-After`.
+/// By default urllib3 retries a 503 that has `Retry-After`, even for a PUT or DELETE.
 const URLLIB3: &str = r#"
 import sys, urllib3
 url, metadata = sys.argv[1:]
@@ -49,7 +49,7 @@ body = '{"value":2,"causal-metadata":%s}' % metadata
 print(urllib3.PoolManager().request("PUT", url, body=body, headers={"Prefer": "wait=20"}).status)"#;
 
 #[test]
-fn urllib3_does_not_repeat_a_write_that_may_have_been_done() {
+fn urllib3_does_not_retry_a_write_that_may_have_been_applied() {
     let has_urllib3 = |python: &&str| tools::succeeds(python, &["-c", "import urllib3"]);
     let python = ["python3", "/usr/bin/python3"]
         .into_iter()
@@ -57,18 +57,18 @@ fn urllib3_does_not_repeat_a_write_that_may_have_been_done() {
     let Some(mut python) = tools::require("Python with urllib3", python.map(Command::new)) else {
         return;
     };
-    let (cluster, key, v) = what_nobody_has(&[]);
+    let (cluster, key, metadata) = remote_future_write(&[]);
     let url = format!("http://{}/kvs/{key}", cluster[0].client_address());
-    python.args(["-c", URLLIB3, &url, v.text()]);
+    python.args(["-c", URLLIB3, &url, metadata.text()]);
     let client = Process::spawn(python);
-    holder(&cluster, &[1, 2, 3]);
+    await_parked(&cluster, &[1, 2, 3]);
     cluster[0].terminate();
-    // Repeated, it would find nobody there.
+    // A retry would fail to connect, and print no status.
     assert_eq!(client.finish().stdout, "503\n");
 }
 
 #[test]
-fn no_cache_may_keep_an_answer() {
+fn responses_forbid_caching() {
     let replica = Replica::start();
     let requests = [
         put("k", "1", &Metadata::none()),
@@ -83,20 +83,20 @@ fn no_cache_may_keep_an_answer() {
         Request::new("GET", "/shard/status"),
     ];
     for request in requests {
-        let answer = replica.request(&request);
+        let response = replica.request(&request);
         assert_eq!(
-            answer.header("cache-control"),
+            response.header("cache-control"),
             Some("no-store"),
-            "{answer:?}"
+            "{response:?}"
         );
     }
 }
 
 #[test]
-fn head_is_answered_as_get_is_but_without_a_body() {
+fn head_returns_the_headers_of_get_without_a_body() {
     let replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
-    let v = r#"{"stamp":[1,0]}"#;
+    replica.create("k", "1");
+    let metadata = r#"{"stamp":[1,0]}"#;
     let mut connection = replica.connect();
     for target in [
         "/health",
@@ -109,9 +109,9 @@ fn head_is_answered_as_get_is_but_without_a_body() {
         "/kvs/absent",
         "/nowhere",
     ] {
-        let ask = |method| Request::new(method, target).header("Causal-Metadata", v);
-        let full = replica.request(&ask("GET"));
-        connection.send(&ask("HEAD").bytes()).unwrap();
+        let send = |method| Request::new(method, target).header("Causal-Metadata", metadata);
+        let full = replica.request(&send("GET"));
+        connection.send(&send("HEAD").bytes()).unwrap();
         let head = connection.read_head().unwrap();
         assert_eq!(head.status, full.status, "{target}");
         for name in ["content-type", "content-length", "causal-metadata"] {
@@ -122,7 +122,7 @@ fn head_is_answered_as_get_is_but_without_a_body() {
         .send(&Request::new("HEAD", "/metrics").bytes())
         .unwrap();
     connection.read_head().unwrap().expect_status(200);
-    // What a body would have left behind would be taken for this answer.
+    // A body after any HEAD response would be misread as this response.
     connection
         .request(&get("k", &Metadata::none()))
         .unwrap()
@@ -130,16 +130,16 @@ fn head_is_answered_as_get_is_but_without_a_body() {
 }
 
 #[test]
-fn a_body_that_no_header_announces_is_refused_and_nothing_done() {
+fn a_body_without_a_content_length_is_refused_and_changes_nothing() {
     let replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     for method in ["GET", "DELETE"] {
         let mut bytes = Request::new(method, "/kvs/k").bytes();
         bytes.extend_from_slice(br#"{"causal-metadata":null}"#);
         let mut connection = replica.connect();
         connection.send(&bytes).unwrap();
-        let answer = connection.read_response().unwrap();
-        answer.expect_error(400, "Request body has no Content-Length");
+        let response = connection.read_response().unwrap();
+        response.expect_error(400, "Request body has no Content-Length");
         assert!(connection.gets_closed());
     }
     replica
@@ -148,7 +148,7 @@ fn a_body_that_no_header_announces_is_refused_and_nothing_done() {
 }
 
 #[test]
-fn a_client_that_does_not_finish_a_later_head_is_cut_off() {
+fn a_client_that_does_not_finish_its_second_request_head_is_disconnected() {
     let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "500")])
         .start();
@@ -158,13 +158,13 @@ fn a_client_that_does_not_finish_a_later_head_is_cut_off() {
         .unwrap()
         .expect_status(404);
     connection.send(b"GET /kvs/k HTTP/1.1\r\nHost: ").unwrap();
-    let answer = connection.read_response().unwrap();
-    answer.expect_error(408, "Request head did not arrive in time");
+    let response = connection.read_response().unwrap();
+    response.expect_error(408, "Request head did not arrive in time");
     assert!(connection.gets_closed());
 }
 
 #[test]
-fn a_client_that_writes_on_after_a_refusal_is_cut_off() {
+fn a_client_that_keeps_sending_after_a_refusal_is_disconnected() {
     let replica = Replica::builder()
         .settings(&[("body-max-bytes", "100000")])
         .start();
@@ -176,12 +176,15 @@ fn a_client_that_writes_on_after_a_refusal_is_cut_off() {
     let mut sent = 0;
     while connection.send(chunk.as_bytes()).is_ok() {
         sent += chunk.len();
-        assert!(sent < 100 << 20, "it is still read after {sent} bytes");
+        assert!(
+            sent < 100 << 20,
+            "the replica still reads after {sent} bytes"
+        );
     }
 }
 
 #[test]
-fn a_client_that_falls_silent_after_a_refusal_is_cut_off() {
+fn a_client_that_stalls_after_a_refusal_is_disconnected() {
     let replica = Replica::builder()
         .settings(&[("body-max-bytes", "1000"), ("client-timeout-ms", "500")])
         .start();
@@ -191,13 +194,13 @@ fn a_client_that_falls_silent_after_a_refusal_is_cut_off() {
     connection
         .send(format!("{head}{chunk}").as_bytes())
         .unwrap();
-    let answer = connection.read_response().unwrap();
-    answer.expect_error(413, "Value is too large");
-    until(TIMEOUT, "the connection ends", || connection.has_input());
+    let response = connection.read_response().unwrap();
+    response.expect_error(413, "Value is too large");
+    until(TIMEOUT, "the connection closes", || connection.has_input());
     assert!(connection.gets_closed());
 }
 
-/// What a browser asks before it lets a script of a page from `origin` write.
+/// Builds the CORS preflight that a browser sends before a script from `origin` may write.
 fn preflight(origin: &str) -> Request {
     Request::new("OPTIONS", "/kvs/k")
         .header("Origin", origin)
@@ -206,46 +209,46 @@ fn preflight(origin: &str) -> Request {
 }
 
 #[test]
-fn scripts_of_pages_from_allowed_origins_write_and_see_the_metadata() {
+fn scripts_from_allowed_origins_can_write_and_read_the_metadata_header() {
     let page = "https://example.org";
     for allowed in ["http://other.example, HTTPS://example.org/", "*"] {
         let replica = Replica::builder().settings(&[("allowed-origins", allowed)]);
         let replica = replica.start();
         let mut browser = replica.connect();
-        let answer = browser
+        let response = browser
             .request(&preflight(page))
             .unwrap()
             .expect_status(200);
-        let lets = |answer: &Response| {
-            let origin = answer.header("access-control-allow-origin");
+        let allows_page = |response: &Response| {
+            let origin = response.header("access-control-allow-origin");
             origin.is_some_and(|origin| [page, "*"].contains(&origin))
         };
-        assert!(lets(&answer), "{answer:?}");
-        let methods = answer.header("access-control-allow-methods").unwrap();
+        assert!(allows_page(&response), "{response:?}");
+        let methods = response.header("access-control-allow-methods").unwrap();
         assert!(methods.contains("PUT"), "{methods}");
         let put = put("k", "1", &Metadata::none())
             .header("Origin", page)
             .header("Causal-Metadata", "null");
-        let answer = browser.request(&put).unwrap().expect_result(201, "created");
-        assert!(lets(&answer), "{answer:?}");
-        let exposed = answer.header("access-control-expose-headers").unwrap();
+        let response = browser.request(&put).unwrap().expect_result(201, "created");
+        assert!(allows_page(&response), "{response:?}");
+        let exposed = response.header("access-control-expose-headers").unwrap();
         assert!(exposed.contains("causal-metadata"), "{exposed}");
     }
 }
 
 #[test]
-fn scripts_of_other_pages_are_not_let_in() {
+fn scripts_from_other_origins_are_refused() {
     let replicas = [
         Replica::builder(),
         Replica::builder().settings(&[("allowed-origins", "https://example.org")]),
     ];
     for replica in replicas.map(ReplicaBuilder::start) {
         let page = "https://example.com";
-        let asked = replica.request(&preflight(page));
+        let preflight = replica.request(&preflight(page));
         let read = replica.request(&get("k", &Metadata::none()).header("Origin", page));
-        for answer in [asked, read] {
-            assert!((400..500).contains(&answer.status), "{answer:?}");
-            assert_eq!(answer.header("access-control-allow-origin"), None);
+        for response in [preflight, read] {
+            assert!((400..500).contains(&response.status), "{response:?}");
+            assert_eq!(response.header("access-control-allow-origin"), None);
         }
     }
 }

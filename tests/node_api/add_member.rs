@@ -1,47 +1,51 @@
-//! §4: a node is added to a shard.
+//! `PUT /shard/add-member` (contract §4).
 
 use serde_json::{Value, json};
 
 use super::membership::bodies_without_an_address;
-use super::shards::{chain, key_count, members, shard_of_node, sharded};
+use super::shards::{key_count, members, shard_of_node, sharded, write_chain};
 use crate::support::requests::get;
-use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, until};
+use crate::support::{
+    Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, ports, requests, until,
+};
 
 const ADDED: &str = "node added to shard";
 
-fn add(asked: &Replica, shard: &str, node: &str) -> Response {
+fn add(target: &Replica, shard: &str, node: &str) -> Response {
     let body = json!({ "socket-address": node }).to_string();
     let path = format!("/shard/add-member/{shard}");
-    asked.request(&Request::new("PUT", &path).body(body))
+    target.request(&Request::new("PUT", &path).body(body))
 }
 
-/// A node that was told of no shards, in no shard, and in the views of all.
-fn newcomer_to(cluster: &Cluster) -> Replica {
+/// Starts a node without `SHARD_COUNT`, and waits until it is in all views and in no shard.
+fn start_newcomer(cluster: &Cluster) -> Replica {
     let newcomer = Replica::builder().view(cluster.names().join(",")).start();
     let seen = |replica: &Replica| replica.view().contains(&newcomer.name());
-    until(TIMEOUT, "all see it", || cluster.iter().all(seen));
-    until(TIMEOUT, "it has found the shards", || {
+    until(TIMEOUT, "all replicas see the newcomer", || {
+        cluster.iter().all(seen)
+    });
+    until(TIMEOUT, "the newcomer has the shard map", || {
         shard_of_node(&newcomer) == Value::Null
     });
     newcomer
 }
 
-fn is_member(asked: &Replica, shard: &str, node: &Replica) -> bool {
-    let told = members(asked, shard).expect_status(200).json();
-    let told = told["shard-members"].as_array().unwrap().clone();
-    told.contains(&json!(node.name()))
+fn is_member(target: &Replica, shard: &str, node: &Replica) -> bool {
+    let reported = members(target, shard).expect_status(200).json();
+    let reported = reported["shard-members"].as_array().unwrap().clone();
+    reported.contains(&json!(node.name()))
 }
 
-fn of_shard(cluster: &Cluster, shard: &str) -> Vec<usize> {
+fn shard_members(cluster: &Cluster, shard: &str) -> Vec<usize> {
     (0..4)
         .filter(|&i| shard_of_node(&cluster[i]) == shard)
         .collect()
 }
 
-/// Waits until the members of one shard have the same.
+/// Waits until these members of one shard hold the same data.
 #[track_caller]
-fn await_the_same(members: &[&Replica]) {
-    eventually(TIMEOUT, "all of the shard have the same", || {
+fn await_convergence(members: &[&Replica]) {
+    eventually(TIMEOUT, "the members of the shard converge", || {
         let states: Vec<_> = members.iter().map(|member| member.data_summary()).collect();
         if states.iter().all(|state| *state == states[0]) {
             Ok(())
@@ -52,19 +56,23 @@ fn await_the_same(members: &[&Replica]) {
 }
 
 #[test]
-fn a_node_is_added_to_a_shard_by_any_node_and_has_all_of_it() {
+fn any_node_can_add_a_member_and_the_member_gets_all_keys_of_its_shard() {
     let mut cluster = sharded(4, 2);
-    let v = chain(&cluster, 40);
-    let newcomer = newcomer_to(&cluster);
-    let (s0, s1) = (of_shard(&cluster, "s0"), of_shard(&cluster, "s1"));
-    let asked = &cluster[s0[0]];
-    add(asked, "s1", &newcomer.name()).expect_result(200, ADDED);
-    assert_eq!(shard_of_node(&newcomer), "s1", "the answer says so");
+    let metadata = write_chain(&cluster, 40);
+    let newcomer = start_newcomer(&cluster);
+    let (s0, s1) = (shard_members(&cluster, "s0"), shard_members(&cluster, "s1"));
+    let target = &cluster[s0[0]];
+    add(target, "s1", &newcomer.name()).expect_result(200, ADDED);
+    assert_eq!(
+        shard_of_node(&newcomer),
+        "s1",
+        "the node is a member once the request returns"
+    );
     for replica in cluster.iter().chain([&newcomer]) {
         assert!(is_member(replica, "s1", &newcomer));
         assert!(!is_member(replica, "s0", &newcomer));
     }
-    await_the_same(&[&cluster[s1[0]], &cluster[s1[1]], &newcomer]);
+    await_convergence(&[&cluster[s1[0]], &cluster[s1[1]], &newcomer]);
     let counts = |replica: &Replica| ["s0", "s1"].map(|shard| key_count(replica, shard));
     let expected = counts(&cluster[s0[0]]);
     assert_eq!(expected.iter().sum::<u64>(), 40);
@@ -75,34 +83,34 @@ fn a_node_is_added_to_a_shard_by_any_node_and_has_all_of_it() {
         cluster[gone].kill();
     }
     for n in 0..40 {
-        let get = get(&format!("key{n}"), &v).header("Prefer", "wait=15");
-        let answer = cluster[s0[1]].request(&get).expect_result(200, "found");
-        assert_eq!(answer.json()["value"], n, "the newcomer has it, too");
+        let get = get(&format!("key{n}"), &metadata).header("Prefer", "wait=15");
+        let response = cluster[s0[1]].request(&get).expect_result(200, "found");
+        assert_eq!(response.json()["value"], n, "the newcomer serves the key");
     }
 }
 
 #[test]
-fn writes_go_to_an_added_member_and_those_it_takes_to_the_others() {
+fn an_added_member_receives_and_replicates_writes() {
     let cluster = sharded(4, 2);
-    let mut v = chain(&cluster, 10);
-    let newcomer = newcomer_to(&cluster);
+    let mut metadata = write_chain(&cluster, 10);
+    let newcomer = start_newcomer(&cluster);
     add(&newcomer, "s0", &newcomer.name()).expect_result(200, ADDED);
     for n in 0..20 {
-        let put = crate::support::requests::put(&format!("later{n}"), &n.to_string(), &v);
+        let put = requests::put(&format!("later{n}"), &n.to_string(), &metadata);
         let put = put.header("Prefer", "wait=15");
         let at = if n % 2 == 0 { &newcomer } else { &cluster[0] };
-        v = at.request(&put).expect_result(201, "created").metadata();
+        metadata = at.request(&put).expect_result(201, "created").metadata();
     }
-    let s0 = of_shard(&cluster, "s0");
-    await_the_same(&[&cluster[s0[0]], &cluster[s0[1]], &newcomer]);
+    let s0 = shard_members(&cluster, "s0");
+    await_convergence(&[&cluster[s0[0]], &cluster[s0[1]], &newcomer]);
 }
 
 #[test]
 fn no_request_fails_because_a_node_was_just_added() {
     let cluster = sharded(4, 2);
-    chain(&cluster, 20);
+    write_chain(&cluster, 20);
     cluster.await_convergence(TIMEOUT);
-    let newcomer = newcomer_to(&cluster);
+    let newcomer = start_newcomer(&cluster);
     add(&cluster[1], "s0", &newcomer.name()).expect_result(200, ADDED);
     for n in 0..20 {
         let key = format!("key{n}");
@@ -116,7 +124,7 @@ fn no_request_fails_because_a_node_was_just_added() {
 }
 
 #[test]
-fn a_node_that_is_in_the_shard_already_may_be_added_again() {
+fn adding_a_member_to_its_own_shard_changes_nothing() {
     let cluster = sharded(4, 2);
     let shard = shard_of_node(&cluster[0]).as_str().unwrap().to_owned();
     let before = members(&cluster[0], &shard).json();
@@ -129,7 +137,7 @@ fn a_node_that_is_in_the_shard_already_may_be_added_again() {
 #[test]
 fn a_node_in_another_shard_is_not_added() {
     let cluster = sharded(4, 2);
-    let other = of_shard(&cluster, "s1")[0];
+    let other = shard_members(&cluster, "s1")[0];
     for replica in cluster.iter() {
         let refused = add(replica, "s0", &cluster[other].name());
         refused.expect_error(400, "Node is in another shard");
@@ -138,7 +146,7 @@ fn a_node_in_another_shard_is_not_added() {
 }
 
 #[test]
-fn nobody_is_added_to_a_shard_that_there_is_not() {
+fn adding_to_an_unknown_shard_is_refused() {
     let cluster = sharded(4, 2);
     for name in ["s2", "s01", "0", "nothing"] {
         let refused = add(&cluster[0], name, &cluster[1].name());
@@ -149,10 +157,10 @@ fn nobody_is_added_to_a_shard_that_there_is_not() {
 #[test]
 fn a_node_that_is_not_in_the_view_is_not_added() {
     let cluster = sharded(4, 2);
-    let stranger = Replica::builder().address().to_string();
-    let refused = add(&cluster[0], "s0", &stranger);
+    let unknown = ports::unused_address();
+    let refused = add(&cluster[0], "s0", &unknown);
     refused.expect_error(404, "View has no such replica");
-    assert!(!members(&cluster[0], "s0").text().contains(&stranger));
+    assert!(!members(&cluster[0], "s0").text().contains(&unknown));
 }
 
 #[test]
@@ -166,20 +174,20 @@ fn a_bad_or_missing_address_is_not_added() {
 }
 
 #[test]
-fn without_shards_everybody_is_a_member_already() {
+fn in_an_unsharded_cluster_every_node_is_already_a_member_of_s0() {
     let cluster = Cluster::start(2);
     for replica in cluster.iter() {
         add(replica, "s0", &cluster[1].name()).expect_result(200, ADDED);
-        let told = members(replica, "s0").expect_status(200).json();
-        assert_eq!(told, json!({"shard-members": cluster.names()}));
+        let reported = members(replica, "s0").expect_status(200).json();
+        assert_eq!(reported, json!({"shard-members": cluster.names()}));
     }
     add(&cluster[0], "s1", &cluster[1].name()).expect_error(404, "No such shard");
 }
 
 #[test]
-fn of_nodes_added_at_the_same_time_at_different_nodes_none_is_left_out() {
+fn concurrent_additions_through_different_nodes_all_take_effect() {
     let cluster = sharded(4, 2);
-    let newcomers = [newcomer_to(&cluster), newcomer_to(&cluster)];
+    let newcomers = [start_newcomer(&cluster), start_newcomer(&cluster)];
     std::thread::scope(|scope| {
         for (newcomer, shard) in newcomers.iter().zip(["s0", "s1"]) {
             for replica in cluster.iter() {
@@ -194,30 +202,30 @@ fn of_nodes_added_at_the_same_time_at_different_nodes_none_is_left_out() {
 }
 
 #[test]
-fn who_falls_silent_meanwhile_is_not_waited_for() {
+fn an_addition_does_not_wait_for_an_unresponsive_node() {
     let cluster = sharded(5, 2);
-    let newcomer = newcomer_to(&cluster);
+    let newcomer = start_newcomer(&cluster);
     cluster[4].freeze();
     add(&cluster[0], "s1", &newcomer.name()).expect_result(200, ADDED);
     assert!(!cluster[0].view().contains(&cluster[4].name()));
     cluster[4].thaw();
-    until(TIMEOUT, "it hears of the map when it is back", || {
+    until(TIMEOUT, "the thawed node gets the new map", || {
         is_member(&cluster[4], "s1", &newcomer)
     });
 }
 
 #[test]
-fn other_methods_of_what_changes_shards_are_refused_with_put() {
+fn add_member_and_reshard_allow_only_put() {
     let replica = Replica::start();
     for path in ["/shard/add-member/s0", "/shard/reshard"] {
         for method in ["GET", "DELETE", "POST"] {
-            let answer = replica.request(&Request::new(method, path).body("{}"));
-            let answer = answer.expect_error(405, "Method not allowed");
-            assert_eq!(answer.header("allow"), Some("PUT"));
+            let response = replica.request(&Request::new(method, path).body("{}"));
+            let response = response.expect_error(405, "Method not allowed");
+            assert_eq!(response.header("allow"), Some("PUT"));
         }
     }
     for path in ["/shard/add-member", "/shard/reshard/s0"] {
-        let answer = replica.request(&Request::new("PUT", path).body("{}"));
-        answer.expect_error(404, "No such route");
+        let response = replica.request(&Request::new("PUT", path).body("{}"));
+        response.expect_error(404, "No such route");
     }
 }

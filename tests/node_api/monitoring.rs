@@ -1,4 +1,4 @@
-//! §5: health, readiness, metrics, and the routes between replicas.
+//! Health, readiness, metrics, and the routes between replicas (contract §5).
 
 use std::net::UdpSocket;
 
@@ -6,24 +6,21 @@ use crate::support::metrics::Metrics;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, until};
 
 #[test]
-fn a_living_process_is_healthy_and_a_serving_one_ready() {
+fn a_serving_replica_is_healthy_and_ready() {
     let replica = Replica::start();
     replica.fetch("/health").expect_status(200);
     replica.fetch("/ready").expect_status(200);
 }
 
 #[test]
-fn metrics_are_prometheus_text_with_a_family_for_each_thing_of_interest() {
+fn metrics_are_prometheus_text_and_cover_every_component() {
     let cluster = Cluster::start(2);
-    let v = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    cluster[1].get_waiting("k", &v).expect_status(200);
-    let answer = cluster[0].fetch("/metrics").expect_status(200);
-    let kind = answer.header("content-type").unwrap_or_default();
-    assert!(kind.starts_with("text/plain"), "{kind}");
-    let metrics = Metrics::parse(answer.text());
+    let metadata = cluster[0].create("k", "1");
+    cluster[1].get_waiting("k", &metadata).expect_status(200);
+    let response = cluster[0].fetch("/metrics").expect_status(200);
+    let content_type = response.header("content-type").unwrap_or_default();
+    assert!(content_type.starts_with("text/plain"), "{content_type}");
+    let metrics = Metrics::parse(response.text());
     let words = [
         "request",
         "write",
@@ -52,9 +49,9 @@ fn requests_are_counted_by_route_and_status_with_a_histogram_of_latency() {
     let replica = Replica::start();
     let count = |metrics: &Metrics, status: &str| metrics.sum(&["request", "kvs", status]);
     let before = replica.metrics();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     replica.get("absent", &Metadata::none()).expect_status(404);
-    until(TIMEOUT, "both are counted", || {
+    until(TIMEOUT, "both requests are counted", || {
         let after = replica.metrics();
         let more = |status: &str| count(&after, status) > count(&before, status);
         more("\"201\"") && more("\"404\"")
@@ -69,7 +66,7 @@ fn requests_are_counted_by_route_and_status_with_a_histogram_of_latency() {
 }
 
 #[test]
-fn the_metrics_say_which_version_runs() {
+fn the_metrics_report_the_version() {
     let metrics = Replica::start().metrics();
     let version = concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"");
     assert!(metrics.sum(&["causet_build_info", version]) > 0.5);
@@ -79,16 +76,14 @@ fn the_metrics_say_which_version_runs() {
 fn gauges_show_keys_tombstones_and_members() {
     let mut cluster = Cluster::start(2);
     for key in ["a", "b", "c"] {
-        cluster[0]
-            .put(key, "1", &Metadata::none())
-            .expect_status(201);
+        cluster[0].create(key, "1");
     }
     for replica in cluster.iter() {
         replica.await_gauge("causet_keys", 3);
         replica.await_gauge("causet_members_up", 2);
     }
     cluster[1].kill();
-    // Its trace is kept for as long as somebody lacks it.
+    // The tombstone is kept, because the killed replica lacks it.
     cluster[0].delete("b", &Metadata::none()).expect_status(200);
     cluster[0].await_gauge("causet_keys", 2);
     cluster[0].await_gauge("causet_tombstones", 1);
@@ -96,7 +91,7 @@ fn gauges_show_keys_tombstones_and_members() {
 }
 
 #[test]
-fn the_digest_is_equal_on_all_replicas_once_it_is_quiet() {
+fn all_replicas_have_the_same_digest_once_writes_stop() {
     let cluster = Cluster::start(3);
     for round in 0..60 {
         let key = format!("k{}", round % 20);
@@ -121,10 +116,10 @@ fn the_digest_is_equal_on_all_replicas_once_it_is_quiet() {
 }
 
 #[test]
-fn the_digest_tells_different_data_apart() {
+fn different_data_has_different_digests() {
     let (one, other) = (Replica::start(), Replica::start());
-    one.put("k", "1", &Metadata::none()).expect_status(201);
-    other.put("k", "2", &Metadata::none()).expect_status(201);
+    one.create("k", "1");
+    other.create("k", "2");
     assert_ne!(one.digest()["hash"], other.digest()["hash"]);
     let before = one.digest();
     one.put("k", "3", &Metadata::none()).expect_status(200);
@@ -132,9 +127,9 @@ fn the_digest_tells_different_data_apart() {
 }
 
 #[test]
-fn peer_messages_that_cannot_be_understood_change_nothing() {
+fn malformed_peer_messages_change_nothing() {
     let replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     let before = (replica.data_summary(), replica.view());
     for call in ["heartbeat", "push", "join"] {
         for body in [
@@ -145,15 +140,18 @@ fn peer_messages_that_cannot_be_understood_change_nothing() {
             b"not a message",
         ] {
             let request = Request::new("POST", &format!("/internal/v1/{call}")).body(body);
-            let answer = replica.request(&request);
-            assert!((400..600).contains(&answer.status), "{call}: {answer:?}");
+            let response = replica.request(&request);
+            assert!(
+                (400..600).contains(&response.status),
+                "{call}: {response:?}"
+            );
         }
     }
     assert_eq!((replica.data_summary(), replica.view()), before);
 }
 
 #[test]
-fn datagrams_that_cannot_be_understood_change_nothing() {
+fn malformed_datagrams_change_nothing() {
     let replica = Replica::start();
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     for length in [0, 1, 7, 200, 1_400, 60_000] {

@@ -1,4 +1,4 @@
-//! §1: what a replica is told at its start, and what it starts with.
+//! The settings of a replica at its start, and the data that it starts with (contract §1).
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -8,10 +8,11 @@ use std::time::Duration;
 use crate::support::requests::get;
 use crate::support::waiting::now;
 use crate::support::{
-    Cluster, Finished, Metadata, Replica, Request, TIMEOUT, causet, eventually, run, until,
+    Cluster, Connection, Finished, Metadata, Replica, Request, TIMEOUT, causet, eventually, ports,
+    requests, run, until,
 };
 
-/// How long a starting replica waits for somebody to start from (contract §3).
+/// Contract §3: the time for which a starting replica waits for a peer to bootstrap from.
 const BOOTSTRAP: Duration = Duration::from_millis(500);
 
 fn output_with(variables: &[(&str, &str)]) -> Finished {
@@ -32,7 +33,7 @@ fn assert_refused(output: &Finished, words: &[&str]) {
 }
 
 #[test]
-fn a_bad_socket_address_ends_the_process_with_one_line_and_code_2() {
+fn a_bad_socket_address_exits_with_one_line_and_code_2() {
     for bad in ["nonsense", "127.0.0.1", "127.0.0.1:0", "a host:8090", ""] {
         let output = output_with(&[("SOCKET_ADDRESS", bad)]);
         assert_refused(&output, &["SOCKET_ADDRESS", bad, "IP:PORT"]);
@@ -40,7 +41,7 @@ fn a_bad_socket_address_ends_the_process_with_one_line_and_code_2() {
 }
 
 #[test]
-fn a_bad_view_ends_the_process_with_one_line_and_code_2() {
+fn a_bad_view_exits_with_one_line_and_code_2() {
     let address = ("SOCKET_ADDRESS", "127.0.0.1:8090");
     for bad in ["127.0.0.1:8090;127.0.0.1:8091", "127.0.0.1:8090,x"] {
         let output = output_with(&[address, ("VIEW", bad)]);
@@ -49,13 +50,13 @@ fn a_bad_view_ends_the_process_with_one_line_and_code_2() {
 }
 
 #[test]
-fn a_view_without_a_socket_address_ends_the_process_with_one_line_and_code_2() {
+fn a_view_without_a_socket_address_exits_with_one_line_and_code_2() {
     let output = output_with(&[("VIEW", "127.0.0.1:8090")]);
     assert_refused(&output, &["SOCKET_ADDRESS"]);
 }
 
 #[test]
-fn a_replica_without_view_is_alone_in_it() {
+fn a_replica_without_a_view_setting_is_alone() {
     let replica = Replica::start();
     assert_eq!(replica.view(), [replica.name()]);
 }
@@ -64,7 +65,7 @@ fn a_replica_without_view_is_alone_in_it() {
 fn a_replica_missing_from_its_view_is_added_to_it() {
     let first = Replica::start();
     let second = Replica::builder().view(first.name()).start();
-    eventually(TIMEOUT, "the view has both", || {
+    eventually(TIMEOUT, "the view has both replicas", || {
         let view = second.view();
         let both = view.contains(&first.name()) && view.contains(&second.name());
         if both && view.len() == 2 {
@@ -77,41 +78,43 @@ fn a_replica_missing_from_its_view_is_added_to_it() {
 
 #[test]
 fn a_replica_listens_on_all_interfaces_at_the_port_of_its_address() {
-    let launch = Replica::builder().at([127, 0, 0, 5], None);
-    let port = launch.address().port();
-    let replica = launch.start();
+    let builder = Replica::builder().at([127, 0, 0, 5], None);
+    let port = builder.address().port();
+    let replica = builder.start();
     for interface in ["127.0.0.1", "127.0.0.5", "127.0.0.77"] {
         let to = format!("{interface}:{port}").parse().unwrap();
-        let mut connection = crate::support::Connection::open(to).unwrap();
-        let answer = connection.request(&Request::new("GET", "/view")).unwrap();
-        assert_eq!(answer.expect_status(200).json()["view"][0], replica.name());
+        let mut connection = Connection::open(to).unwrap();
+        let response = connection.request(&Request::new("GET", "/view")).unwrap();
+        assert_eq!(
+            response.expect_status(200).json()["view"][0],
+            replica.name()
+        );
     }
 }
 
 #[test]
 fn a_newcomer_joins_the_cluster_it_finds_and_takes_over_its_data() {
     let cluster = Cluster::start(2);
-    let v = cluster[0]
-        .put("k", "\"before\"", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let metadata = cluster[0].create("k", "\"before\"");
     let newcomer = Replica::builder().view(cluster[1].name()).spawn();
     let first_served = eventually(TIMEOUT, "the newcomer serves", || {
-        let answer = newcomer.try_request(&get("k", &Metadata::none()));
-        answer.ok().filter(|answer| answer.status != 503).ok_or(())
+        let response = newcomer.try_request(&get("k", &Metadata::none()));
+        response
+            .ok()
+            .filter(|response| response.status != 503)
+            .ok_or(())
     });
-    // It answers only once it has the data and the clock: never without the key, never a 503 for
-    // old metadata.
+    // The first response that is not a 503 must already reflect the cluster's data and clock.
     assert_eq!(
         first_served.expect_status(200).member("value").unwrap(),
         "\"before\""
     );
-    newcomer.get("k", &v).expect_result(200, "found");
-    let everybody = [cluster.names(), vec![newcomer.name()]].concat();
+    newcomer.get("k", &metadata).expect_result(200, "found");
+    let all_names = [cluster.names(), vec![newcomer.name()]].concat();
     for replica in cluster.iter().chain([&newcomer]) {
-        eventually(TIMEOUT, "everybody sees everybody", || {
+        eventually(TIMEOUT, "the view has all three replicas", || {
             let view = replica.view();
-            let all = everybody.iter().all(|name| view.contains(name));
+            let all = all_names.iter().all(|name| view.contains(name));
             if all && view.len() == 3 {
                 Ok(())
             } else {
@@ -124,7 +127,7 @@ fn a_newcomer_joins_the_cluster_it_finds_and_takes_over_its_data() {
 #[test]
 fn a_restarted_replica_that_is_alone_is_empty() {
     let mut replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     replica.kill();
     replica.restart();
     replica.await_ready();
@@ -139,35 +142,35 @@ fn a_restarted_replica_that_is_alone_is_empty() {
 #[test]
 fn a_restarted_replica_catches_up_from_a_live_peer_before_it_serves() {
     let mut cluster = Cluster::start(2);
-    cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201);
+    cluster[0].create("k", "1");
     cluster[1].kill();
-    let v = cluster[0]
+    let metadata = cluster[0]
         .put("k", "2", &Metadata::none())
         .expect_status(200)
         .metadata();
     cluster[1].restart();
-    let answer = eventually(TIMEOUT, "the restarted replica serves", || {
-        let answer = cluster[1].try_request(&get("k", &Metadata::none()));
-        answer.ok().filter(|answer| answer.status != 503).ok_or(())
+    let response = eventually(TIMEOUT, "the restarted replica serves", || {
+        let response = cluster[1].try_request(&get("k", &Metadata::none()));
+        response
+            .ok()
+            .filter(|response| response.status != 503)
+            .ok_or(())
     });
-    assert_eq!(answer.expect_status(200).member("value").unwrap(), "2");
-    cluster[1].get("k", &v).expect_result(200, "found");
+    assert_eq!(response.expect_status(200).member("value").unwrap(), "2");
+    cluster[1].get("k", &metadata).expect_result(200, "found");
 }
 
 #[test]
-fn a_replica_that_finds_nobody_is_starting_and_then_serves() {
-    let nobody = Replica::builder();
+fn a_replica_without_reachable_peers_reports_that_it_is_starting_and_then_serves() {
     let replica = Replica::builder()
-        .view(nobody.address().to_string())
+        .view(ports::unused_address())
         .settings(&[("bootstrap-ms", "3000")])
         .spawn();
-    let answer = eventually(TIMEOUT, "it listens", || {
+    let response = eventually(TIMEOUT, "the replica listens", || {
         replica.try_request(&get("k", &Metadata::none()))
     });
-    answer.expect_error(503, "Replica is starting");
-    let put = crate::support::requests::put("k", "1", &Metadata::none());
+    response.expect_error(503, "Replica is starting");
+    let put = requests::put("k", "1", &Metadata::none());
     replica
         .request(&put)
         .expect_error(503, "Replica is starting");
@@ -179,12 +182,10 @@ fn a_replica_that_finds_nobody_is_starting_and_then_serves() {
 }
 
 #[test]
-fn a_replica_that_finds_nobody_waits_half_a_second_before_it_serves() {
-    let nobody = Replica::builder();
+fn a_replica_without_reachable_peers_waits_half_a_second_before_it_serves() {
+    let unused = ports::unused_address();
     let start = now();
-    let replica = Replica::builder()
-        .view(nobody.address().to_string())
-        .start();
+    let replica = Replica::builder().view(unused).start();
     let waited = start.elapsed();
     replica
         .put("k", "1", &Metadata::none())
@@ -192,10 +193,10 @@ fn a_replica_that_finds_nobody_waits_half_a_second_before_it_serves() {
     assert!(waited >= BOOTSTRAP, "served after {waited:?}");
 }
 
-/// Else an upgrade to a version that the others do not understand would go on from one empty
-/// replica to the next.
+/// Without this warning, a rolling upgrade to an incompatible version would empty one replica after
+/// another unnoticed.
 #[test]
-fn a_peer_that_does_not_understand_a_replica_is_named_in_its_log() {
+fn a_peer_that_rejects_heartbeats_is_named_in_the_log() {
     let foreign = TcpListener::bind("127.0.0.1:0").unwrap();
     let name = foreign.local_addr().unwrap().to_string();
     thread::spawn(move || {
@@ -208,21 +209,23 @@ fn a_peer_that_does_not_understand_a_replica_is_named_in_its_log() {
     });
     let replica = Replica::builder().view(&name).start();
     let complaint = format!("{name} rejected our heartbeat");
-    until(TIMEOUT, "it says so", || replica.log().contains(&complaint));
+    until(TIMEOUT, "the rejection is logged", || {
+        replica.log().contains(&complaint)
+    });
 }
 
-/// Else the two would end each other's lives by turns, and lose what they have acknowledged.
+/// Otherwise the two would take turns ending each other's generation, and lose acknowledged writes.
 #[test]
-fn a_replica_whose_address_another_one_holds_ends_and_harms_nobody() {
+fn a_replica_whose_address_is_in_use_by_another_exits_and_leaves_it_unharmed() {
     let replica = Replica::start();
-    replica.put("k", "1", &Metadata::none()).expect_status(201);
+    replica.create("k", "1");
     let address = replica.name();
-    let copied = Replica::builder()
+    let duplicate = Replica::builder()
         .at([127, 0, 0, 1], Some([127, 0, 0, 3]))
         .settings(&[("socket-address", &address)]);
-    let mut copy = copied.spawn();
-    assert_eq!(copy.await_exit(TIMEOUT).code(), Some(1));
+    let mut duplicate = duplicate.spawn();
+    assert_eq!(duplicate.await_exit(TIMEOUT).code(), Some(1));
     let reason = format!("{address} is held by another replica");
-    assert!(copy.log().contains(&reason), "{}", copy.log());
+    assert!(duplicate.log().contains(&reason), "{}", duplicate.log());
     replica.get("k", &Metadata::none()).expect_status(200);
 }

@@ -1,13 +1,18 @@
-//! §2: writes that are done only if nobody has changed the key.
+//! Conditional writes with `if-unchanged` (contract §2).
 
 use std::sync::Barrier;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Metadata, Replica, Request, Response};
+use crate::support::{Cluster, Metadata, Replica, Request, Response, slots};
 
-/// PUT of a value, or DELETE without one, if the key is as it was `read`.
-fn change(replica: &Replica, key: &str, value: Option<u64>, read: &Metadata) -> Response {
+/// Sends a PUT of `value`, or a DELETE if it is `None`, with `read` as its `if-unchanged`.
+fn write_if_unchanged(
+    replica: &Replica,
+    key: &str,
+    value: Option<u64>,
+    read: &Metadata,
+) -> Response {
     let mut body = json!({"causal-metadata": null});
     body["if-unchanged"] = serde_json::from_str(read.text()).unwrap();
     let method = value.map_or("DELETE", |value| {
@@ -19,53 +24,54 @@ fn change(replica: &Replica, key: &str, value: Option<u64>, read: &Metadata) -> 
 }
 
 #[test]
-fn a_write_is_done_only_if_the_key_is_as_its_client_has_read_it() {
+fn a_conditional_write_succeeds_only_if_the_key_is_unchanged_since_the_read() {
     let cluster = Cluster::start(2);
     let (one, other) = (&cluster[0], &cluster[1]);
-    let made = change(one, "k", Some(1), &Metadata::none())
+    let created = write_if_unchanged(one, "k", Some(1), &Metadata::none())
         .expect_result(201, "created")
         .metadata();
-    let refused = change(one, "k", Some(2), &Metadata::none()).expect_error(409, "Key has changed");
+    let refused = write_if_unchanged(one, "k", Some(2), &Metadata::none())
+        .expect_error(409, "Key has changed");
     assert_eq!(refused.json()["value"], json!(1));
-    // What the refusal brings will do for the next attempt, and so will a GET's, also elsewhere.
-    let replaced = change(other, "k", Some(2), &refused.metadata())
+    // The metadata of a 409 or of a GET is valid for the next attempt, at any replica.
+    let replaced = write_if_unchanged(other, "k", Some(2), &refused.metadata())
         .expect_result(200, "replaced")
         .metadata();
-    change(other, "k", Some(3), &made).expect_error(409, "Key has changed");
+    write_if_unchanged(other, "k", Some(3), &created).expect_error(409, "Key has changed");
     let read = one
         .get_waiting("k", &replaced)
         .expect_status(200)
         .metadata();
-    change(one, "k", None, &made).expect_error(409, "Key has changed");
-    let deleted = change(one, "k", None, &read)
+    write_if_unchanged(one, "k", None, &created).expect_error(409, "Key has changed");
+    let deleted = write_if_unchanged(one, "k", None, &read)
         .expect_result(200, "deleted")
         .metadata();
-    let gone = change(one, "k", Some(4), &read)
+    let gone = write_if_unchanged(one, "k", Some(4), &read)
         .expect_error(409, "Key has changed")
         .json();
     assert_eq!(gone.get("value"), None);
-    change(one, "k", Some(5), &deleted).expect_result(201, "created");
+    write_if_unchanged(one, "k", Some(5), &deleted).expect_result(201, "created");
 }
 
 #[test]
-fn metadata_of_another_key_is_not_taken_for_that_of_this_one() {
+fn metadata_of_another_key_does_not_satisfy_the_condition() {
     let replica = Replica::start();
-    let v = replica
-        .put("k", "1", &Metadata::none())
+    let metadata = replica.create("k", "1");
+    let metadata = replica
+        .put("other", "1", &metadata)
         .expect_status(201)
         .metadata();
-    let v = replica.put("other", "1", &v).expect_status(201).metadata();
-    change(&replica, "k", Some(2), &v).expect_error(409, "Key has changed");
+    write_if_unchanged(&replica, "k", Some(2), &metadata).expect_error(409, "Key has changed");
     let listed = replica.fetch("/kvs").expect_status(200).metadata();
-    change(&replica, "k", Some(2), &listed).expect_error(409, "Key has changed");
+    write_if_unchanged(&replica, "k", Some(2), &listed).expect_error(409, "Key has changed");
     let body = r#"{"value":1,"if-unchanged":7}"#;
-    let answer = replica.request(&Request::new("PUT", "/kvs/k").body(body));
-    let answer = answer.expect_error(400, "if-unchanged is malformed");
-    assert_ne!(answer.json()["detail"], Value::Null);
+    let response = replica.request(&Request::new("PUT", "/kvs/k").body(body));
+    let response = response.expect_error(400, "if-unchanged is malformed");
+    assert_ne!(response.json()["detail"], Value::Null);
 }
 
 #[test]
-fn of_many_who_count_at_one_replica_none_is_lost() {
+fn concurrent_conditional_increments_at_one_replica_are_never_lost() {
     const CLIENTS: u64 = 8;
     const EACH: u64 = 25;
     let replica = Replica::start();
@@ -74,7 +80,7 @@ fn of_many_who_count_at_one_replica_none_is_lost() {
         for _ in 0..EACH {
             loop {
                 let number = read.json()["value"].as_u64().unwrap_or(0);
-                read = change(&replica, "n", Some(number + 1), &read.metadata());
+                read = write_if_unchanged(&replica, "n", Some(number + 1), &read.metadata());
                 if read.status != 409 {
                     assert!([200, 201].contains(&read.status), "{read:?}");
                     break;
@@ -97,12 +103,13 @@ fn of_many_who_count_at_one_replica_none_is_lost() {
 
 #[test]
 fn racing_creates_through_one_node_have_one_winner_in_either_shard() {
+    slots::HEAVY.take_slot();
     const CLIENTS: usize = 4;
     let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
     let start = Barrier::new(CLIENTS);
     let race = |key: &str| {
         start.wait();
-        change(&cluster[0], key, Some(1), &Metadata::none()).status
+        write_if_unchanged(&cluster[0], key, Some(1), &Metadata::none()).status
     };
     for key in (0..400).map(|n| format!("race-{n}")) {
         let mut statuses = std::thread::scope(|scope| {

@@ -1,4 +1,5 @@
-//! §2: what is lost is told, what has ended leaves no trace, what was deleted neither.
+//! Lost writes are reported to clients, and ended generations and deleted keys leave no trace
+//! (contract §2, protocol §6 to §8).
 
 use serde_json::{Value, json};
 
@@ -6,18 +7,18 @@ use crate::support::metadata::UNSHARDED;
 use crate::support::requests::{delete, get, put};
 use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, until};
 
-const UNMET: &str = "Causal dependencies not satisfied; try again later";
+const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
-/// What an answer says to be lost; null if nothing.
-fn lost(answer: &Response) -> Value {
-    answer.json()["lost"].clone()
+/// Returns the `lost` member, or null.
+fn lost(response: &Response) -> Value {
+    response.json()["lost"].clone()
 }
 
-/// The origins that metadata names.
-fn named(v: &Metadata) -> Vec<String> {
-    let clocks = v.clocks();
+/// Returns the writers that the metadata depends on.
+fn writers(metadata: &Metadata) -> Vec<String> {
+    let clocks = metadata.clocks();
     let entries = clocks.get(UNSHARDED).into_iter().flatten();
-    entries.map(|(origin, _)| origin.clone()).collect()
+    entries.map(|(writer, _)| writer.clone()).collect()
 }
 
 fn tombstones(replica: &Replica) -> f64 {
@@ -25,21 +26,18 @@ fn tombstones(replica: &Replica) -> f64 {
 }
 
 #[test]
-fn what_died_with_its_replica_is_503_until_that_one_is_back_and_then_told_to_be_lost() {
+fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then_reported() {
     let (mut cluster, proxy) = Cluster::with_proxy(3);
-    let shared = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let shared = cluster[0].create("k", "1");
     for i in [1, 2] {
         cluster[i].get_waiting("k", &shared).expect_status(200);
     }
-    let (origin, last) = shared.only_entry();
+    let (writer, last) = shared.only_entry();
     proxy.partition();
     cluster.await_views(TIMEOUT, &[0], &[0]);
-    let unseen = cluster[0].put("k", "2", &shared);
-    let unseen = cluster[0]
-        .put("gone", "1", &unseen.metadata())
+    let doomed = cluster[0].put("k", "2", &shared);
+    let doomed = cluster[0]
+        .put("gone", "1", &doomed.metadata())
         .expect_status(201)
         .metadata();
     cluster[0].kill();
@@ -47,59 +45,59 @@ fn what_died_with_its_replica_is_503_until_that_one_is_back_and_then_told_to_be_
     cluster.await_views(TIMEOUT, &[1, 2], &[1, 2]);
     for i in [1, 2] {
         for request in [
-            get("k", &unseen),
-            get("gone", &unseen),
-            put("other", "1", &unseen),
-            delete("k", &unseen),
+            get("k", &doomed),
+            get("gone", &doomed),
+            put("other", "1", &doomed),
+            delete("k", &doomed),
         ] {
-            let refused = cluster[i].request(&request).expect_error(503, UNMET);
+            let refused = cluster[i].request(&request).expect_error(503, UNSATISFIED);
             assert_eq!(
                 refused.json()["missing"][UNSHARDED],
-                json!({&origin: unseen.timestamp()})
+                json!({&writer: doomed.timestamp()})
             );
         }
-        // Whoever has not seen those writes is not concerned.
+        // A client that has not seen those writes is unaffected.
         let found = cluster[i].get("k", &shared).expect_result(200, "found");
         assert_eq!(found.member("value").unwrap(), "1");
         assert_eq!(lost(&found), Value::Null);
     }
     cluster[0].restart();
     cluster.await_ready();
-    let all_of_it = json!({&origin: [last + 1, unseen.timestamp()]});
+    let lost_range = json!({&writer: [last + 1, doomed.timestamp()]});
     for replica in cluster.iter() {
-        let found = eventually(TIMEOUT, "all agree", || {
-            replica.get("k", &unseen).check_status(200)
+        let found = eventually(TIMEOUT, "the replica stops refusing", || {
+            replica.get("k", &doomed).check_status(200)
         });
         assert_eq!(found.member("value").unwrap(), "1");
-        assert_eq!(lost(&found), all_of_it);
-        assert!(!named(&found.metadata()).contains(&origin), "{found:?}");
+        assert_eq!(lost(&found), lost_range);
+        assert!(!writers(&found.metadata()).contains(&writer), "{found:?}");
         let again = replica.get("k", &found.metadata()).expect_status(200);
-        assert_eq!(lost(&again), Value::Null, "it is told once");
-        let absent = replica.get("gone", &unseen);
+        assert_eq!(lost(&again), Value::Null, "a loss is reported only once");
+        let absent = replica.get("gone", &doomed);
         let absent = absent.expect_error(404, "Key does not exist");
-        assert_eq!(lost(&absent), all_of_it);
-        assert!(!named(&absent.metadata()).contains(&origin), "{absent:?}");
+        assert_eq!(lost(&absent), lost_range);
+        assert!(!writers(&absent.metadata()).contains(&writer), "{absent:?}");
         assert_eq!(
             lost(&replica.get("k", &shared).expect_status(200)),
             Value::Null
         );
-        let told = replica.metrics().sum(&["answers_with_lost_writes"]);
-        assert!(told > 1.5, "{told}");
+        let reports = replica.metrics().sum(&["answers_with_lost_writes"]);
+        assert!(reports > 1.5, "{reports}");
     }
     let written = cluster[1]
-        .put("k", "3", &unseen)
+        .put("k", "3", &doomed)
         .expect_result(200, "replaced");
-    assert_eq!(lost(&written), all_of_it);
-    // Who reads that has not seen what is lost.
+    assert_eq!(lost(&written), lost_range);
+    // A client that reads the new value does not inherit the dependency on the lost writes.
     let read = cluster[1].get("k", &Metadata::none()).expect_status(200);
-    assert!(!named(&read.metadata()).contains(&origin), "{read:?}");
+    assert!(!writers(&read.metadata()).contains(&writer), "{read:?}");
     let deleted = cluster[1]
-        .delete("k", &unseen)
+        .delete("k", &doomed)
         .expect_result(200, "deleted");
-    assert_eq!(lost(&deleted), all_of_it);
-    let absent = cluster[1].delete("k", &unseen).expect_status(404);
-    assert_eq!(lost(&absent), all_of_it);
-    // What has followed from it is as good as any other write.
+    assert_eq!(lost(&deleted), lost_range);
+    let absent = cluster[1].delete("k", &doomed).expect_status(404);
+    assert_eq!(lost(&absent), lost_range);
+    // A write that depends on the lost ones replicates like any other.
     let read = cluster[2]
         .get_waiting("k", &deleted.metadata())
         .expect_status(404);
@@ -107,40 +105,36 @@ fn what_died_with_its_replica_is_503_until_that_one_is_back_and_then_told_to_be_
 }
 
 #[test]
-fn where_nobody_has_anything_of_a_life_all_that_is_named_of_it_may_be_lost() {
+fn if_no_write_of_a_generation_survives_the_reported_range_starts_at_1() {
     let (mut cluster, proxy) = Cluster::with_proxy(2);
     proxy.partition();
     cluster.await_views(TIMEOUT, &[0], &[0]);
-    let unseen = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let (origin, _) = unseen.only_entry();
+    let doomed = cluster[0].create("k", "1");
+    let (writer, _) = doomed.only_entry();
     cluster[0].kill();
     proxy.heal();
     cluster[0].restart();
     cluster.await_ready();
-    let by_header = Request::new("GET", "/kvs/k").header("Causal-Metadata", unseen.text());
+    let by_header = Request::new("GET", "/kvs/k").header("Causal-Metadata", doomed.text());
     for replica in cluster.iter() {
-        let absent = eventually(TIMEOUT, "both agree", || {
+        let absent = eventually(TIMEOUT, "the replica stops refusing", || {
             replica.request(&by_header).check_status(404)
         });
-        assert_eq!(lost(&absent), json!({&origin: [1, unseen.timestamp()]}));
-        let header = absent.header("causal-metadata").expect("it was sent one");
-        assert!(!header.contains(&origin), "{header}");
+        assert_eq!(lost(&absent), json!({&writer: [1, doomed.timestamp()]}));
+        let header = absent
+            .header("causal-metadata")
+            .expect("the request used the header");
+        assert!(!header.contains(&writer), "{header}");
     }
 }
 
 #[test]
-fn what_is_lost_with_the_memory_of_all_is_told_once() {
+fn a_loss_of_the_memory_of_all_replicas_is_reported_once() {
     let mut cluster = Cluster::start(2);
-    let written = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let seen = eventually(TIMEOUT, "nobody is named any more", || {
+    let written = cluster[0].create("k", "1");
+    let seen = eventually(TIMEOUT, "the metadata names no writer", || {
         let found = cluster[0].get("k", &written).expect_status(200).metadata();
-        if named(&found).is_empty() {
+        if writers(&found).is_empty() {
             Ok(found)
         } else {
             Err(found)
@@ -157,7 +151,7 @@ fn what_is_lost_with_the_memory_of_all_is_told_once() {
         let absent = replica.get_waiting("k", &seen).expect_status(404);
         assert!(!lost(&absent).is_null(), "{absent:?}");
         let mut known = absent.metadata();
-        until(TIMEOUT, "it is told no more", || {
+        until(TIMEOUT, "the loss is no longer reported", || {
             let again = replica.get_waiting("k", &known).expect_status(404);
             known = again.metadata();
             lost(&again).is_null()
@@ -178,27 +172,31 @@ fn what_is_lost_with_the_memory_of_all_is_told_once() {
 #[test]
 fn restarts_leave_no_trace_in_metadata() {
     let mut cluster = Cluster::start(2);
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for round in 0..6 {
         let i = round % 2;
-        v = cluster[i].put("k", &round.to_string(), &v).metadata();
-        cluster[1 - i].get_waiting("k", &v).expect_status(200);
+        metadata = cluster[i]
+            .put("k", &round.to_string(), &metadata)
+            .metadata();
+        cluster[1 - i]
+            .get_waiting("k", &metadata)
+            .expect_status(200);
         cluster[i].kill();
         cluster[i].restart();
         cluster.await_ready();
     }
     for replica in cluster.iter() {
-        let found = eventually(TIMEOUT, "no life but the present ones is named", || {
-            let found = replica.get("k", &v).expect_status(200);
-            let origins = named(&found.metadata());
-            if origins.len() <= 2 {
+        let found = eventually(TIMEOUT, "the metadata names no ended generation", || {
+            let found = replica.get("k", &metadata).expect_status(200);
+            let writers = writers(&found.metadata());
+            if writers.len() <= 2 {
                 Ok(found)
             } else {
-                Err(origins)
+                Err(writers)
             }
         });
         assert_eq!(found.member("value").unwrap(), "5");
-        assert_eq!(lost(&found), Value::Null, "all of it had reached the other");
+        assert_eq!(lost(&found), Value::Null, "all writes were replicated");
         let digest = replica.digest();
         let entries = digest["clock"].as_object().expect("a clock");
         assert!(entries.len() <= 2, "{digest}");
@@ -206,18 +204,18 @@ fn restarts_leave_no_trace_in_metadata() {
 }
 
 #[test]
-fn deletes_leave_nothing_once_all_have_them() {
+fn tombstones_are_collected_once_all_replicas_have_them() {
     let cluster = Cluster::start(3);
-    let mut v = Metadata::none();
+    let mut metadata = Metadata::none();
     for i in 0..50 {
-        v = cluster[i % 3]
-            .request(&put(&format!("k{i}"), "1", &v).header("Prefer", "wait=15"))
+        metadata = cluster[i % 3]
+            .request(&put(&format!("k{i}"), "1", &metadata).header("Prefer", "wait=15"))
             .expect_status(201)
             .metadata();
     }
     for i in 0..50 {
-        v = cluster[0]
-            .request(&delete(&format!("k{i}"), &v).header("Prefer", "wait=15"))
+        metadata = cluster[0]
+            .request(&delete(&format!("k{i}"), &metadata).header("Prefer", "wait=15"))
             .expect_status(200)
             .metadata();
     }
@@ -226,7 +224,7 @@ fn deletes_leave_nothing_once_all_have_them() {
             tombstones(replica) < 0.5
         });
         replica
-            .get("k7", &v)
+            .get("k7", &metadata)
             .expect_error(404, "Key does not exist");
         let state = replica.data_summary();
         assert_eq!(state[2], 0, "{state:?}");
@@ -234,25 +232,27 @@ fn deletes_leave_nothing_once_all_have_them() {
 }
 
 #[test]
-fn tombstones_stay_while_a_member_is_down_and_go_when_it_is_back() {
+fn tombstones_are_kept_while_a_member_is_down_and_collected_when_it_returns() {
     let cluster = Cluster::start(3);
-    let v = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
+    let metadata = cluster[0].create("k", "1");
+    cluster[2].get_waiting("k", &metadata).expect_status(200);
+    // The first delete reaches all replicas. The frozen replica misses the second.
+    let first = cluster[0]
+        .delete("k", &metadata)
+        .expect_status(200)
         .metadata();
-    cluster[2].get_waiting("k", &v).expect_status(200);
-    // A delete that all have is gone soon; then one that a member misses.
-    let first = cluster[0].delete("k", &v).expect_status(200).metadata();
-    until(TIMEOUT, "it is gone", || tombstones(&cluster[0]) < 0.5);
+    until(TIMEOUT, "the tombstone is collected", || {
+        tombstones(&cluster[0]) < 0.5
+    });
     cluster[2].freeze();
     let back = cluster[0]
         .put("k", "2", &first)
         .expect_status(201)
         .metadata();
     let second = cluster[0].delete("k", &back).expect_status(200).metadata();
-    let holder = format!("held_back_by{{member=\"{}\"}} 1", cluster[2].name());
-    until(TIMEOUT, "the one that holds it back is named", || {
-        cluster[0].fetch("/metrics").text().contains(&holder)
+    let held_back = format!("held_back_by{{member=\"{}\"}} 1", cluster[2].name());
+    until(TIMEOUT, "the metrics name the frozen member", || {
+        cluster[0].fetch("/metrics").text().contains(&held_back)
     });
     assert!(tombstones(&cluster[0]) > 0.5);
     cluster[2].thaw();
@@ -269,11 +269,8 @@ fn tombstones_stay_while_a_member_is_down_and_go_when_it_is_back() {
 #[test]
 fn a_write_that_only_a_forgotten_replica_has_is_reported_lost_until_it_merges() {
     let (cluster, proxy) = Cluster::with_proxy(2);
-    let shared = cluster[1]
-        .put("shared", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    until(TIMEOUT, "it knows that both have it", || {
+    let shared = cluster[1].create("shared", "1");
+    until(TIMEOUT, "the write is stable", || {
         let seen = cluster[1]
             .get("shared", &shared)
             .expect_status(200)
@@ -295,14 +292,14 @@ fn a_write_that_only_a_forgotten_replica_has_is_reported_lost_until_it_merges() 
         .delete("shared", &shared)
         .expect_status(200)
         .metadata();
-    until(TIMEOUT, "nobody is waited for", || {
+    until(TIMEOUT, "the tombstone is collected", || {
         tombstones(&cluster[0]) < 0.5
     });
-    let told = cluster[0].get_waiting("only", &only).expect_status(404);
-    assert!(!lost(&told).is_null(), "{told:?}");
+    let read = cluster[0].get_waiting("only", &only).expect_status(404);
+    assert!(!lost(&read).is_null(), "{read:?}");
     proxy.heal();
-    // Forgotten by an operator's word, it is removed as well, until one takes it back.
-    eventually(TIMEOUT, "it knows that it is out", || {
+    // A replica that an operator forgets is also removed, until it is added again.
+    eventually(TIMEOUT, "the replica learns of its removal", || {
         cluster[1].get("only", &Metadata::none()).check_status(503)
     })
     .expect_error(503, "Replica was removed from the view");
@@ -311,11 +308,11 @@ fn a_write_that_only_a_forgotten_replica_has_is_reported_lost_until_it_merges() 
         .expect_result(201, "added");
     cluster[1].await_ready();
     for replica in cluster.iter() {
-        let told = eventually(TIMEOUT, "the write has merged", || {
+        let read = eventually(TIMEOUT, "the write has merged", || {
             replica.get("only", &only).check_status(200)
         });
-        assert!(lost(&told).is_null(), "{told:?}");
-        // What was deleted meanwhile does not come back with it.
+        assert!(lost(&read).is_null(), "{read:?}");
+        // The merge does not restore the deleted key.
         replica.get_waiting("shared", &deleted).expect_status(404);
     }
 }

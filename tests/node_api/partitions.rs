@@ -1,24 +1,24 @@
-//! §3: replicas that cannot reach each other for a while, at default settings. Bounds are the contract's.
+//! Network partitions at default settings, with the time bounds of contract §3.
 
 use std::time::Duration;
 
-use crate::support::waiting::now;
+use crate::support::waiting::{now, sleep};
 use crate::support::{Cluster, Metadata, TIMEOUT, always, eventually};
 
-/// A replica that is cut off sees the others gone within this, and back within this.
-const GONE: Duration = Duration::from_secs(5);
-/// A cut that counts as long.
-const LONG_CUT: Duration = Duration::from_secs(1);
-/// No data flows in the first 2.5 s after a long cut: a dependency on it is refused up to here.
+/// The bound for partitioned replicas to leave the views, and to return to them.
+const DETECTION_BOUND: Duration = Duration::from_secs(5);
+/// A partition of this length delays data after it heals.
+const LONG_PARTITION: Duration = Duration::from_secs(1);
+/// No data flows for 2.5 s after a long partition heals. The tests check the first two seconds.
 const STILL_REFUSED: Duration = Duration::from_secs(2);
-/// After a reconnect replicas have converged within this.
-const CONVERGED: Duration = Duration::from_secs(5);
+/// The bound for replicas to converge after a partition heals.
+const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
 
 #[test]
-fn a_replica_cut_off_sees_the_others_gone_within_five_seconds_and_takes_writes() {
+fn a_partitioned_replica_drops_its_peers_within_five_seconds_and_accepts_writes() {
     let (cluster, proxy) = Cluster::with_proxy(3);
     proxy.partition();
-    let cut = now();
+    let partitioned = now();
     for (i, replica) in cluster.iter().enumerate() {
         let key = format!("k{i}");
         replica
@@ -26,13 +26,15 @@ fn a_replica_cut_off_sees_the_others_gone_within_five_seconds_and_takes_writes()
             .expect_result(201, "created");
     }
     for i in 0..3 {
-        cluster.await_views(GONE.saturating_sub(cut.elapsed()), &[i], &[i]);
-        cluster[i]
-            .put("alone", &i.to_string(), &Metadata::none())
-            .expect_status(201);
+        cluster.await_views(
+            DETECTION_BOUND.saturating_sub(partitioned.elapsed()),
+            &[i],
+            &[i],
+        );
+        cluster[i].create("alone", &i.to_string());
     }
     proxy.heal();
-    cluster.await_views(GONE, &[0, 1, 2], &[0, 1, 2]);
+    cluster.await_views(DETECTION_BOUND, &[0, 1, 2], &[0, 1, 2]);
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
         for key in ["k0", "k1", "k2", "alone"] {
@@ -44,25 +46,22 @@ fn a_replica_cut_off_sees_the_others_gone_within_five_seconds_and_takes_writes()
 }
 
 #[test]
-fn after_a_reconnect_no_data_flows_at_first_and_all_has_converged_in_five_seconds() {
+fn after_a_partition_heals_no_data_flows_at_first_and_replicas_converge_in_five_seconds() {
     let (cluster, proxy) = Cluster::with_proxy(2);
-    let old = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let old = cluster[0].create("k", "1");
     cluster[1].get_waiting("k", &old).expect_status(200);
     proxy.partition();
-    always(now(), LONG_CUT, || {
+    always(now(), LONG_PARTITION, || {
         cluster[1].get("k", &old).expect_result(200, "found");
     });
     let missed = cluster[0].put("k", "2", &old).expect_status(200).metadata();
     proxy.heal();
-    let mended = now();
+    let healed = now();
     let fresh = cluster[0]
         .put("fresh", "1", &missed)
         .expect_status(201)
         .metadata();
-    always(mended, STILL_REFUSED, || {
+    always(healed, STILL_REFUSED, || {
         for needed in [&missed, &fresh] {
             cluster[1].get("k", needed).expect_status(503);
             cluster[1].put("other", "1", needed).expect_status(503);
@@ -70,31 +69,25 @@ fn after_a_reconnect_no_data_flows_at_first_and_all_has_converged_in_five_second
         let found = cluster[1].get("k", &old).expect_result(200, "found");
         assert_eq!(found.member("value").unwrap(), "1");
     });
-    let left = || CONVERGED.saturating_sub(mended.elapsed());
-    let found = eventually(left(), "it has converged", || {
+    let remaining = || CONVERGENCE_BOUND.saturating_sub(healed.elapsed());
+    let found = eventually(remaining(), "the write arrives", || {
         cluster[1].get("k", &fresh).check_status(200)
     });
     assert_eq!(found.member("value").unwrap(), "2");
-    cluster.await_views(left(), &[0, 1], &[0, 1]);
-    cluster.await_convergence(left());
+    cluster.await_views(remaining(), &[0, 1], &[0, 1]);
+    cluster.await_convergence(remaining());
 }
 
 #[test]
-fn writes_on_both_sides_of_a_cut_converge() {
+fn writes_on_both_sides_of_a_partition_converge() {
     let (cluster, proxy) = Cluster::with_proxy(2);
     proxy.partition();
-    let cut = now();
-    let one = cluster[0]
-        .put("k", "\"one\"", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    let other = cluster[1]
-        .put("k", "\"other\"", &Metadata::none())
-        .expect_status(201)
-        .metadata();
+    let partitioned = now();
+    let one = cluster[0].create("k", "\"one\"");
+    let other = cluster[1].create("k", "\"other\"");
     cluster[0].put("only-here", "1", &one).expect_status(201);
     cluster[1].put("only-there", "1", &other).expect_status(201);
-    always(cut, LONG_CUT, || {
+    always(partitioned, LONG_PARTITION, || {
         cluster[0]
             .get("only-there", &Metadata::none())
             .expect_status(404);
@@ -102,7 +95,7 @@ fn writes_on_both_sides_of_a_cut_converge() {
         cluster[1].get("k", &one).expect_status(503);
     });
     proxy.heal();
-    cluster.await_convergence(CONVERGED);
+    cluster.await_convergence(CONVERGENCE_BOUND);
     let both = one.merged_with(&other);
     let read = |i: usize| {
         cluster[i]
@@ -118,52 +111,57 @@ fn writes_on_both_sides_of_a_cut_converge() {
 }
 
 #[test]
-fn what_was_deleted_during_a_cut_does_not_come_back_after_it() {
+fn a_key_deleted_during_a_partition_stays_deleted() {
     let (cluster, proxy) = Cluster::with_proxy(2);
-    let v = cluster[0]
-        .put("k", "1", &Metadata::none())
-        .expect_status(201)
-        .metadata();
-    cluster[1].get_waiting("k", &v).expect_status(200);
+    let metadata = cluster[0].create("k", "1");
+    cluster[1].get_waiting("k", &metadata).expect_status(200);
     proxy.partition();
-    let deleted = cluster[0].delete("k", &v).expect_status(200).metadata();
-    always(now(), LONG_CUT, || {
-        cluster[1].get("k", &v).expect_result(200, "found");
+    let deleted = cluster[0]
+        .delete("k", &metadata)
+        .expect_status(200)
+        .metadata();
+    always(now(), LONG_PARTITION, || {
+        cluster[1].get("k", &metadata).expect_result(200, "found");
     });
     proxy.heal();
-    cluster.await_convergence(CONVERGED);
+    cluster.await_convergence(CONVERGENCE_BOUND);
     for replica in cluster.iter() {
         replica
             .get("k", &deleted)
             .expect_error(404, "Key does not exist");
-        replica.get("k", &v).expect_status(404);
+        replica.get("k", &metadata).expect_status(404);
     }
 }
 
 #[test]
-fn a_wire_that_flaps_loses_nothing() {
+fn a_flapping_link_loses_no_write() {
     let (cluster, proxy) = Cluster::with_proxy(2);
     let mut last = [Metadata::none(), Metadata::none()];
-    for (round, cut_ms) in [50, 700, 200, 1_200, 20, 550].into_iter().enumerate() {
-        let span = Duration::from_millis(cut_ms);
-        for part in ["cut", "whole"] {
-            if part == "cut" {
+    for (round, ms) in [50, 700, 200, 1_200, 20, 550].into_iter().enumerate() {
+        let span = Duration::from_millis(ms);
+        for part in ["partitioned", "healed"] {
+            if part == "partitioned" {
                 proxy.partition();
             } else {
                 proxy.heal();
             }
-            for (i, v) in last.iter_mut().enumerate() {
+            for (i, metadata) in last.iter_mut().enumerate() {
                 let key = format!("{part}-{round}-{i}");
-                *v = cluster[i].put(&key, "1", v).expect_status(201).metadata();
-                *v = cluster[i].put("shared", &round.to_string(), v).metadata();
+                *metadata = cluster[i]
+                    .put(&key, "1", metadata)
+                    .expect_status(201)
+                    .metadata();
+                *metadata = cluster[i]
+                    .put("shared", &round.to_string(), metadata)
+                    .metadata();
             }
-            always(now(), span, || {});
+            sleep(span);
         }
     }
     cluster.await_convergence(TIMEOUT);
     for replica in cluster.iter() {
-        for v in &last {
-            replica.get("shared", v).expect_result(200, "found");
+        for metadata in &last {
+            replica.get("shared", metadata).expect_result(200, "found");
         }
         let state = replica.data_summary();
         assert_eq!(state[2], 6 * 2 * 2 + 1, "{state:?}");
