@@ -1,6 +1,7 @@
 FROM rust:1-slim-bookworm AS build
 WORKDIR /build
-# The dependencies alone, behind empty crates: a layer that only a change of Cargo.toml or Cargo.lock builds anew.
+# Build the dependencies against empty crates, so that this layer is rebuilt only when Cargo.toml or
+# Cargo.lock changes.
 COPY Cargo.toml Cargo.lock ./
 COPY clients/rust/Cargo.toml clients/rust/
 RUN mkdir src clients/rust/src \
@@ -8,15 +9,15 @@ RUN mkdir src clients/rust/src \
  && touch src/lib.rs clients/rust/src/lib.rs \
  && cargo build --release --locked \
  && rm -r src clients/rust/src
-# Copied files keep their times, older than what was just built of the empty crates: without `touch`
-# cargo would take that for up to date.
+# Copied files keep their modification times, which are older than the build of the empty crates.
+# Without `touch`, cargo would consider that build up to date.
 COPY clients/rust/src clients/rust/src
 COPY src src
 RUN touch src/main.rs src/lib.rs clients/rust/src/lib.rs \
  && cargo build --release --locked
 
 FROM debian:bookworm-slim
-# A volume that is mounted there for the first time belongs to the same user.
+# A new volume that is mounted at /data inherits the owner of that directory.
 RUN useradd --system --no-create-home --shell /usr/sbin/nologin causet \
  && install --directory --owner causet --group causet /data
 COPY --from=build /build/target/release/causet /usr/local/bin/causet
@@ -25,5 +26,5 @@ USER causet
 EXPOSE 8090/tcp 8090/udp
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=3 CMD ["/usr/local/bin/causet", "health"]
 ENTRYPOINT ["/usr/local/bin/causet"]
-# Without settings one replica, which its published port reaches.
+# Without settings, the container runs a single replica that serves on the published port.
 CMD ["replica", "--alone-at", "127.0.0.1:8090"]

@@ -1,9 +1,10 @@
-# Three replicas: `docker compose up` (or `docker-compose up`), then http://localhost:8082, 8083 and 8084.
-# Each keeps what it has in a volume: `docker compose down` and `up` again, and all is there. `down --volumes` throws it away.
+# `docker compose up` (or `docker-compose up`) runs three replicas at http://localhost:8082, 8083 and
+# 8084. Each stores its data in a volume, which survives `docker compose down`. `down --volumes`
+# deletes the data.
 
 x-replica: &replica
   image: causet
-  pull_policy: never # it is built here, and no registry has it
+  pull_policy: never # the image is built locally and is in no registry
   restart: unless-stopped
 
 services:
@@ -18,7 +19,7 @@ services:
     volumes: ["alice:/data"]
   bob:
     <<: *replica
-    depends_on: [alice] # which builds the image
+    depends_on: [alice] # alice builds the image
     environment:
       SOCKET_ADDRESS: bob:8090
       VIEW: *view

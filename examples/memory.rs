@@ -1,11 +1,12 @@
-//! Measures what a key costs in memory: the bytes that a replica's store allocates for each of many keys of 20 bytes
-//! with values of 100.
+//! Measures the memory that a replica's store allocates per key, for keys of 20 bytes and values of
+//! 100 bytes.
 //!
 //! ```sh
 //! cargo run --release --example memory -- --keys 1000000
 //! ```
 //!
-//! A version is kept with what it depends on, so it matters how clients write: without metadata, or each write after the one before.
+//! A version is stored with its dependencies, so the result is given for two kinds of writes:
+//! without metadata, and each depending on the previous one.
 
 use std::sync::Arc;
 
@@ -26,10 +27,10 @@ static ALLOCATED: PeakAlloc = PeakAlloc;
 
 const WALL_MS: u64 = 1_800_000_000_000;
 
-/// Measures what a key costs in memory.
+/// Measures the memory that the store allocates per key.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How many keys
+    /// Number of keys to write; repeat the flag for several runs
     #[arg(long, default_values_t = [100_000, 1_000_000])]
     keys: Vec<u64>,
 }
@@ -38,7 +39,7 @@ fn replica() -> Replica {
     let own = Member::new("10.10.0.2:8090".parse().expect("an address"));
     let generation = Generation::new(WALL_MS, 0);
     let cluster = ClusterState::new(own, generation, &[own], ShardMap::unsharded());
-    let rules = ReplicaConfig {
+    let config = ReplicaConfig {
         margin_ms: 0,
         bootstrap_ms: 0,
         silence_ms: 0,
@@ -50,23 +51,23 @@ fn replica() -> Replica {
             bytes: 0,
         },
     };
-    Replica::new(own, generation, Arc::new(cluster), rules, 0)
+    Replica::new(own, generation, Arc::new(cluster), config, 0)
 }
 
-/// Bytes for each of so many keys.
-fn bytes_each(keys: u64, chained: bool) -> usize {
+/// Writes `keys` keys and returns the allocated bytes per key.
+fn bytes_per_key(keys: u64, chained: bool) -> usize {
     let before = ALLOCATED.current_usage();
-    let (mut replica, mut store, mut seen) = (replica(), Store::default(), Metadata::default());
-    let (number, nothing) = store.begin_index();
-    store.install_index(number, nothing.build_index());
-    drop(nothing);
+    let (mut replica, mut store, mut metadata) = (replica(), Store::default(), Metadata::default());
+    let (number, snapshot) = store.begin_index();
+    store.install_index(number, snapshot.build_index());
+    drop(snapshot);
     for n in 0..keys {
-        let key = Key::new(&format!("{n:020}")).expect("twenty characters");
+        let key = Key::new(&format!("{n:020}")).expect("a valid key");
         let value = Value::new(&format!("\"{n:098}\"")).expect("a string is not nested");
-        let written = replica.write(key, Content::Value(value), &seen, WALL_MS + n / 100);
-        let (write, _) = written.expect("it keeps all keys");
+        let written = replica.write(key, Content::Value(value), &metadata, WALL_MS + n / 100);
+        let (write, _) = written.expect("the replica owns all keys");
         if chained {
-            seen.observe(&write.version);
+            metadata.observe(&write.version);
         }
         store.apply(write);
     }
@@ -78,11 +79,11 @@ fn bytes_each(keys: u64, chained: bool) -> usize {
 fn main() {
     for keys in Arguments::parse().keys {
         println!("{keys} keys");
-        for (how, chained) in [
-            ("without metadata", false),
-            ("each after the one before", true),
-        ] {
-            println!("  {how:<26} {:>5} bytes each", bytes_each(keys, chained));
+        for (label, chained) in [("without metadata", false), ("chained", true)] {
+            println!(
+                "  {label:<16} {:>5} bytes per key",
+                bytes_per_key(keys, chained)
+            );
         }
     }
 }

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Makes the two base images that the Dockerfile names, for machines whose Docker can pull nothing:
-#   debian:bookworm-slim     by debootstrap
-#   rust:1-slim-bookworm     that, with gcc and this machine's own Rust toolchain
-# Does nothing where they exist. Needs root, Docker and a Debian mirror. About 90 s the first time.
+# Creates the Dockerfile's two base images on a machine that cannot pull from a registry:
+#   debian:bookworm-slim     built with debootstrap
+#   rust:1-slim-bookworm     the same, plus gcc and this machine's Rust toolchain
+# Existing images are kept. Needs root, Docker and a Debian mirror. The first run takes about 90 s.
 set -euo pipefail
 
 have() { docker image inspect "$1" >/dev/null 2>&1; }
-# Runs a command quietly; where it fails, shows the end of what it said.
+# Runs a command, and shows the end of its output only if it fails.
 quietly() { "$@" >"$work/log" 2>&1 || { tail -n 5 "$work/log" >&2; exit 1; }; }
 
 work=$(mktemp -d)
@@ -23,9 +23,9 @@ fi
 
 if ! have rust:1-slim-bookworm; then
   mkdir -p "$work/rust/toolchain"
-  # Without `share`: half of a toolchain is its documentation, in 50,000 files.
+  # Leave out `share`: its 50,000 documentation files are half of the toolchain.
   cp -a "$(rustc --print sysroot)"/{bin,lib} "$work/rust/toolchain"
-  # A machine behind a certificate authority of its own can build as well.
+  # Use the host's certificates, so that builds also work behind a private certificate authority.
   cp /etc/ssl/certs/ca-certificates.crt "$work/rust/"
   cat >"$work/rust/Dockerfile" <<'EOF'
 FROM debian:bookworm-slim

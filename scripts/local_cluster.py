@@ -19,6 +19,7 @@ import time
 REPOSITORY = pathlib.Path(__file__).resolve().parent.parent
 # Below the range from which kernels take the ports of outgoing connections, so that none takes ours.
 PORTS = range(20_000, 30_000)
+VALUE = "v0" * 50
 
 
 class Violation(Exception):
@@ -167,6 +168,14 @@ class Replica:
         fields = stat.rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
+    def reset_peak_memory(self):
+        pathlib.Path(f"/proc/{self.process.pid}/clear_refs").write_text("5")
+
+    def peak_memory(self):
+        """The peak of resident memory since the start or the last reset, in KiB."""
+        status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(status.partition("VmHWM:")[2].split()[0])
+
     def last_lines(self, count=15):
         try:
             return "\n".join(self.log.read_text(errors="replace").splitlines()[-count:])
@@ -245,6 +254,18 @@ class Cluster:
             return len(set(seen)) == 1
 
         return wait_until(seconds, "equal digests", equal, lambda: f"they are {seen}")
+
+
+def key(number):
+    return f"key-{number:016d}"
+
+
+def fill(program, cluster, keys):
+    lines = "".join(f'{{"key":"{key(number)}","value":"{VALUE}"}}\n' for number in range(keys))
+    command = [program, "import", "--node", cluster.addresses[0]]
+    done = subprocess.run(command, input=lines, text=True, capture_output=True)
+    if done.returncode:
+        raise Violation(f"the import has failed: {done.stderr}")
 
 
 def wait_until(seconds, what, holds, detail=lambda: "", since=None):

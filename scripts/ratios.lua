@@ -1,4 +1,5 @@
--- One kind of request for wrk, run by scripts/ratios. Arguments: the kind, the number of keys, the value.
+-- The wrk script of scripts/ratios. Its arguments are the kind of request, the number of keys, and
+-- the value to write.
 
 local HEADERS = { ["Content-Type"] = "application/json" }
 
@@ -17,11 +18,11 @@ function request()
   elseif kind == "list" then
     return wrk.format("GET", "/kvs?limit=100&after=" .. key)
   end
-  -- etcd reads both as base64, of which digits and letters are a part.
+  -- etcd expects base64. The key and the value qualify, because they have only digits and letters.
   return wrk.format("POST", "/v3/kv/put", HEADERS, string.format('{"key":"%020d","value":"%s"}', number, value))
 end
 
--- The newest metadata is passed on, as a client does.
+-- Each request carries the metadata of the latest response, as a real client's does.
 function response(status, headers, body)
   metadata = string.match(body, '"causal%-metadata":(%b{})') or metadata
 end
