@@ -84,7 +84,8 @@ impl ContainerCluster {
         Some(cluster)
     }
 
-    /// Starts one more replica, with all addresses in `VIEW` and no `SHARD_COUNT`. Returns its index.
+    /// Starts one more replica, with all addresses in `VIEW` and no `SHARD_COUNT`. Returns its
+    /// index.
     pub(super) fn add(&mut self) -> usize {
         let newcomer = self.size;
         self.size += 1;
@@ -138,7 +139,8 @@ impl ContainerCluster {
         Connection::open(self.published(replica)).expect("the port is published")
     }
 
-    /// Starts `causet verify` against all replicas, in a new container. Returns the container's name.
+    /// Starts `causet verify` against all replicas, in a new container. Returns the container's
+    /// name.
     pub(super) fn spawn_verify(&self, options: &[&str]) -> String {
         let (name, label) = (self.verify_container(), docker::label());
         let nodes = self.map(Self::address).join(",");

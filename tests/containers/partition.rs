@@ -48,13 +48,13 @@ fn a_reconnected_replica_refuses_new_metadata_until_the_link_has_settled() {
 
 #[test]
 fn a_reconnected_replica_returns_to_the_views_at_once_and_gets_data_after_the_settle_time() {
-    let Some(cluster) = ContainerCluster::start("cut") else {
+    let Some(cluster) = ContainerCluster::start("partition") else {
         return;
     };
     cluster.disconnect(B);
-    let cut = now();
-    let left = cluster.await_views(&[A, C], cut, PARTITION_BOUND);
-    let alone = cluster.await_views(&[B], cut, PARTITION_BOUND);
+    let partitioned = now();
+    let left = cluster.await_views(&[A, C], partitioned, PARTITION_BOUND);
+    let alone = cluster.await_views(&[B], partitioned, PARTITION_BOUND);
     let missed = cluster.put(A, "x", "missed", &Metadata::none()).metadata();
     let own = cluster.put(B, "y", "own", &Metadata::none()).metadata();
 

@@ -21,8 +21,8 @@ const PUBLISH: &str = "--publish=127.0.0.1::8090";
 struct Container(String);
 
 impl Container {
-    /// Runs the image with Docker `options` and program `arguments`. Returns `None` if the test must
-    /// be skipped.
+    /// Runs the image with Docker `options` and program `arguments`. Returns `None` if the test
+    /// must be skipped.
     fn run(test: &str, options: &[&str], arguments: &[&str]) -> Option<Self> {
         let image = image::acquire()?;
         let (name, label) = (docker::unique_name(test), docker::label());

@@ -103,8 +103,8 @@ fn concurrent_conditional_increments_at_one_replica_are_never_lost() {
 
 #[test]
 fn racing_creates_through_one_node_have_one_winner_in_either_shard() {
-    slots::HEAVY.take_slot();
     const CLIENTS: usize = 4;
+    slots::HEAVY.take_slot();
     let cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
     let start = Barrier::new(CLIENTS);
     let race = |key: &str| {

@@ -134,8 +134,9 @@ fn acknowledged_writes_survive_killing_all_replicas_during_concurrent_writes() {
         restart_all(&mut cluster);
         for replica in cluster.iter() {
             for (keys, metadata) in &written {
-                keys.iter()
-                    .for_each(|key| assert_found(replica, key, "1", metadata));
+                for key in keys {
+                    assert_found(replica, key, "1", metadata);
+                }
             }
         }
     }

@@ -36,7 +36,7 @@ pub(super) fn key_count(replica: &Replica, shard: &str) -> u64 {
         .unwrap()
 }
 
-/// Writes `keys` keys in one causal write_chain, each at the next replica. Returns the last metadata.
+/// Writes `keys` keys in one causal chain, each at the next replica. Returns the last metadata.
 pub(super) fn write_chain(cluster: &Cluster, keys: usize) -> Metadata {
     write_chain_from(cluster, 0..keys, Metadata::none())
 }

@@ -55,7 +55,8 @@ pub(crate) fn is_running(pid: u32) -> bool {
     fields.is_some_and(|fields| !fields.starts_with(['Z', 'X']))
 }
 
-/// A child process. Dropping it kills the process, and prints its standard error if the test failed.
+/// A child process. Dropping it kills the process, and prints its standard error if the test
+/// failed.
 ///
 /// The output goes to temporary files, so the process never blocks on a full pipe.
 #[derive(Debug)]
