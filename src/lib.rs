@@ -1,13 +1,26 @@
 //! causet: a causally consistent, replicated key-value store.
 //!
-//! Layers, each knowing only those before it: [`core`] (the protocol, pure) ← [`messages`] (what
-//! actors say) ← [`actors`] (shells) ← `node` (the only wiring) ← [`cli`]. [`transport`] is the gate to the
-//! network, [`disk`] the one to what outlives the process, `http` the thin layer that speaks the public contract. Apart from these stand [`checker`], which
-//! judges recorded histories, `sim`, which runs whole clusters under virtual time and is built for tests alone, and [`verify`], which
-//! drives a running one from outside.
+//! A node is built in layers. Each layer imports only those above it in this table, which
+//! `tests/layers/` checks.
 //!
-//! Comments cite the documents beside the code: *contract §2* is chapter 2 of `docs/reference/http.md`, *mechanism 6* of `docs/internals/protocol.md`,
-//! and ADR 14 is in `docs/adr/`.
+//! | module | job |
+//! |---|---|
+//! | [`core`] | the protocol as pure state machines, without I/O, clocks or threads |
+//! | [`config`], [`time`], [`transport`], [`disk`] | settings, clocks, the network, and storage |
+//! | [`messages`], [`metrics`] | the messages between actors; Prometheus metrics |
+//! | [`actors`] | the actors that own the state machines and perform their effects |
+//! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
+//! | [`http`] | the HTTP interface: parses, calls the service, prints |
+//! | [`node`] | assembles and runs one node |
+//! | [`admin_client`] | the HTTP client that operators' commands use |
+//! | [`cli`] | the `causet` command |
+//!
+//! Three modules test the system: [`checker`] checks recorded histories for causal consistency,
+//! `sim` runs whole clusters in virtual time (only with the `sim` feature), and [`verify`] drives a
+//! running cluster from outside.
+//!
+//! Comments cite the manual. "Contract §2" is section 2 of `docs/reference/http.md`, "protocol §6"
+//! is section 6 of `docs/internals/protocol.md`, and "ADR 14" is in `docs/internals/adr/`.
 
 pub mod actors;
 pub mod admin_client;
@@ -20,6 +33,7 @@ pub mod http;
 pub mod messages;
 pub mod metrics;
 pub mod node;
+pub mod service;
 #[cfg(feature = "sim")]
 pub mod sim;
 pub mod time;

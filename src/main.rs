@@ -1,6 +1,7 @@
-//! The `causet` command: all of it is in the library, which is compiled once for the command and the tests.
+//! The `causet` command. All of its code is in the library, so that the tests can share one build.
 
-/// Most of what a request allocates is freed by another thread, which the system's allocator is slow at.
+/// Most allocations of a request are freed on another thread, which the system allocator does
+/// slowly.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,5 +1,5 @@
-//! What a replica counts, in Prometheus text. One registry per node, so that many nodes in one process
-//! do not share counts.
+//! A node's Prometheus metrics. Each node has its own registry, so the nodes of a simulation, which
+//! share one process, do not share counts.
 
 use std::collections::HashMap;
 use std::fs;
@@ -15,7 +15,7 @@ use prometheus::{
 use crate::core::store::StoreSummary;
 use crate::messages::mailbox::MailboxDepth;
 
-/// Every counter and gauge of one replica. Cheap to clone.
+/// All metrics of one node. Clones refer to the same metrics.
 #[derive(Clone, Debug)]
 pub struct Metrics(Arc<Families>);
 
@@ -27,9 +27,10 @@ impl std::ops::Deref for Metrics {
     }
 }
 
+/// Declares the struct [`Families`], and creates and registers each of its fields.
 macro_rules! families {
     ($($(#[doc = $help:literal])+ $field:ident: $kind:ident($name:literal $(, $labels:expr)?);)*) => {
-        /// The families; each field's help text is its documentation.
+        /// The metric families. Each field's doc comment is also its `# HELP` text.
         #[derive(Debug)]
         pub struct Families {
             registry: Registry,
@@ -39,13 +40,13 @@ macro_rules! families {
             $($(#[doc = $help])+ pub $field: $kind,)*
         }
 
-        /// Kind, name and help of each.
+        /// The type, name and help text of each family.
         #[cfg(test)]
         const FAMILIES: &[(&str, &str, &str)] = &[$((stringify!($kind), $name, concat!($($help),+)),)*];
 
         impl Families {
             fn new(registry: Registry) -> Result<Self, prometheus::Error> {
-                let depth = Opts::new("causet_mailbox_depth", "Messages that wait in an actor's mailbox.");
+                let depth = Opts::new("causet_mailbox_depth", "Messages waiting in an actor's mailbox.");
                 let families = Self {
                     mailboxes: Mutex::default(),
                     mailbox_depth: IntGaugeVec::new(depth, &["actor"])?,
@@ -70,126 +71,131 @@ macro_rules! families {
 }
 
 families! {
-    /// 1, with the version of the program.
+    /// Always 1; the label holds the program's version.
     build: IntGaugeVec("causet_build_info", &["version"]);
-    /// Requests answered, by route, method and status.
+    /// HTTP responses sent, by route, method and status.
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
-    /// Seconds from the request's head to its answer, parked time included, by route.
+    /// Seconds from a request's head to its response, including time spent parked, by route.
     latency: HistogramVec("causet_http_request_seconds", &["route"]);
-    /// Time that it took to save, by whether that outlives a power cut.
+    /// Seconds taken to persist a batch of changes, by whether it was synced to disk.
     saves: HistogramVec("causet_save_seconds", &["synced"]);
-    /// Bytes of request bodies held now, parked requests included, by whose they are.
+    /// Bytes of request bodies in memory, including parked requests, by client or peer.
     body_bytes: IntGaugeVec("causet_request_body_bytes", &["from"]);
-    /// Attempts to have a request answered by a member of its key's shard, by outcome.
+    /// Attempts to forward a request to an owner of its shard, by outcome.
     forwards: IntCounterVec("causet_forwards_total", &["outcome"]);
-    /// Epoch of the shard map: 0 if nodes were told of no shards, higher after each reshard.
+    /// Epoch of the active shard map: 0 if the cluster was never sharded, higher after each change.
     map_epoch: IntGauge("causet_shard_map_epoch");
-    /// 1 for the shard that this replica keeps.
+    /// 1 for the shard that this replica owns.
     shard: IntGaugeVec("causet_shard", &["shard"]);
-    /// Shards that there are.
+    /// Shards in the active shard map.
     shards: IntGauge("causet_shards");
-    /// Keys that are kept by others, and held until these have them.
+    /// Keys that a reshard assigned to other replicas, kept here until those have them.
     handoff_keys: IntGauge("causet_keys_left_over");
     /// Writes accepted from clients.
     writes_accepted: IntCounter("causet_writes_accepted_total");
-    /// Peers' writes applied after a push.
+    /// Writes that peers pushed and this replica applied.
     writes_delivered: IntCounter("causet_writes_delivered_total");
-    /// Peers' writes parked until what comes before them arrives.
+    /// Pushed writes that had to wait in the causal buffer for earlier writes.
     writes_parked: IntCounter("causet_writes_parked_total");
-    /// Peers' writes dropped because the causal buffer was full, or they came too late; a join brings them.
+    /// Pushed writes dropped because the causal buffer was full or they arrived too late. A repair
+    /// fetches them.
     writes_dropped: IntCounter("causet_writes_dropped_total");
     /// Requests refused, by reason.
     refused: IntCounterVec("causet_requests_refused_total", &["reason"]);
-    /// Requests that asked to be parked and were refused because too many are.
+    /// Requests refused because the limit on parked requests was reached.
     parked_overflows: IntCounter("causet_parked_overflows_total");
-    /// Requests that were parked until their dependencies arrive.
+    /// Requests that were parked to wait for their dependencies.
     requests_parked: IntCounter("causet_requests_parked_total");
-    /// Requests parked now.
+    /// Requests that are currently parked.
     parked_requests: IntGauge("causet_parked_requests");
-    /// Writes in the causal buffer now.
+    /// Writes in the causal buffer.
     buffer_writes: IntGauge("causet_causal_buffer_writes");
-    /// Bytes in the causal buffer now.
+    /// Bytes in the causal buffer.
     buffer_bytes: IntGauge("causet_causal_buffer_bytes");
-    /// Writes waiting for a peer or on their way to it now.
+    /// Writes that are queued for a peer or in flight to it.
     outbox_writes: IntGaugeVec("causet_outbox_writes", &["peer"]);
-    /// Outboxes emptied because they were full; the peer is repaired by a join.
+    /// Times that a peer's outbox was full and was emptied. The peer then catches up by a repair.
     outbox_overflows: IntCounterVec("causet_outbox_overflows_total", &["peer"]);
     /// Batches pushed to a peer, by result.
     pushes: IntCounterVec("causet_pushes_total", &["peer", "result"]);
-    /// Link to a peer: 0 broken, 1 settling, 2 steady.
+    /// State of the link to a peer: 0 broken, 1 settling, 2 steady.
     link_state: IntGaugeVec("causet_link_state", &["peer"]);
-    /// Joins fetched from peers, by result.
+    /// Repairs that this replica requested from peers, by result.
     repairs: IntCounterVec("causet_repairs_total", &["result"]);
-    /// Keys that joins have brought.
+    /// Keys received through repairs.
     repaired_keys: IntCounter("causet_repaired_keys_total");
-    /// Keys that joins have brought from another replica than the one that wrote them.
+    /// Keys received through repairs from a replica other than the one that wrote them.
     relayed_keys: IntCounter("causet_relayed_keys_total");
-    /// Bytes of the answers to joins of other replicas.
+    /// Bytes of repair responses sent to peers.
     repair_bytes: IntCounter("causet_join_bytes_total");
-    /// Replicas in the view, this one included.
+    /// Nodes in the view, including this one.
     members_up: IntGauge("causet_members_up");
-    /// For a member that is waited for, though it is not in the view: the Unix time when this replica missed it.
+    /// Unix time since which a member has been missing from the view while the cluster still waits
+    /// for it.
     missed_since: IntGaugeVec("causet_member_missed_timestamp_seconds", &["member"]);
-    /// Members that this replica has decided to forget, by reason.
+    /// Members that this replica decided to forget, by reason.
     members_forgotten: IntCounterVec("causet_members_forgotten_total", &["reason"]);
-    /// Keys that exist.
+    /// Keys that exist on this replica.
     keys: IntGauge("causet_keys");
-    /// Keys whose latest write is a delete.
+    /// Deleted keys whose tombstones are still stored.
     tombstones: IntGauge("causet_tombstones");
-    /// Tombstones collected: all members had everything up to their stamps.
+    /// Tombstones removed after all members had applied every write up to their timestamps.
     tombstones_collected: IntCounter("causet_tombstones_collected_total");
-    /// Seconds by which the stamp up to which all members have everything is behind the wall clock. It grows while a member is away.
+    /// Seconds by which the stable watermark trails the wall clock. It grows while a member is
+    /// down.
     stable_age: IntGauge("causet_stable_age_seconds");
-    /// 1 while there are as many tombstones as are kept for members that are down, and some member holds them back.
+    /// 1 while the tombstone limit is reached and a member is blocking their collection.
     tombstones_at_limit: IntGauge("causet_tombstones_crowded");
-    /// 1 for the member that holds tombstones back.
+    /// 1 for the member that is blocking the collection of tombstones.
     held_back_by: IntGaugeVec("causet_tombstones_held_back_by", &["member"]);
-    /// Answers to metadata that named writes which are lost for ever.
+    /// Responses that reported lost writes to a client.
     responses_with_losses: IntCounter("causet_answers_with_lost_writes_total");
-    /// Seconds by which a peer's wall clock was seen ahead of the wall clock here, at most.
+    /// Largest observed lead of a peer's wall clock over this node's, in seconds.
     clock_ahead: GaugeVec("causet_peer_clock_ahead_seconds", &["peer"]);
-    /// Deprecated, since seconds are the usual unit: the same in milliseconds.
+    /// Deprecated: the same lead in milliseconds. Use the metric in seconds.
     clock_ahead_ms: IntGaugeVec("causet_peer_clock_ahead_ms", &["peer"]);
-    /// Bytes of keys, values and their metadata.
+    /// Bytes of stored keys, values and their metadata.
     store_bytes: IntGauge("causet_store_bytes");
-    /// Bytes of memory that the process takes.
+    /// Resident memory of the process, in bytes.
     memory: IntGaugeVec("process_resident_memory_bytes", &[]);
-    /// Bytes of the files in the data directory.
+    /// Total size of the files in the data directory, in bytes.
     directory_bytes: IntGaugeVec("causet_directory_bytes", &[]);
-    /// Bytes that are free where the data directory is.
+    /// Free bytes on the file system that holds the data directory.
     directory_free: IntGaugeVec("causet_directory_free_bytes", &[]);
-    /// Times this node took a later generation because its own was forgotten or superseded.
+    /// Times that this node took a new generation because its own was forgotten or superseded.
     rejoins: IntCounter("causet_begun_anew_total");
     /// Entries in this replica's vector clock: one for each writer that ever wrote to its slots.
     clock_entries: IntGauge("causet_clock_entries");
-    /// 1 from the moment that returning data arrives until all owners have been compared in full.
+    /// 1 from the arrival of returning data until a full comparison with all owners has finished.
     merge_pending: IntGauge("causet_merge_pending");
     /// Merges of returning data that this replica has completed.
     merges: IntCounter("causet_merges_total");
-    /// 1 for a peer that has applied the same writes as this replica but holds other values.
+    /// 1 for a peer that has applied the same writes as this replica but holds different values.
     replica_differs: IntGaugeVec("causet_replica_differs", &["peer"]);
-    /// Times a peer was found to hold other values after the same writes.
+    /// Times that a peer was found to hold different values after the same writes.
     digest_mismatches: IntCounter("causet_digest_mismatches_total");
-    /// Seconds by which this node's wall clock is ahead of the majority that overrules it (negative if behind); otherwise 0.
+    /// Seconds by which this node's wall clock is ahead (negative: behind) of a majority that
+    /// overrules it; otherwise 0.
     clock_overruled: IntGauge("causet_clock_overruled_seconds");
-    /// 1 for an address whose messages were recently refused, in either direction, as another cluster's or another node's.
+    /// 1 for a peer address whose messages, in either direction, were recently refused as meant for
+    /// another cluster or node.
     peer_refused: IntGaugeVec("causet_peer_refused", &["peer", "reason", "found"]);
-    /// Messages from peers that could not be understood, by kind.
+    /// Peer messages that could not be decoded or failed validation, by kind.
     peer_messages_malformed: IntCounterVec("causet_peer_messages_malformed_total", &["kind"]);
 }
 
-/// 50 µs to 26 s.
+/// Returns bucket bounds that double from 50 µs to 26 s.
 fn latency_buckets() -> Vec<f64> {
     (0..20).map(|power| 50e-6 * f64::from(1 << power)).collect()
 }
 
-/// A size as a gauge takes it.
+/// Converts a size to a gauge value, saturating at `i64::MAX`.
 pub fn as_gauge(size: impl TryInto<i64>) -> i64 {
     size.try_into().unwrap_or(i64::MAX)
 }
 
 impl Metrics {
-    /// All at zero.
+    /// Returns a new set of metrics with its own registry.
     ///
     /// # Panics
     /// Never: the names of the families are valid and distinct, as a test shows.
@@ -201,28 +207,29 @@ impl Metrics {
         Self(Arc::new(families))
     }
 
-    /// The same, of a replica that keeps what it has in this directory.
+    /// Returns new metrics that also report the size of the data directory at `path`, if given.
     pub fn with_directory(path: Option<&Path>) -> Self {
         let metrics = Self::new();
         if let Some(path) = path {
-            // It is a new one, that has none yet.
+            // This cannot fail, because the metrics were just created.
             let _ = metrics.directory.set(path.to_owned());
         }
         metrics
     }
 
     fn mailboxes(&self) -> MutexGuard<'_, Vec<(&'static str, MailboxDepth)>> {
-        // A list that is only appended to is whole even if its holder panicked.
+        // The list is only appended to, so it stays valid after a panic.
         let lock = self.mailboxes.lock();
         lock.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A mailbox to report the depth of.
+    /// Adds a mailbox to `causet_mailbox_depth`, under the label `actor`.
     pub fn watch_mailbox(&self, actor: &'static str, depth: &MailboxDepth) {
         self.mailboxes().push((actor, depth.clone()));
     }
 
-    /// Asks the system for what the process takes. What it does not tell is not reported.
+    /// Updates the memory and disk gauges from the operating system. A gauge whose value is not
+    /// available is left out.
     pub fn measure_process(&self) {
         let set = |gauge: &IntGaugeVec, bytes: Option<u64>| {
             if let Some(bytes) = bytes {
@@ -232,18 +239,19 @@ impl Metrics {
         set(&self.memory, resident_memory());
         if let Some(path) = self.directory.get() {
             set(&self.directory_bytes, size_of_files(path));
-            set(&self.directory_free, free_room(path));
+            set(&self.directory_free, free_space(path));
         }
     }
 
-    /// Takes over the store's sizes.
+    /// Sets the gauges for the store's keys, tombstones and bytes.
     pub fn set_store(&self, summary: StoreSummary) {
         self.keys.set(as_gauge(summary.keys));
         self.tombstones.set(as_gauge(summary.tombstones));
         self.store_bytes.set(as_gauge(summary.bytes));
     }
 
-    /// Drops the series of a peer that is no member any more; else they would grow with every address ever met.
+    /// Removes the series of a peer that is no longer a member. Otherwise the number of series
+    /// would grow with every address ever seen.
     pub fn drop_peer(&self, peer: &str) {
         drop_series(&self.outbox_writes, peer);
         drop_series(&self.outbox_overflows, peer);
@@ -254,7 +262,7 @@ impl Metrics {
         drop_series(&self.replica_differs, peer);
     }
 
-    /// Everything in Prometheus' text format, version 0.0.4.
+    /// Returns all metrics in the Prometheus text format, version 0.0.4.
     pub fn to_text(&self) -> String {
         for (actor, depth) in self.mailboxes().iter() {
             let gauge = self.mailbox_depth.with_label_values(&[actor]);
@@ -262,12 +270,12 @@ impl Metrics {
         }
         let mut text = Vec::new();
         let encoded = TextEncoder::new().encode(&self.registry.gather(), &mut text);
-        debug_assert!(encoded.is_ok(), "a vector takes every write");
+        debug_assert!(encoded.is_ok(), "writing to a vector cannot fail");
         String::from_utf8_lossy(&text).into_owned()
     }
 }
 
-/// As Linux has it; other systems have no such file.
+/// Returns the process's resident memory in bytes, or `None` on systems other than Linux.
 fn resident_memory() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status
@@ -279,24 +287,24 @@ fn resident_memory() -> Option<u64> {
 
 fn size_of_files(directory: &Path) -> Option<u64> {
     let entries = fs::read_dir(directory).ok()?.flatten();
-    // One may go while they are counted.
+    // A file may be deleted while the directory is being read.
     let sizes = entries.filter_map(|entry| Some(entry.metadata().ok()?.len()));
     Some(sizes.sum())
 }
 
-fn free_room(path: &Path) -> Option<u64> {
-    let found = rustix::fs::statvfs(path).ok()?;
-    Some(found.f_bavail.saturating_mul(found.f_frsize))
+fn free_space(path: &Path) -> Option<u64> {
+    let stats = rustix::fs::statvfs(path).ok()?;
+    Some(stats.f_bavail.saturating_mul(stats.f_frsize))
 }
 
-/// Drops the series of a family whose label `peer` is this.
+/// Removes all series of `family` that have this value in their `peer` label.
 fn drop_series<B: MetricVecBuilder>(family: &MetricVec<B>, peer: &str) {
     for gathered in family.collect() {
         for series in gathered.get_metric() {
             let labels = series.get_label().iter();
             let labels: HashMap<&str, &str> = labels.map(|l| (l.name(), l.value())).collect();
             if labels.get("peer") == Some(&peer) {
-                // Only another thread could have dropped it meanwhile.
+                // An error only means that another thread has already removed the series.
                 let _ = family.remove(&labels);
             }
         }
@@ -314,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_that_is_dropped_leaves_no_series_and_the_others_keep_theirs() {
+    fn dropping_a_peer_removes_its_series_and_keeps_those_of_other_peers() {
         let metrics = Metrics::new();
         let (gone, stays) = ("10.10.0.3:8090", "10.10.0.4:8090");
         for peer in [gone, stays] {
@@ -343,10 +351,10 @@ mod tests {
         assert!(text.contains("causet_mailbox_depth{actor=\"store\"} 0"));
     }
 
-    /// The rules of `promtool check metrics` that a new family could break.
+    /// Checks the rules of `promtool check metrics` that a new family could break.
     #[test]
-    fn every_name_has_the_ending_of_its_type_and_no_unit_but_a_base_one() {
-        const NO_BASE_UNITS: [&str; 9] = [
+    fn every_name_has_the_suffix_of_its_type_and_uses_only_base_units() {
+        const NON_BASE_UNITS: [&str; 9] = [
             "ms",
             "us",
             "ns",
@@ -357,18 +365,18 @@ mod tests {
             "kb",
             "mb",
         ];
-        const OF_HISTOGRAMS: [&str; 3] = ["bucket", "count", "sum"];
+        const HISTOGRAM_SUFFIXES: [&str; 3] = ["bucket", "count", "sum"];
         for (kind, name, help) in FAMILIES {
-            // Dashboards may still ask for it.
+            // A deprecated name is kept unchanged for existing dashboards.
             if help.trim().starts_with("Deprecated") {
                 continue;
             }
             let words: Vec<&str> = name.split('_').collect();
             let last = words[words.len() - 1];
             assert_eq!(kind.contains("Counter"), last == "total", "{name}");
-            assert!(!OF_HISTOGRAMS.contains(&last), "{name}");
+            assert!(!HISTOGRAM_SUFFIXES.contains(&last), "{name}");
             assert!(
-                !words.iter().any(|word| NO_BASE_UNITS.contains(word)),
+                !words.iter().any(|word| NON_BASE_UNITS.contains(word)),
                 "{name}"
             );
             assert!(

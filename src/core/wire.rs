@@ -13,6 +13,7 @@
 //! Each message travels in an [`envelope`] that names its sender and receiver.
 
 pub mod envelope;
+pub mod forward;
 
 use std::sync::Arc;
 
@@ -30,15 +31,10 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::slots::SlotSet;
 pub use crate::core::store::{RepairPage, RepairPart};
 
-pub use forward::{
-    ForwardRequest, ForwardResponse, ForwardedOperation, KvsAnswer, KvsMethod, KvsRequest,
-    ListPage, ListRequest,
-};
-
-mod forward;
+pub use self::forward::{ForwardRequest, ForwardResponse};
 
 /// The version of the peer protocol. Nodes accept only their own version.
-pub const PROTOCOL: u8 = 4;
+pub const PROTOCOL: u8 = 5;
 
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,67 +1,63 @@
-//! Bytes of request bodies that are held at once, parked requests included: many large requests cannot use up
-//! the memory that their number alone would allow.
+//! Limits the total size of the request bodies in memory, including those of parked requests. The
+//! limits on body size and on connections alone would allow far too much.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::answer::Problem;
+use super::error::ApiError;
 
-/// How much is held, and how much may be. Clones share it.
+/// A limit on the bytes reserved by all requests in progress. Clones share the count.
 #[derive(Debug, Clone)]
-pub(super) struct Budget {
-    held: Arc<AtomicUsize>,
+pub(super) struct BodyBudget {
+    used: Arc<AtomicUsize>,
     limit: usize,
 }
 
-impl Budget {
-    /// Nothing is held; up to `limit` bytes may be.
+impl BodyBudget {
     pub(super) fn with_limit(limit: usize) -> Self {
         Self {
-            held: Arc::default(),
+            used: Arc::default(),
             limit,
         }
     }
 
-    /// A part of nothing yet; what it takes is given back when it is dropped.
-    pub(super) fn part(&self) -> Part {
-        Part {
-            budget: self.clone(),
+    /// Returns an empty reservation for one request.
+    pub(super) fn reservation(&self) -> Reservation<'_> {
+        Reservation {
+            budget: self,
             bytes: 0,
         }
     }
 
-    /// Bytes held now.
-    pub(super) fn held(&self) -> usize {
-        self.held.load(Ordering::Relaxed)
+    /// Returns the number of bytes that are currently reserved.
+    pub(super) fn used(&self) -> usize {
+        self.used.load(Ordering::Relaxed)
     }
 }
 
-/// What one request holds of a budget.
+/// One request's share of a [`BodyBudget`]. Dropping it releases the bytes.
 #[derive(Debug)]
-pub(super) struct Part {
-    budget: Budget,
+pub(super) struct Reservation<'a> {
+    budget: &'a BodyBudget,
     bytes: usize,
 }
 
-impl Part {
-    /// Takes some more.
-    ///
-    /// # Errors
-    /// [`Problem::TooMuchHeld`] when that would exceed the budget; nothing was taken.
-    pub(super) fn take(&mut self, bytes: usize) -> Result<(), Problem> {
-        let before = self.budget.held.fetch_add(bytes, Ordering::Relaxed);
+impl Reservation<'_> {
+    /// Reserves `bytes` more. If that would exceed the budget, fails and reserves nothing.
+    pub(super) fn grow(&mut self, bytes: usize) -> Result<(), ApiError> {
+        let before = self.budget.used.fetch_add(bytes, Ordering::Relaxed);
         if before + bytes > self.budget.limit {
-            self.budget.held.fetch_sub(bytes, Ordering::Relaxed);
-            return Err(Problem::TooMuchHeld);
+            self.budget.used.fetch_sub(bytes, Ordering::Relaxed);
+            return Err(ApiError::BodyBudgetExceeded);
         }
         self.bytes += bytes;
         Ok(())
     }
 }
 
-impl Drop for Part {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        self.budget.held.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -70,16 +66,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_request_held_is_there_for_the_next() {
-        let budget = Budget::with_limit(10);
-        let (mut one, mut other) = (budget.part(), budget.part());
-        one.take(6).unwrap();
-        assert_eq!(other.take(5), Err(Problem::TooMuchHeld));
-        other.take(4).unwrap();
-        drop(one);
-        other.take(6).unwrap();
-        assert_eq!(budget.held(), 10);
-        drop(other);
-        assert_eq!(budget.held(), 0);
+    fn a_dropped_reservation_frees_its_bytes_for_other_requests() {
+        let budget = BodyBudget::with_limit(10);
+        let (mut first, mut second) = (budget.reservation(), budget.reservation());
+        first.grow(6).unwrap();
+        assert_eq!(second.grow(5), Err(ApiError::BodyBudgetExceeded));
+        second.grow(4).unwrap();
+        drop(first);
+        second.grow(6).unwrap();
+        assert_eq!(budget.used(), 10);
+        drop(second);
+        assert_eq!(budget.used(), 0);
     }
 }

@@ -1,8 +1,10 @@
-//! A client's connection, held to the limits for every request on it: the HTTP library times the first one alone, and reads
-//! on without end behind a request that was refused.
+//! Enforces timeouts on every request of a connection, and limits the bytes read after a rejection.
 //!
-//! [`Connection`] is the stream that the HTTP library reads from. It knows by [`Progress`], which the requests that come on it
-//! share, what the bytes belong to. To the library, a limit that is exceeded looks as if the client had gone.
+//! actix-web applies its timeout only to the first request of a connection, and keeps reading
+//! without limit after it has rejected a body. [`Connection`] therefore wraps the socket. It shares
+//! a [`ConnectionState`] with the request handlers, which tells it what the incoming bytes belong
+//! to. When a limit is exceeded it reports end of file, so actix-web acts as if the client had
+//! disconnected.
 
 use std::cell::Cell;
 use std::io;
@@ -14,40 +16,42 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Sent before the connection is closed, since no request is there that could be answered.
-const HEAD_TOO_SLOW: &[u8] = b"HTTP/1.1 408 Request Timeout\r\ncontent-type: application/json\r\n\
+/// Written directly to the socket, because no complete request exists that actix-web could answer.
+const HEAD_TIMEOUT_RESPONSE: &[u8] = b"HTTP/1.1 408 Request Timeout\r\ncontent-type: application/json\r\n\
     content-length: 47\r\nconnection: close\r\n\r\n{\"error\":\"Request head did not arrive in time\"}";
 
-/// How long a connection may take.
+/// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
-    /// From the first byte of a request to the end of its head; and for the rest of a request that was refused.
+pub(super) struct Timeouts {
+    /// The time from the first byte of a request to the end of its head. Also the time spent
+    /// draining a rejected body.
     pub(super) request: Duration,
-    /// Between two requests.
+    /// The time between two requests.
     pub(super) idle: Duration,
 }
 
-/// What the next bytes of a connection belong to. Clones share it.
+/// The current [`Phase`] of a connection and the time at which it began. Clones share the state.
 #[derive(Debug, Clone)]
-pub(super) struct Progress(Rc<Cell<(Phase, Instant)>>);
+pub(super) struct ConnectionState(Rc<Cell<(Phase, Instant)>>);
 
-/// With the time at which it began.
+/// The part of a request that the next incoming bytes belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// Nothing of the next request has come.
+    /// No byte of the next request has arrived.
     Idle,
-    /// The head of a request is on its way.
+    /// Part of a request head has arrived.
     Head,
-    /// The head of a request has come, with a body that it does not announce. Nothing more is read: the HTTP library would take
-    /// the body for the next request.
-    Unannounced,
-    /// A request is being answered, and its body read, which has limits of its own.
+    /// A head has arrived, followed by a body that no header declares. Reading stops, because
+    /// actix-web would parse that body as the next request.
+    BodyWithoutLength,
+    /// A handler is running. Reading the body has its own limits.
     Request,
-    /// A request was refused before all of it had come. So many bytes more are read, for its client to see the answer.
-    Refused { left: usize },
+    /// A request was rejected before its body was read. Up to `remaining` more bytes are read and
+    /// discarded, so that a client that writes before it reads still gets the response.
+    Draining { remaining: usize },
 }
 
-impl Progress {
+impl ConnectionState {
     fn new() -> Self {
         Self(Rc::new(Cell::new((Phase::Idle, Instant::now()))))
     }
@@ -56,49 +60,51 @@ impl Progress {
         self.0.set((phase, Instant::now()));
     }
 
-    /// The head of a request is there.
-    pub(super) fn begin(&self) {
-        if self.is_announced() {
+    /// Records that a complete request head has arrived.
+    pub(super) fn begin_request(&self) {
+        if !self.has_undeclared_body() {
             self.enter(Phase::Request);
         }
     }
 
-    /// Whether the request's head says that there is a body, if one came with it.
-    pub(super) fn is_announced(&self) -> bool {
-        self.0.get().0 != Phase::Unannounced
+    /// True if the current request has a body but neither `Content-Length` nor `Transfer-Encoding`.
+    pub(super) fn has_undeclared_body(&self) -> bool {
+        self.0.get().0 == Phase::BodyWithoutLength
     }
 
-    /// The request is refused, and at most so many bytes more of it are read.
-    pub(super) fn refuse(&self, left: usize) {
-        self.enter(Phase::Refused { left });
+    /// Records that the request was rejected, and allows `remaining` more bytes of it to be read.
+    pub(super) fn drain(&self, remaining: usize) {
+        self.enter(Phase::Draining { remaining });
     }
 
-    /// The request is answered.
-    pub(super) fn end(&self) {
-        if !matches!(self.0.get().0, Phase::Refused { .. }) {
+    /// Records that the handler has returned a response.
+    pub(super) fn end_request(&self) {
+        if !matches!(self.0.get().0, Phase::Draining { .. }) {
             self.enter(Phase::Idle);
         }
     }
 
-    /// A part of an answer was written: what the client does next is timed from now.
-    fn wrote(&self) {
+    /// Restarts the current timeout, because the client cannot act before it has the response.
+    fn record_write(&self) {
         self.enter(self.0.get().0);
     }
 
-    /// Takes note of what was read. How much of it the HTTP library is to see.
-    fn read(&self, bytes: &[u8]) -> usize {
+    /// Records bytes read from the socket. Returns how many of them to pass to actix-web; 0 closes
+    /// the connection.
+    fn record_read(&self, bytes: &[u8]) -> usize {
         match self.0.get() {
-            // No request begins so: it is the body of the one before, which did not announce it.
+            // No request starts with a brace, so this is an undeclared body of the previous
+            // request.
             (Phase::Idle, _) if bytes.starts_with(b"{") => return 0,
             (Phase::Idle, _) => {
-                let head = head_without_its_body(bytes);
-                self.enter(head.map_or(Phase::Head, |_| Phase::Unannounced));
+                let head = head_length_if_body_undeclared(bytes);
+                self.enter(head.map_or(Phase::Head, |_| Phase::BodyWithoutLength));
                 return head.unwrap_or(bytes.len());
             }
-            (Phase::Refused { left }, _) if left < bytes.len() => return 0,
-            (Phase::Refused { left }, since) => {
-                let left = left - bytes.len();
-                self.0.set((Phase::Refused { left }, since));
+            (Phase::Draining { remaining }, _) if remaining < bytes.len() => return 0,
+            (Phase::Draining { remaining }, since) => {
+                let remaining = remaining - bytes.len();
+                self.0.set((Phase::Draining { remaining }, since));
             }
             _ => {}
         }
@@ -106,8 +112,9 @@ impl Progress {
     }
 }
 
-/// The length of a request's head, if a JSON object follows that no header announces: some clients send bodies of GET and DELETE so.
-fn head_without_its_body(request: &[u8]) -> Option<usize> {
+/// Returns the length of the request head if it declares no body but is followed by a JSON object.
+/// Some clients send the bodies of GET and DELETE that way.
+fn head_length_if_body_undeclared(request: &[u8]) -> Option<usize> {
     let mut length = 0;
     for line in request.split_inclusive(|byte| *byte == b'\n') {
         length += line.len();
@@ -115,71 +122,75 @@ fn head_without_its_body(request: &[u8]) -> Option<usize> {
             return (request.get(length) == Some(&b'{')).then_some(length);
         }
         let name = line.split(|byte| *byte == b':').next().unwrap_or(line);
-        let announces = [&b"content-length"[..], b"transfer-encoding"];
-        if announces.iter().any(|it| it.eq_ignore_ascii_case(name)) {
+        let length_headers = [&b"content-length"[..], b"transfer-encoding"];
+        if length_headers
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(name))
+        {
             return None;
         }
     }
     None
 }
 
-/// The stream of one connection.
+/// A client's socket, with the timeouts and read limits applied.
 #[derive(Debug)]
 pub(super) struct Connection<S> {
     stream: S,
-    progress: Progress,
-    patience: Patience,
-    /// Wakes whoever reads, within [`Patience::request`] at the latest. It is not set anew for each request, which would cost
-    /// more than to look in vain once in a while.
+    state: ConnectionState,
+    timeouts: Timeouts,
+    /// Wakes the reader at least once per [`Timeouts::request`] to check the deadline. Resetting
+    /// the timer for each request would cost more than these occasional needless checks.
     timer: Pin<Box<Sleep>>,
-    /// Whether a part of an answer could not be written yet.
-    is_behind: bool,
+    /// True if the last write was incomplete, so the client is still receiving a response.
+    is_write_blocked: bool,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    pub(super) fn new(stream: S, patience: Patience) -> Self {
+    pub(super) fn new(stream: S, timeouts: Timeouts) -> Self {
         Self {
             stream,
-            progress: Progress::new(),
-            patience,
-            timer: Box::pin(sleep(patience.request)),
-            is_behind: false,
+            state: ConnectionState::new(),
+            timeouts,
+            timer: Box::pin(sleep(timeouts.request)),
+            is_write_blocked: false,
         }
     }
 
-    pub(super) fn progress(&self) -> Progress {
-        self.progress.clone()
+    pub(super) fn state(&self) -> ConnectionState {
+        self.state.clone()
     }
 
-    /// `None` while the client is answered; one that does not read its answer is the kernel's business.
+    /// Returns the time by which the client must send more, or `None` while it is being served. A
+    /// client that does not read its response is dropped by the kernel's TCP user timeout.
     fn deadline(&self) -> Option<Instant> {
-        let (phase, since) = self.progress.0.get();
+        let (phase, since) = self.state.0.get();
         match phase {
-            Phase::Request | Phase::Unannounced => None,
-            _ if self.is_behind => None,
-            Phase::Idle => Some(since + self.patience.idle),
-            Phase::Head | Phase::Refused { .. } => Some(since + self.patience.request),
+            Phase::Request | Phase::BodyWithoutLength => None,
+            _ if self.is_write_blocked => None,
+            Phase::Idle => Some(since + self.timeouts.idle),
+            Phase::Head | Phase::Draining { .. } => Some(since + self.timeouts.request),
         }
     }
 
-    /// Whether the client has taken too long. If not, this is asked again in time.
+    /// True if the deadline has passed. Otherwise schedules a wake-up for the next check.
     fn poll_overdue(&mut self, context: &mut Context<'_>) -> bool {
         while self.timer.as_mut().poll(context).is_ready() {
             let (now, deadline) = (Instant::now(), self.deadline());
             if deadline.is_some_and(|deadline| deadline <= now) {
                 return true;
             }
-            let soon = now + self.patience.request;
+            let soon = now + self.timeouts.request;
             let next = deadline.map_or(soon, |deadline| deadline.min(soon));
             self.timer.as_mut().reset(next);
         }
         false
     }
 
-    /// Tells a client that has not finished its head, if it can be told at once.
-    fn give_up(&mut self, context: &mut Context<'_>) {
-        if matches!(self.progress.0.get(), (Phase::Head, _)) && !self.is_behind {
-            let _ = Pin::new(&mut self.stream).poll_write(context, HEAD_TOO_SLOW);
+    /// Sends a 408 to a client with an incomplete head, if the socket accepts it without blocking.
+    fn send_head_timeout(&mut self, context: &mut Context<'_>) {
+        if matches!(self.state.0.get(), (Phase::Head, _)) && !self.is_write_blocked {
+            let _ = Pin::new(&mut self.stream).poll_write(context, HEAD_TIMEOUT_RESPONSE);
         }
     }
 }
@@ -190,8 +201,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.progress.0.get().0 == Phase::Unannounced {
-            // Its answer follows without a wait, and wakes whoever reads.
+        if self.state.0.get().0 == Phase::BodyWithoutLength {
+            // The error response is written without delay, and that wakes the reader.
             return Poll::Pending;
         }
         let before = buffer.filled().len();
@@ -199,13 +210,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
         if stream.poll_read(context, buffer)?.is_ready() {
             let read = &buffer.filled()[before..];
             if !read.is_empty() {
-                let seen = self.progress.read(read);
-                buffer.set_filled(before + seen);
+                let visible = self.state.record_read(read);
+                buffer.set_filled(before + visible);
             }
             return Poll::Ready(Ok(()));
         }
         if self.poll_overdue(context) {
-            self.give_up(context);
+            self.send_head_timeout(context);
             return Poll::Ready(Ok(()));
         }
         Poll::Pending
@@ -219,8 +230,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.is_behind = !matches!(written, Poll::Ready(Ok(all)) if all == bytes.len());
-        self.progress.wrote();
+        self.is_write_blocked = !matches!(written, Poll::Ready(Ok(all)) if all == bytes.len());
+        self.state.record_write();
         written
     }
 
@@ -239,17 +250,17 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Patience = Patience {
+    const TIMEOUTS: Timeouts = Timeouts {
         request: Duration::from_secs(10),
         idle: Duration::from_secs(75),
     };
 
     fn connected() -> (DuplexStream, Connection<DuplexStream>) {
         let (client, server) = duplex(1_000);
-        (client, Connection::new(server, PATIENCE))
+        (client, Connection::new(server, TIMEOUTS))
     }
 
-    /// How long until the connection looks closed.
+    /// Reads until end of file, and returns the time that took.
     async fn closes_after(connection: &mut Connection<DuplexStream>) -> Duration {
         let start = Instant::now();
         while connection.read(&mut [0; 100]).await.unwrap() > 0 {}
@@ -257,72 +268,76 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_head_has_the_same_time_and_then_its_client_is_told() {
+    async fn every_head_gets_the_full_timeout_and_a_late_one_gets_a_408() {
         let (mut client, mut connection) = connected();
         for _ in 0..3 {
             client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
             assert!(connection.read(&mut [0; 100]).await.unwrap() > 0);
-            connection.progress().begin();
+            connection.state().begin_request();
             sleep(Duration::from_secs(7)).await;
-            connection.progress().end();
+            connection.state().end_request();
         }
         client.write_all(b"GET / HT").await.unwrap();
-        assert_eq!(closes_after(&mut connection).await, PATIENCE.request);
-        let mut told = [0; HEAD_TOO_SLOW.len()];
-        client.read_exact(&mut told).await.unwrap();
-        assert_eq!(told, HEAD_TOO_SLOW);
+        assert_eq!(closes_after(&mut connection).await, TIMEOUTS.request);
+        let mut response = [0; HEAD_TIMEOUT_RESPONSE.len()];
+        client.read_exact(&mut response).await.unwrap();
+        assert_eq!(response, HEAD_TIMEOUT_RESPONSE);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_that_no_header_announces_is_not_taken_for_the_next_request() {
+    async fn an_undeclared_body_is_not_parsed_as_the_next_request() {
         let head = "DELETE /kvs/a HTTP/1.1\r\nHost: a\r\n";
-        let seen = async |request: &str| {
+        let visible = async |request: &str| {
             let (mut client, mut connection) = connected();
             client.write_all(request.as_bytes()).await.unwrap();
             let mut read = [0; 500];
             let length = connection.read(&mut read).await.unwrap();
             let read = String::from_utf8(read[..length].to_vec()).unwrap();
-            (read, connection.progress().is_announced())
+            (read, !connection.state().has_undeclared_body())
         };
         let (plain, body) = (format!("{head}\r\n"), "{}");
-        assert_eq!(seen(&format!("{plain}{body}")).await, (plain, false));
-        for whole in [
+        assert_eq!(visible(&format!("{plain}{body}")).await, (plain, false));
+        for request in [
             format!("{head}content-LENGTH: 2\r\n\r\n{{}}"),
             format!("{head}\r\n{head}\r\n"),
             format!("{head}X: \r\n"),
         ] {
-            assert_eq!(seen(&whole).await, (whole, true));
+            assert_eq!(visible(&request).await, (request, true));
         }
-        assert_eq!(seen(body).await, (String::new(), true), "it came later");
+        assert_eq!(
+            visible(body).await,
+            (String::new(), true),
+            "a body that arrives after its head"
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_asks_nothing_may_stay_for_longer() {
+    async fn an_idle_connection_is_closed_silently_after_the_idle_timeout() {
         let (mut client, mut connection) = connected();
-        assert_eq!(closes_after(&mut connection).await, PATIENCE.idle);
+        assert_eq!(closes_after(&mut connection).await, TIMEOUTS.idle);
         drop(connection);
-        assert_eq!(client.read(&mut [0; 100]).await.unwrap(), 0, "not told");
+        assert_eq!(client.read(&mut [0; 100]).await.unwrap(), 0, "no response");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_may_take_any_time() {
+    async fn a_running_handler_has_no_timeout() {
         let (_client, mut connection) = connected();
-        connection.progress().begin();
-        let wait = tokio::time::timeout(PATIENCE.idle * 9, closes_after(&mut connection));
+        connection.state().begin_request();
+        let wait = tokio::time::timeout(TIMEOUTS.idle * 9, closes_after(&mut connection));
         assert!(wait.await.is_err());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_follows_a_refused_request_is_read_within_bounds() {
+    async fn a_rejected_body_is_drained_within_limits_of_size_and_time() {
         let (mut client, mut connection) = connected();
-        connection.progress().refuse(150);
+        connection.state().drain(150);
         client.write_all(&[b'x'; 250]).await.unwrap();
         let mut read = [0; 100];
         assert_eq!(connection.read(&mut read).await.unwrap(), 100);
         assert_eq!(connection.read(&mut read).await.unwrap(), 0);
 
         let (_client, mut connection) = connected();
-        connection.progress().refuse(150);
-        assert_eq!(closes_after(&mut connection).await, PATIENCE.request);
+        connection.state().drain(150);
+        assert_eq!(closes_after(&mut connection).await, TIMEOUTS.request);
     }
 }

@@ -1,4 +1,7 @@
-//! Listens for clients and peers, and gives each connection its limits.
+//! Starts the HTTP server for clients and peers.
+//!
+//! The server is assembled from `actix-server` and `actix-http`, because actix-web's `HttpServer`
+//! cannot wrap the accepted socket in a `Connection`.
 
 use std::future::ready;
 use std::io;
@@ -13,22 +16,25 @@ use actix_web::dev::AppConfig;
 use actix_web::middleware::Condition;
 use tokio::net::TcpStream;
 
-use super::connection::{Connection, Patience, Progress};
+use super::connection::{Connection, ConnectionState, Timeouts};
 use super::cors;
-use super::forward::Forwarder;
+use super::routes;
+use super::state::SharedState;
 use crate::config::Settings;
+use crate::service::Router;
 
-/// Idle connections of clients are kept for this long.
+/// An idle connection is closed after this time.
 const KEEP_ALIVE: Duration = Duration::from_secs(75);
 
-/// Serves HTTP at `listener`, in as many threads as there are cores; `entrance` is called in each of them.
+/// Serves HTTP on `listener` with one worker thread per core. Each worker calls `new_router` once.
 ///
 /// # Errors
-/// When the listener cannot be used.
+/// If the listener cannot be used.
 pub fn serve(
     listener: TcpListener,
     settings: &Settings,
-    entrance: impl Fn() -> Forwarder + Clone + Send + 'static,
+    shared: SharedState,
+    new_router: impl Fn() -> Router + Clone + Send + 'static,
 ) -> io::Result<Server> {
     let (limits, origins) = (settings.limits, settings.allowed_origins.clone());
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
@@ -37,27 +43,27 @@ pub fn serve(
         .max_concurrent_connections((limits.connections_max / workers).max(1))
         .disable_signals();
     let stopping = server.graceful_shutdown_signal();
-    let patience = Patience {
+    let timeouts = Timeouts {
         request: Duration::from_millis(limits.client_timeout_ms),
         idle: KEEP_ALIVE,
     };
     let service = move || {
-        let (entrance, stopping) = (entrance(), stopping.clone());
+        let stopping = stopping.clone();
         let app = App::new()
             .wrap(Condition::new(
                 !origins.is_empty(),
                 cors::allowing(&origins),
             ))
-            .configure(|config| super::configure(config, entrance));
+            .configure(|config| routes::configure(config, new_router(), shared.clone()));
         let app = map_config(app, |()| AppConfig::default());
         let app = apply_fn_factory(app, |request: Request, app: &_| {
-            let progress = request.conn_data::<Progress>().cloned();
-            progress.iter().for_each(Progress::begin);
-            let answer = Service::call(app, request);
+            let state = request.conn_data::<ConnectionState>().cloned();
+            state.iter().for_each(ConnectionState::begin_request);
+            let response = Service::call(app, request);
             async move {
-                let answer = answer.await;
-                progress.iter().for_each(Progress::end);
-                answer
+                let response = response.await;
+                state.iter().for_each(ConnectionState::end_request);
+                response
             }
         });
         let http = HttpService::build()
@@ -65,20 +71,20 @@ pub fn serve(
                 let stopping = stopping.clone();
                 async move { stopping.notified().await }
             })
-            // The connection keeps to these limits by itself.
+            // `Connection` enforces the idle and head timeouts.
             .keep_alive(KeepAlive::Os)
             .client_request_timeout(Duration::ZERO)
-            // So long a client that was refused may go on writing before it reads why.
-            .client_disconnect_timeout(patience.request)
-            // A client that has gone frees its place at once, parked or not.
+            // A rejected client may keep writing for this long before it reads the response.
+            .client_disconnect_timeout(timeouts.request)
+            // Cancel the request of a client that has disconnected, even if it is parked.
             .h1_allow_half_closed(false)
             .on_connect_ext(|connection: &Connection<TcpStream>, data| {
-                data.insert(connection.progress());
+                data.insert(connection.state());
             })
             .h1(app);
         fn_service(move |stream: TcpStream| {
             let peer = stream.peer_addr().ok();
-            ready(Ok((Connection::new(stream, patience), peer)))
+            ready(Ok((Connection::new(stream, timeouts), peer)))
         })
         .and_then(http)
     };

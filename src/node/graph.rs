@@ -1,24 +1,17 @@
-//! The graph of a replica's actors: who can send what to whom.
-
-use std::rc::Rc;
-use std::time::Duration;
+//! The edges of a node's actor graph: which component can send which message to which actor.
 
 use actix::{Addr, Handler};
 
-use super::Node;
 use crate::actors::broadcaster::Broadcaster;
 use crate::actors::causality::{Causality, CausalityEdges};
 use crate::actors::peer_link::PeerLinkEdges;
 use crate::actors::store::Store;
 use crate::actors::view::View;
-use crate::config::ReplicationSettings;
-use crate::disk::Disk;
-use crate::http::gateway::{Gateway, GatewayEdges};
 use crate::messages::mailbox::{Edge, Mail, MailboxDepth};
 use crate::metrics::Metrics;
-use crate::transport::PeerTransport;
+use crate::service::HandleEdges;
 
-/// The mailboxes of one replica.
+/// The depth counter of each actor's mailbox. All `PeerLink` actors share one.
 #[derive(Debug, Clone)]
 pub(super) struct Mailboxes {
     pub(super) causality: MailboxDepth,
@@ -45,13 +38,13 @@ impl Mailboxes {
     }
 }
 
-/// Everybody's address, known before anybody runs: the edges of the graph start here.
+/// The actors' addresses. They exist before the actors run, so that edges can form cycles.
 pub(super) struct Graph {
     pub(super) causality: Addr<Causality>,
     pub(super) store: Addr<Store>,
     pub(super) broadcaster: Addr<Broadcaster>,
     pub(super) view: Addr<View>,
-    pub(super) mail: Mailboxes,
+    pub(super) mailboxes: Mailboxes,
 }
 
 impl Graph {
@@ -59,51 +52,51 @@ impl Graph {
     where
         Causality: Handler<Mail<M>>,
     {
-        Edge::new(&self.causality, &self.mail.causality)
+        Edge::new(&self.causality, &self.mailboxes.causality)
     }
 
     pub(super) fn to_store<M: Send + 'static>(&self) -> Edge<M>
     where
         Store: Handler<Mail<M>>,
     {
-        Edge::new(&self.store, &self.mail.store)
+        Edge::new(&self.store, &self.mailboxes.store)
     }
 
     pub(super) fn to_broadcaster<M: Send + 'static>(&self) -> Edge<M>
     where
         Broadcaster: Handler<Mail<M>>,
     {
-        Edge::new(&self.broadcaster, &self.mail.broadcaster)
+        Edge::new(&self.broadcaster, &self.mailboxes.broadcaster)
     }
 
     pub(super) fn to_view<M: Send + 'static>(&self) -> Edge<M>
     where
         View: Handler<Mail<M>>,
     {
-        Edge::new(&self.view, &self.mail.view)
+        Edge::new(&self.view, &self.mailboxes.view)
     }
 
-    pub(super) fn of_gateway(&self) -> GatewayEdges {
-        GatewayEdges {
-            client: self.to_causality(),
-            status: self.to_causality(),
-            digest: self.to_causality(),
-            export: self.to_causality(),
-            await_nodes: self.to_causality(),
-            standing: self.to_causality(),
-            copies: self.to_causality(),
-            join: self.to_causality(),
-            heartbeat: self.to_view(),
-            batch: self.to_broadcaster(),
-            view: self.to_view(),
-            add: self.to_view(),
-            remove: self.to_view(),
-            learned: self.to_view(),
+    pub(super) fn handle_edges(&self) -> HandleEdges {
+        HandleEdges {
+            client_request: self.to_causality(),
+            read_status: self.to_causality(),
+            read_digest: self.to_causality(),
+            export_snapshot: self.to_causality(),
+            await_condition: self.to_causality(),
+            read_member_progress: self.to_causality(),
+            await_copies: self.to_causality(),
+            read_repair: self.to_causality(),
+            receive_batch: self.to_broadcaster(),
+            receive_heartbeat: self.to_view(),
+            read_view: self.to_view(),
+            add_member: self.to_view(),
+            remove_member: self.to_view(),
+            map_learned: self.to_view(),
             change_map: self.to_view(),
         }
     }
 
-    pub(super) fn of_causality(&self) -> CausalityEdges {
+    pub(super) fn causality_edges(&self) -> CausalityEdges {
         CausalityEdges {
             apply_local_write: self.to_store(),
             apply_writes: self.to_store(),
@@ -129,38 +122,13 @@ impl Graph {
         }
     }
 
-    pub(super) fn of_links(&self) -> PeerLinkEdges {
+    pub(super) fn peer_link_edges(&self) -> PeerLinkEdges {
         PeerLinkEdges {
             deliver: self.to_causality(),
             push_acknowledged: self.to_causality(),
             repair_ended: self.to_causality(),
             cluster_reported: self.to_view(),
             reachability_changed: self.to_view(),
-        }
-    }
-
-    pub(super) fn of_node(
-        &self,
-        gateway: Gateway,
-        transport: Rc<dyn PeerTransport>,
-        disk: Option<Rc<dyn Disk>>,
-        replication: &ReplicationSettings,
-    ) -> Node {
-        Node {
-            handle: gateway,
-            transport,
-            datagrams: self.to_view(),
-            drain: self.to_causality(),
-            written: self.to_causality(),
-            leave: self.to_view(),
-            halt: [
-                self.to_causality(),
-                self.to_store(),
-                self.to_broadcaster(),
-                self.to_view(),
-            ],
-            disk,
-            flush_at_most: Duration::from_millis(replication.flush_ms),
         }
     }
 }

@@ -1,5 +1,7 @@
-//! Whether another replica answers where this one's peers would look for it. Two holders of one address would end each other's
-//! lives by turns, and lose what they have acknowledged.
+//! Start-up checks that no other node already uses this node's address or data directory.
+//!
+//! Two nodes with one address would keep superseding each other's generation, and lose writes that
+//! they have acknowledged.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -12,90 +14,94 @@ use tokio::time::{sleep, timeout};
 
 use crate::core::id::Address;
 
-/// Where nobody answers, and nothing arrives, there is no other holder who could be told from a broken network.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// After this time without a result the check passes, because a silent node cannot be told from a
+/// broken network.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Calls this address, at which `listener` should be reached, and waits for whoever answers first.
+/// True if another node responds at `address`, where `listener` is supposed to be reachable.
 ///
-/// Nobody is served meanwhile: who else calls is cut off, as if this replica were not there yet.
+/// Sends a request with a random nonce to `address`, and sees whether it arrives at `listener` or
+/// gets a response from elsewhere. Other connections to `listener` are closed unanswered meanwhile.
 ///
 /// # Errors
-/// When the listener cannot be used.
-pub(super) async fn is_held_by_another(
+/// If the listener cannot be used.
+pub(super) async fn is_used_by_another(
     listener: &TcpListener,
     address: Address,
 ) -> std::io::Result<bool> {
-    let looked_up = timeout(PATIENCE, lookup_host(address.to_string())).await;
+    let looked_up = timeout(PROBE_TIMEOUT, lookup_host(address.to_string())).await;
     if !matches!(looked_up, Ok(Ok(_))) {
         log::warn!(
-            "{address} cannot be looked up here; peers reach this replica only if they can do that"
+            "cannot resolve {address} on this host; peers can reach this replica only if they can resolve it"
         );
     }
     let listener = listener.try_clone()?;
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
-    let mark: u128 = rand::random();
-    let call =
-        format!("GET /health?{mark:032x} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    let held = async {
+    let nonce: u128 = rand::random();
+    let request = format!(
+        "GET /health?{nonce:032x} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+    );
+    let is_used = async {
         tokio::select! {
             biased;
-            () = arrival(&listener, call.as_bytes()) => false,
-            answers = is_answered(address, call.as_bytes()) => answers,
+            () = await_request(&listener, request.as_bytes()) => false,
+            responded = responds_as_node(address, request.as_bytes()) => responded,
         }
     };
-    Ok(timeout(PATIENCE, held).await.unwrap_or(false))
+    Ok(timeout(PROBE_TIMEOUT, is_used).await.unwrap_or(false))
 }
 
-/// Whether the replica with this data directory answers at that address.
-pub(super) async fn is_there(address: Address, directory: &str) -> bool {
-    let call =
+/// True if a node that uses the data directory with the ID `directory` responds at `address`.
+pub(super) async fn serves_directory(address: Address, directory: &str) -> bool {
+    let request =
         format!("GET /internal/v1/digest HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    let asked = async {
+    let exchange = async {
         let mut stream = TcpStream::connect(address.to_string()).await?;
-        stream.write_all(call.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        std::io::Result::Ok(answer)
+        stream.write_all(request.as_bytes()).await?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await?;
+        std::io::Result::Ok(response)
     };
-    let answer = timeout(PATIENCE, asked).await;
-    let its = format!(r#""directory":"{directory}""#);
-    answer.is_ok_and(|answer| answer.is_ok_and(|answer| answer.contains(&its)))
+    let response = timeout(PROBE_TIMEOUT, exchange).await;
+    let expected = format!(r#""directory":"{directory}""#);
+    response.is_ok_and(|response| response.is_ok_and(|response| response.contains(&expected)))
 }
 
-/// Waits until this call arrives.
-async fn arrival(listener: &tokio::net::TcpListener, call: &[u8]) {
-    let mut callers = FuturesUnordered::new();
+/// Waits until a connection to `listener` sends exactly `request`.
+async fn await_request(listener: &tokio::net::TcpListener, request: &[u8]) {
+    let mut connections = FuturesUnordered::new();
     loop {
         tokio::select! {
-            Ok((stream, _)) = listener.accept() => callers.push(first_bytes(stream, call.len())),
-            Some(bytes) = callers.next() => if bytes == call {
+            Ok((stream, _)) = listener.accept() => connections.push(read_prefix(stream, request.len())),
+            Some(bytes) = connections.next() => if bytes == request {
                 return;
             },
         }
     }
 }
 
-async fn first_bytes(mut stream: TcpStream, count: usize) -> Vec<u8> {
+async fn read_prefix(mut stream: TcpStream, count: usize) -> Vec<u8> {
     let mut bytes = vec![0; count];
     let read = stream.read_exact(&mut bytes).await;
     read.map_or_else(|_| Vec::new(), |_| bytes)
 }
 
-/// Whether a replica answers there. Who closes the connection may be at this very point, and is asked again.
-async fn is_answered(address: Address, call: &[u8]) -> bool {
+/// True if a node answers the health `request` at `address`. A connection that is closed unanswered
+/// is retried, because the other node may be running this same check.
+async fn responds_as_node(address: Address, request: &[u8]) -> bool {
     loop {
         let Ok(mut stream) = TcpStream::connect(address.to_string()).await else {
             return false;
         };
-        let mut answer = Vec::new();
-        if stream.write_all(call).await.is_ok() {
-            let _ = stream.read_to_end(&mut answer).await;
+        let mut response = Vec::new();
+        if stream.write_all(request).await.is_ok() {
+            let _ = stream.read_to_end(&mut response).await;
         }
-        if answer.ends_with(br#"{"status":"up"}"#) {
+        if response.ends_with(br#"{"status":"up"}"#) {
             return true;
         }
-        sleep(PATIENCE / 20).await;
+        sleep(PROBE_TIMEOUT / 20).await;
     }
 }
 
@@ -112,34 +118,34 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_reaches_itself_holds_its_address_whoever_else_calls() {
+    async fn a_node_that_reaches_itself_owns_its_address_despite_other_connections() {
         let (own, address) = listening();
         let mut other = TcpStream::connect(address.to_string()).await.unwrap();
         other.write_all(b"GET /").await.unwrap();
-        assert!(!is_held_by_another(&own, address).await.unwrap());
+        assert!(!is_used_by_another(&own, address).await.unwrap());
     }
 
     #[tokio::test]
-    async fn a_replica_that_answers_there_holds_it() {
+    async fn an_address_at_which_another_node_responds_is_in_use() {
         let (own, _) = listening();
         let (other, address) = listening();
-        let answers = std::thread::spawn(move || {
-            // The first time it is still starting.
+        let responded = std::thread::spawn(move || {
+            // The other node is still starting, and closes the first connection.
             drop(other.accept().unwrap());
             let (mut stream, _) = other.accept().unwrap();
             assert!(stream.read(&mut [0; 500]).unwrap() > 0);
-            let answer = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"status\":\"up\"}";
-            stream.write_all(answer).unwrap();
+            let response = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"status\":\"up\"}";
+            stream.write_all(response).unwrap();
         });
-        assert!(is_held_by_another(&own, address).await.unwrap());
-        answers.join().unwrap();
+        assert!(is_used_by_another(&own, address).await.unwrap());
+        responded.join().unwrap();
     }
 
     #[tokio::test]
-    async fn nobody_holds_an_address_where_nobody_answers() {
+    async fn an_address_that_refuses_connections_is_not_in_use() {
         let (own, _) = listening();
-        let (gone, address) = listening();
-        drop(gone);
-        assert!(!is_held_by_another(&own, address).await.unwrap());
+        let (closed, address) = listening();
+        drop(closed);
+        assert!(!is_used_by_another(&own, address).await.unwrap());
     }
 }

@@ -17,7 +17,7 @@ const BASE_EVENTS: [&str; 14] = [
     "requests_refused reason=\"overloaded\"",
     "requests_refused reason=\"clock_skew\"",
     "requests_parked",
-    "requests parked and done",
+    "parked requests executed",
     "parked_overflows",
     "writes_parked",
     "writes_dropped",
@@ -29,7 +29,7 @@ const BASE_EVENTS: [&str; 14] = [
 
 /// Events that must also occur if the batch has lifecycle faults.
 const LIFECYCLE_EVENTS: [&str; 6] = [
-    "answers that told of lost writes",
+    "responses that reported lost writes",
     "tombstones_collected",
     "begun_anew",
     "members_forgotten reason=\"age\"",

@@ -1,24 +1,24 @@
-//! The clients of a simulation: what they send, what they have seen, and what was wrong with the answers.
+//! The simulated clients. They build requests from a plan, record each operation for the checker,
+//! and check the metadata in every response.
 
 use std::collections::BTreeMap;
-
-use serde_json::Value;
 
 use super::clock::EPOCH_MS;
 use super::plan::{Action, CLIENTS, MetadataSource, PlannedRequest};
 use super::violation::Violation;
 use crate::checker::{self, Absence, OperationId, Outcome};
 use crate::core::causality::metadata::{Metadata, read_token};
+use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::wire::{KvsAnswer, KvsMethod, KvsRequest};
+use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse};
+use crate::service::ServiceError;
 
-/// A value of a simulation that expires does so within this time.
+/// An upper bound on the time to live of simulated values, in milliseconds.
 pub const TTL_MAX_MS: u64 = 1_000;
 
-/// Some writes are of values that expire, and some are done only if the key is as their client has read it: which ones follows from their
-/// numbers.
+/// Returns the time to live for the PUT with this ID. One in eight PUTs has one.
 fn ttl_ms(id: usize) -> Option<u64> {
     let ttl_ms = 100 + (id as u64 * 137) % (TTL_MAX_MS - 100);
     (id % 8 == 3).then_some(ttl_ms)
@@ -29,56 +29,69 @@ pub(super) fn expires(id: OperationId) -> bool {
     usize::try_from(id.0).is_ok_and(|id| ttl_ms(id).is_some())
 }
 
-fn is_compared(id: usize) -> bool {
+/// True if the write with this ID is conditional on the client's last read. One in four is.
+fn is_conditional(id: usize) -> bool {
     id % 4 == 2
 }
 
-/// What a client carries: metadata, and the operations whose answers it is made of.
-#[derive(Debug, Clone, Default)]
-pub struct SessionState {
-    /// As a replica gave it out.
-    pub metadata: Metadata,
-    by: Vec<OperationId>,
+/// Returns the name of the key with this number.
+pub fn key_name(number: u32) -> String {
+    format!("k{number}")
 }
 
-/// A request on its way.
+/// A client's causal metadata, and the operations whose responses it came from.
+#[derive(Debug, Clone, Default)]
+struct SessionState {
+    metadata: Metadata,
+    parents: Vec<OperationId>,
+}
+
+impl SessionState {
+    fn merged_with(&self, other: &Self) -> Self {
+        let mut merged = self.clone();
+        merged.metadata.merge(&other.metadata);
+        merged.parents.extend(&other.parents);
+        merged.parents.sort_unstable();
+        merged.parents.dedup();
+        merged
+    }
+}
+
+/// A request that has been recorded and has no response yet.
 #[derive(Debug)]
 pub struct PendingRequest {
+    /// The index of its operation in the history.
     id: usize,
-    is_compared: bool,
     client: usize,
-    at_ms: u64,
-    observed: SessionState,
-    /// As HTTP brings it.
+    key: Key,
+    sent_at_ms: u64,
+    /// The request to pass to a node's router.
     pub request: KvsRequest,
 }
 
-/// A write that was made for a client.
+/// A write whose client received a success response.
 #[derive(Debug, Clone)]
 pub struct AcknowledgedWrite {
-    /// Where.
+    /// The key that was written or deleted.
     pub key: Key,
-    /// By which name.
+    /// The write's ID, taken from the metadata in the response.
     pub id: WriteId,
 }
 
-/// All clients.
+/// The sessions of all clients, and the history of their operations.
 #[derive(Debug)]
 pub struct Clients {
+    /// The latest session state of each client.
     newest: Vec<SessionState>,
+    /// Every session state that any response produced, for replaying old metadata.
     issued: Vec<SessionState>,
     operations: Vec<checker::Operation>,
     acknowledged: BTreeMap<OperationId, AcknowledgedWrite>,
-    /// Who has changed what a client had read, by that and the stream.
-    changed: BTreeMap<(u64, Writer), OperationId>,
+    /// The successful conditional writes, by the read token that they expected and their writer.
+    conditional_writes: BTreeMap<(u64, Writer), OperationId>,
     counts: BTreeMap<&'static str, u64>,
-    /// Of each promise the first time that it was seen broken, which says enough.
-    broken: BTreeMap<&'static str, String>,
-}
-
-/// The text of a key, by its number.
-pub fn key_name(number: u32) -> String {
-    format!("k{number}")
+    /// The description of the first violation of each kind.
+    violations: BTreeMap<&'static str, String>,
 }
 
 impl Default for Clients {
@@ -88,227 +101,134 @@ impl Default for Clients {
             issued: Vec::new(),
             operations: Vec::new(),
             acknowledged: BTreeMap::new(),
-            changed: BTreeMap::new(),
+            conditional_writes: BTreeMap::new(),
             counts: BTreeMap::new(),
-            broken: BTreeMap::new(),
+            violations: BTreeMap::new(),
         }
-    }
-}
-
-/// What an answer says.
-#[derive(Debug)]
-pub struct ClientResponse {
-    /// The HTTP status.
-    pub status: u16,
-    /// What the client has observed from now on.
-    pub metadata: Metadata,
-    /// By writer the first and the last stamp that is lost.
-    pub lost: BTreeMap<String, (u64, u64)>,
-    value: Option<String>,
-}
-
-impl ClientResponse {
-    /// Reads an answer.
-    ///
-    /// # Errors
-    /// In words what is wrong with its form.
-    pub fn read(answer: &KvsAnswer) -> Result<Self, String> {
-        let text = String::from_utf8_lossy(&answer.body);
-        let wrong = |why: &str| format!("{} {text}: {why}", answer.status);
-        let body: Value = serde_json::from_str(&text).map_err(|e| wrong(&e.to_string()))?;
-        let is_refused = [503, 507].contains(&answer.status);
-        if !is_refused && ![200, 201, 404, 409].contains(&answer.status) {
-            return Err(wrong("unexpected"));
-        }
-        let metadata = if is_refused {
-            Metadata::default()
-        } else {
-            Metadata::from_json(&body["causal-metadata"].to_string())
-                .map_err(|e| wrong(&e.to_string()))?
-        };
-        let lost = body.get("lost").cloned();
-        let lost = lost.map_or_else(|| Ok(BTreeMap::new()), serde_json::from_value);
-        Ok(Self {
-            status: answer.status,
-            metadata,
-            lost: lost.map_err(|e| wrong(&e.to_string()))?,
-            value: body.get("value").map(Value::to_string),
-        })
-    }
-
-    /// The value that it brings.
-    pub fn value(&self) -> Option<&str> {
-        self.value.as_deref()
-    }
-
-    /// Whether it says that this write is lost.
-    pub fn reports_lost(&self, name: &WriteId) -> bool {
-        let range = self.lost.get(&name.writer.label().to_string());
-        range.is_some_and(|(from, to)| (*from..=*to).contains(&name.timestamp.as_u64()))
     }
 }
 
 impl Clients {
-    /// Writes down that a request goes out.
+    /// Builds the request for a planned step, and adds it to the history with an unknown outcome.
     ///
     /// # Panics
-    /// Never: the names of its keys are short.
-    pub fn send(&mut self, request: &PlannedRequest, now_ms: u64) -> PendingRequest {
-        let mut observed = self.observed(request);
-        if let Some(ahead_ms) = request.foreign_read_ahead_ms {
+    /// Never: the generated keys are short and the values are flat.
+    pub fn send(&mut self, planned: &PlannedRequest, now_ms: u64) -> PendingRequest {
+        let mut session = self.session_for(planned);
+        if let Some(ahead_ms) = planned.foreign_read_ahead_ms {
             let read = Timestamp::from_ms(EPOCH_MS.unsigned_abs() + now_ms + ahead_ms);
-            observed.metadata.timestamp = observed.metadata.timestamp.max(read);
+            session.metadata.timestamp = session.metadata.timestamp.max(read);
         }
         let id = self.operations.len();
-        let (key, value) = (key_name(request.key), format!("\"v{id}\""));
-        let metadata = observed.metadata.to_json();
-        let (method, action, mut member) = match request.action {
-            Action::Put => {
-                let member = format!(r#""value":{value},"#);
-                (KvsMethod::Put, checker::Action::Put { value }, member)
-            }
-            Action::Get => (KvsMethod::Get, checker::Action::Get, String::new()),
-            Action::Delete => (KvsMethod::Delete, checker::Action::Delete, String::new()),
-        };
-        let is_compared = is_compared(id) && request.action != Action::Get;
-        if is_compared {
-            member = format!(r#"{member}"if-unchanged":{metadata},"#);
-        }
-        let ttl_ms = ttl_ms(id).filter(|_| request.action == Action::Put);
-        if let Some(ms) = ttl_ms {
-            member = format!(r#"{member}"ttl":{}.{:03},"#, ms / 1_000, ms % 1_000);
-        }
-        let mut record = checker::Operation::new(id as u64, &key, action, Outcome::Unknown);
-        record.client = format!("c{}", request.client);
-        record.replica = format!("n{}", request.node);
+        let key = Key::new(&key_name(planned.key)).expect("the name is short enough for a key");
+        let (operation, action) = operation_for(planned.action, id, key.clone());
+        let mut record = checker::Operation::new(id as u64, key.as_str(), action, Outcome::Unknown);
+        record.client = format!("c{}", planned.client);
+        record.replica = format!("n{}", planned.node);
         record.start_ms = now_ms;
-        record.parents.clone_from(&observed.by);
-        record.metadata.clone_from(&metadata);
-        if ttl_ms.is_some() {
-            // As if somebody deletes it then.
-            let number = id as u64 + 1;
-            let delete = checker::Action::Delete;
-            let mut expiry = checker::Operation::new(number, &key, delete, Outcome::Unknown);
-            (expiry.client, expiry.start_ms) = ("expiry".to_owned(), now_ms);
-            expiry.parents.clone_from(&record.parents);
-            self.operations.extend([record, expiry]);
-        } else {
-            self.operations.push(record);
+        record.parents = session.parents;
+        record.metadata = session.metadata.to_json();
+        let expiry = has_ttl(&operation).then(|| expiry_of(&record));
+        self.operations.push(record);
+        self.operations.extend(expiry);
+        let mut request = KvsRequest::new(operation, session.metadata.clone());
+        request.wait_ms = planned.wait_s.map(|seconds| seconds * 1_000);
+        if is_conditional(id) && request.operation.is_write() {
+            request.require_unchanged(&session.metadata);
         }
-        let request_with = KvsRequest {
-            method,
-            key: Key::new(&key).expect("a short name is a key"),
-            body: format!(r#"{{{member}"causal-metadata":{metadata}}}"#).into(),
-            metadata: Vec::new(),
-            wait_ms: request.wait_s.map(|seconds| seconds * 1_000),
-            replicas: 1,
-            replicas_wait_ms: 0,
-        };
         PendingRequest {
             id,
-            is_compared,
-            client: request.client,
-            at_ms: now_ms,
-            observed,
-            request: request_with,
+            client: planned.client,
+            key,
+            sent_at_ms: now_ms,
+            request,
         }
     }
 
-    fn observed(&self, request: &PlannedRequest) -> SessionState {
-        let own = &self.newest[request.client];
-        match request.metadata {
+    fn session_for(&self, planned: &PlannedRequest) -> SessionState {
+        let own = &self.newest[planned.client];
+        match planned.metadata {
             MetadataSource::Own => own.clone(),
             MetadataSource::Fresh => SessionState::default(),
             MetadataSource::Borrowed(other) => self.newest[other].clone(),
-            MetadataSource::Merged(other) => merged(own, &self.newest[other]),
+            MetadataSource::Merged(other) => own.merged_with(&self.newest[other]),
             MetadataSource::Replayed(n) => {
-                let at = n.checked_rem(self.issued.len());
-                at.map_or_else(SessionState::default, |at| self.issued[at].clone())
+                let index = n.checked_rem(self.issued.len());
+                index.map_or_else(SessionState::default, |index| self.issued[index].clone())
             }
         }
     }
 
-    /// Nobody was there to ask: nothing has happened.
+    /// Records that a request had no effect because its node was not running.
     pub fn record_refusal(&mut self, sent: &PendingRequest) {
         self.operations[sent.id].outcome = Outcome::Refused;
     }
 
-    /// Writes down what came of a request. Returns the write that was made by it.
+    /// Records the result of a request, checks it, and updates the client's session.
     pub fn record_response(
         &mut self,
         sent: &PendingRequest,
-        answer: &KvsAnswer,
+        result: &Result<KvsResponse, ServiceError>,
         now_ms: u64,
-    ) -> Option<OperationId> {
-        let told = match ClientResponse::read(answer) {
-            Ok(told) => told,
-            Err(why) => {
-                self.note("malformed answer", || format!("{}: {why}", sent.id));
-                return None;
+    ) {
+        let outcome = match result {
+            Ok(response) => self.outcome(sent, response),
+            Err(error @ ServiceError::Invalid(_)) => {
+                return self.report("valid request rejected", format!("{}: {error}", sent.id));
             }
+            Err(error) if error.may_have_applied() => Outcome::Unknown,
+            Err(_) => Outcome::Refused,
         };
-        let id = OperationId(sent.id as u64);
-        let outcome = self.outcome(sent, &told, answer);
         let record = &mut self.operations[sent.id];
         (record.end_ms, record.outcome) = (Some(now_ms), outcome);
-        if !record.outcome.gives_metadata() {
-            return None;
+        if let Ok(response) = result {
+            if now_ms > sent.sent_at_ms + 100 {
+                self.count("parked requests executed");
+            }
+            self.record_success(sent, response);
         }
-        if told.status == 409 {
-            // Its client has read what there is, and done nothing.
-            record.action = checker::Action::Get;
-            self.count("writes refused since the key had changed");
-        } else if ttl_ms(sent.id).is_some() && sent.request.method == KvsMethod::Put {
+    }
+
+    fn record_success(&mut self, sent: &PendingRequest, response: &KvsResponse) {
+        let id = OperationId(sent.id as u64);
+        if matches!(response.outcome, KvsOutcome::Conflict(_)) {
+            // A failed conditional write changes nothing and returns the current value, like a
+            // read.
+            self.operations[sent.id].action = checker::Action::Get;
+            self.count("conditional writes rejected");
+        } else if has_ttl(&sent.request.operation) {
             self.operations[sent.id + 1].parents = vec![id];
         }
-        if now_ms > sent.at_ms + 100 {
-            self.count("requests parked and done");
+        if !response.lost.is_empty() {
+            self.count("responses that reported lost writes");
         }
-        if !told.lost.is_empty() {
-            self.count("answers that told of lost writes");
-        }
-        self.judge_metadata(sent, &told);
-        let made = matches!(
-            self.operations[sent.id].outcome,
-            Outcome::Acknowledged { .. }
-        );
-        let made = made.then(|| written(sent, &told)).flatten();
-        if let Some(made) = made.as_ref().filter(|_| sent.is_compared) {
-            self.judge_comparison(sent, made);
-        }
-        let observed = SessionState {
-            metadata: told.metadata,
-            by: vec![id],
-        };
-        self.newest[sent.client] = observed.clone();
-        self.issued.push(observed);
-        self.acknowledged.insert(id, made?);
-        Some(id)
-    }
-
-    fn outcome(&self, sent: &PendingRequest, told: &ClientResponse, answer: &KvsAnswer) -> Outcome {
-        match (told.status, &told.value) {
-            (503 | 507, _) => {
-                // It went to another node, which may have done it.
-                let is_unknown =
-                    String::from_utf8_lossy(&answer.body).contains("may have been done");
-                if is_unknown {
-                    Outcome::Unknown
-                } else {
-                    Outcome::Refused
-                }
+        self.check_metadata(sent, response);
+        if let Some(write) = acknowledged_write(sent, response) {
+            if sent.request.is_conditional() {
+                self.check_conditional_write(sent, &write);
             }
-            (404, _) | (409, None) => Outcome::Absent(self.absence(sent.request.key.as_str())),
-            (_, Some(value)) => Outcome::Found {
-                value: value.clone(),
-            },
-            (..) => Outcome::Acknowledged {
-                identity: written(sent, told).map(|made| made.id.to_string()),
-            },
+            self.acknowledged.insert(id, write);
+        }
+        let session = SessionState {
+            metadata: response.metadata.clone(),
+            parents: vec![id],
+        };
+        self.newest[sent.client] = session.clone();
+        self.issued.push(session);
+    }
+
+    fn outcome(&self, sent: &PendingRequest, response: &KvsResponse) -> Outcome {
+        if response.outcome.is_write() {
+            let identity = acknowledged_write(sent, response).map(|write| write.id.to_string());
+            return Outcome::Acknowledged { identity };
+        }
+        match returned_value(response) {
+            Some(value) => Outcome::Found { value },
+            None => Outcome::Absent(self.absence(sent.key.as_str())),
         }
     }
 
-    /// An answer does not name the delete that it tells of.
+    /// Returns the cause of a key's absence. A response does not say which delete it reflects.
     fn absence(&self, key: &str) -> Absence {
         let deletes = |o: &checker::Operation| o.key == key && o.action == checker::Action::Delete;
         if self.operations.iter().any(deletes) {
@@ -318,80 +238,82 @@ impl Clients {
         }
     }
 
-    /// What a client gets covers what it sent, and a write is stamped above that.
-    fn judge_metadata(&mut self, sent: &PendingRequest, told: &ClientResponse) {
-        let (before, after) = (&sent.observed.metadata, &told.metadata);
-        let is_there = |(stream, timestamp)| {
-            let name = WriteId {
-                timestamp,
-                writer: stream,
-            };
-            let covered = after.deps.clock.get(&stream).max(after.deps.base);
-            covered >= timestamp || told.reports_lost(&name)
+    /// Checks that the returned metadata survives its JSON form and covers the metadata sent, and
+    /// that a write's timestamp is above all of its dependencies.
+    fn check_metadata(&mut self, sent: &PendingRequest, response: &KvsResponse) {
+        let (before, after) = (&sent.request.metadata, &response.metadata);
+        let describe = || {
+            format!(
+                "{} sent {} and got {}",
+                sent.id,
+                before.to_json(),
+                after.to_json()
+            )
         };
-        let is_less = after.timestamp < before.timestamp || !before.deps.clock.iter().all(is_there);
-        if is_less {
-            let (before, after) = (before.to_json(), after.to_json());
-            let text = || format!("{} sent {before} and got {after}", sent.id);
-            self.note("metadata does not cover what was sent", text);
+        if Metadata::from_json(&after.to_json()).as_ref() != Ok(after) {
+            self.report("metadata does not survive JSON", describe());
         }
-        let is_write = matches!(
-            self.operations[sent.id].outcome,
-            Outcome::Acknowledged { .. }
-        );
-        if is_write && told.metadata.timestamp <= sent.observed.metadata.timestamp {
-            let text = || format!("{} has observed {before:?} and made {after:?}", sent.id);
-            self.note("stamp below a cause", text);
+        let is_covered = |(writer, timestamp)| {
+            let covered = after.deps.clock.get(&writer).max(after.deps.base);
+            covered >= timestamp || reports_lost(response, &WriteId { timestamp, writer })
+        };
+        if after.timestamp < before.timestamp || !before.deps.clock.iter().all(is_covered) {
+            self.report("metadata does not cover what was sent", describe());
+        }
+        if response.outcome.is_write() && after.timestamp <= before.timestamp {
+            self.report("timestamp not above a dependency", describe());
         }
     }
 
-    /// Of two who change what both have read only one succeeds at the same replica.
-    fn judge_comparison(&mut self, sent: &PendingRequest, made: &AcknowledgedWrite) {
-        self.count("writes done since the key had not changed");
-        let read = sent.observed.metadata.read_token;
-        if sent.observed.metadata == Metadata::default() || read == read_token(&made.key, None) {
+    /// Checks that one replica accepts at most one conditional write for each version that was
+    /// read.
+    fn check_conditional_write(&mut self, sent: &PendingRequest, write: &AcknowledgedWrite) {
+        self.count("conditional writes accepted");
+        let absent = read_token(&write.key, None);
+        // A key can be absent many times, so several creates may succeed.
+        let Some(token) = sent.request.expected_token.filter(|token| *token != absent) else {
             return;
-        }
+        };
         let id = OperationId(sent.id as u64);
-        if let Some(other) = self.changed.insert((read, made.id.writer), id) {
-            let text = || format!("{other} and {id} have changed the same value");
-            self.note("changed twice", text);
+        if let Some(other) = self.conditional_writes.insert((token, write.id.writer), id) {
+            let text = format!("{other} and {id} both replaced the same version");
+            self.report("two conditional writes succeeded", text);
         }
     }
 
-    fn note(&mut self, name: &'static str, text: impl FnOnce() -> String) {
-        self.broken.entry(name).or_insert_with(text);
+    fn report(&mut self, kind: &'static str, description: String) {
+        self.violations.entry(kind).or_insert(description);
     }
 
-    fn count(&mut self, what: &'static str) {
-        *self.counts.entry(what).or_default() += 1;
+    fn count(&mut self, event: &'static str) {
+        *self.counts.entry(event).or_default() += 1;
     }
 
-    /// How often what happened.
+    /// Returns how often each kind of notable response occurred.
     pub fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts
     }
 
-    /// The writes that were made for clients that were told so.
+    /// Returns the writes whose clients received a success response.
     pub fn acknowledged(&self) -> &BTreeMap<OperationId, AcknowledgedWrite> {
         &self.acknowledged
     }
 
-    /// All that clients have observed in the end.
+    /// Returns the latest metadata of all clients, merged.
     pub fn newest(&self) -> Metadata {
-        let mut all = Metadata::default();
-        for observed in &self.newest {
-            all.merge(&observed.metadata);
+        let mut merged = Metadata::default();
+        for session in &self.newest {
+            merged.merge(&session.metadata);
         }
-        all
+        merged
     }
 
-    /// Every metadata that was ever given to a client.
+    /// Returns the metadata of every response so far.
     pub fn issued(&self) -> impl Iterator<Item = &Metadata> {
-        self.issued.iter().map(|observed| &observed.metadata)
+        self.issued.iter().map(|session| &session.metadata)
     }
 
-    /// Everything that they have done, in the order of the requests.
+    /// Returns the history of all operations, in the order in which they were sent.
     pub fn operations(&self) -> &[checker::Operation] {
         &self.operations
     }
@@ -401,32 +323,83 @@ impl Clients {
         &self.operations[usize::try_from(id.0).unwrap_or(usize::MAX)]
     }
 
-    /// What was wrong with answers.
+    /// Returns the first violation of each kind that was found in a response.
     pub fn violations(&self) -> impl Iterator<Item = Violation> + '_ {
-        let broken = self.broken.iter();
-        broken.map(|(name, text)| Violation::new(name, text.clone()))
+        let violations = self.violations.iter();
+        violations.map(|(kind, description)| Violation::new(kind, description.clone()))
     }
 }
 
-/// The write that was made: nothing that its client has seen is stamped as late.
-fn written(sent: &PendingRequest, told: &ClientResponse) -> Option<AcknowledgedWrite> {
-    let timestamp = told.metadata.timestamp;
-    let mut clock = told.metadata.deps.clock.iter();
-    let (stream, _) = clock.find(|(_, last)| *last == timestamp)?;
+/// Returns the operation with this ID, for the service and for the history. Each PUT writes a
+/// unique value.
+fn operation_for(action: Action, id: usize, key: Key) -> (KvsOperation, checker::Action) {
+    match action {
+        Action::Get => (KvsOperation::Get { key }, checker::Action::Get),
+        Action::Delete => (KvsOperation::Delete { key }, checker::Action::Delete),
+        Action::Put => {
+            let json = format!("\"v{id}\"");
+            let value = Value::new(&json).expect("a string is not nested");
+            let put = KvsOperation::Put {
+                key,
+                value,
+                ttl_ms: ttl_ms(id),
+            };
+            (put, checker::Action::Put { value: json })
+        }
+    }
+}
+
+fn has_ttl(operation: &KvsOperation) -> bool {
+    matches!(
+        operation,
+        KvsOperation::Put {
+            ttl_ms: Some(_),
+            ..
+        }
+    )
+}
+
+/// Returns the history entry for the expiry of a PUT's value. The checker treats it as a delete
+/// with an unknown outcome, which directly follows the PUT in the history.
+fn expiry_of(put: &checker::Operation) -> checker::Operation {
+    let delete = checker::Action::Delete;
+    let mut expiry = checker::Operation::new(put.id.0 + 1, &put.key, delete, Outcome::Unknown);
+    (expiry.client, expiry.start_ms) = ("expiry".to_owned(), put.start_ms);
+    expiry.parents.clone_from(&put.parents);
+    expiry
+}
+
+/// Returns the write that a request made, if any. It is the entry of the returned metadata with the
+/// highest timestamp, because a write is later than all of its dependencies.
+fn acknowledged_write(sent: &PendingRequest, response: &KvsResponse) -> Option<AcknowledgedWrite> {
+    if !response.outcome.is_write() {
+        return None;
+    }
+    let timestamp = response.metadata.timestamp;
+    let mut clock = response.metadata.deps.clock.iter();
+    let (writer, _) = clock.find(|(_, last)| *last == timestamp)?;
     Some(AcknowledgedWrite {
-        key: sent.request.key.clone(),
-        id: WriteId {
-            timestamp,
-            writer: stream,
-        },
+        key: sent.key.clone(),
+        id: WriteId { timestamp, writer },
     })
 }
 
-fn merged(one: &SessionState, other: &SessionState) -> SessionState {
-    let mut both = one.clone();
-    both.metadata.merge(&other.metadata);
-    both.by.extend(&other.by);
-    both.by.sort_unstable();
-    both.by.dedup();
-    both
+/// Returns the JSON text of the value in a response, if it has one.
+pub(super) fn returned_value(response: &KvsResponse) -> Option<String> {
+    match &response.outcome {
+        KvsOutcome::Found(stored) | KvsOutcome::Conflict(Some(stored)) => {
+            Some(stored.value.json().to_owned())
+        }
+        _ => None,
+    }
+}
+
+/// True if the response reports this write as lost. The shard range is ignored, because the JSON
+/// that real clients get does not show it.
+pub(super) fn reports_lost(response: &KvsResponse, id: &WriteId) -> bool {
+    response.lost.writes.iter().any(|(writer, (after, upto))| {
+        (writer.member, writer.generation) == (id.writer.member, id.writer.generation)
+            && *after < id.timestamp
+            && id.timestamp <= *upto
+    })
 }

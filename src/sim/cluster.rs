@@ -1,4 +1,4 @@
-//! The nodes of a simulation: started, crashed, stopped, set back.
+//! The nodes of a simulation, with their clocks and disks: starts, crashes and restores them.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,26 +13,26 @@ use super::plan::{self, ClusterConfig, DiskState};
 use crate::core::causality::range_state::RangeState;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
-use crate::http::gateway::Gateway;
 use crate::messages::causality::DigestReport;
 use crate::node::{Environment, Node};
+use crate::service::NodeHandle;
 use crate::time::WallClock;
 
-/// A cluster on a network of its own.
+/// A simulated cluster with its own network.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Its network.
+    /// The network between the nodes.
     pub network: Network,
-    /// Its nodes' addresses, in ascending order. A node is named by its place here.
+    /// The nodes' addresses, in ascending order. Methods identify a node by its index in this list.
     pub addresses: Vec<Address>,
     nodes: Vec<Option<Rc<Node>>>,
-    ended: Vec<Rc<Node>>,
+    stopped: Vec<Rc<Node>>,
     clocks: Vec<SkewedClock>,
     machines: Vec<Machine>,
-    /// The disks of nodes that run on an empty one for the time being, by place.
+    /// The original disks of the nodes that temporarily run on an empty one, by node index.
     unmounted: BTreeMap<usize, Machine>,
     snapshots: BTreeMap<usize, Machine>,
-    shape: ClusterConfig,
+    config: ClusterConfig,
     seed: u64,
     generations: u64,
 }
@@ -44,111 +44,113 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    /// A cluster of which no node runs yet.
-    pub fn new(shape: &ClusterConfig, seed: u64) -> Self {
-        let addresses: Vec<Address> = (0..shape.nodes).map(plan::node_address).collect();
-        let began = Instant::now();
-        let clock = |skew: &i64| SkewedClock::new(began, *skew);
+    /// Returns a cluster in which no node is running yet.
+    pub fn new(config: &ClusterConfig, seed: u64) -> Self {
+        let addresses: Vec<Address> = (0..config.nodes).map(plan::node_address).collect();
+        let started = Instant::now();
+        let clock = |skew: &i64| SkewedClock::new(started, *skew);
         Self {
             network: Network::new(seed),
             nodes: addresses.iter().map(|_| None).collect(),
-            ended: Vec::new(),
-            machines: (0..u64::from(shape.nodes))
-                .map(|at| Machine::new(seed.wrapping_mul(1_000).wrapping_add(at)))
+            stopped: Vec::new(),
+            machines: (0..u64::from(config.nodes))
+                .map(|index| Machine::new(seed.wrapping_mul(1_000).wrapping_add(index)))
                 .collect(),
-            clocks: shape.skews_ms.iter().map(clock).collect(),
+            clocks: config.skews_ms.iter().map(clock).collect(),
             unmounted: BTreeMap::new(),
             snapshots: BTreeMap::new(),
-            shape: shape.clone(),
+            config: config.clone(),
             addresses,
             seed,
             generations: 0,
         }
     }
 
-    /// Starts a node with what its disk has, or nothing, unless it runs.
-    pub fn start(&mut self, at: usize) {
-        if self.nodes[at].is_some() {
+    /// Starts a node from its disk, or empty if it has none. Does nothing if the node is running.
+    pub fn start(&mut self, index: usize) {
+        if self.nodes[index].is_some() {
             return;
         }
         self.generations += 1;
-        let address = self.addresses[at];
-        let settings = self.shape.settings(&self.addresses, at);
-        let wall_ms = self.clocks[at].now_ms();
-        let machine = self.shape.disks.map(|_| &self.machines[at]);
+        let address = self.addresses[index];
+        let settings = self.config.settings(&self.addresses, index);
+        let wall_ms = self.clocks[index].now_ms();
+        let machine = self.config.disks.map(|_| &self.machines[index]);
         let node = Rc::new(Node::start(
             &settings,
             Environment {
                 transport: self.network.transport(address),
-                wall_clock: Arc::new(self.clocks[at].clone()),
+                wall_clock: Arc::new(self.clocks[index].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
                 recovered: machine.map(|machine| machine.start_process(wall_ms)),
             },
         ));
         self.network.attach(address, node.clone());
-        self.nodes[at] = Some(node);
+        self.nodes[index] = Some(node);
     }
 
-    /// Ends a node at once, with its memory, and perhaps its machine. False if it does not run.
-    pub fn crash(&mut self, at: usize, power_cut: bool) -> bool {
-        let Some(node) = self.nodes[at].take() else {
+    /// Kills a node. With `power_cut`, its disk may also lose writes that were not synced. Returns
+    /// false if the node was not running.
+    pub fn crash(&mut self, index: usize, power_cut: bool) -> bool {
+        let Some(node) = self.nodes[index].take() else {
             return false;
         };
-        self.network.detach(self.addresses[at]);
+        self.network.detach(self.addresses[index]);
         node.halt();
-        self.machines[at].end_process(power_cut);
-        self.ended.push(node);
+        self.machines[index].end_process(power_cut);
+        self.stopped.push(node);
         true
     }
 
-    /// Lets go of the nodes that have ended, and returns them with what they have counted.
+    /// Removes and returns the crashed node processes, whose metrics can still be read.
     pub fn take_stopped(&mut self) -> Vec<Rc<Node>> {
-        std::mem::take(&mut self.ended)
+        std::mem::take(&mut self.stopped)
     }
 
-    /// The node, to be stopped in order by its own `stop`; [`Cluster::crash`] it afterwards.
-    pub fn node(&self, at: usize) -> Option<Rc<Node>> {
-        self.nodes[at].clone()
+    /// Returns a running node. After a graceful [`Node::stop`], call [`Cluster::crash`] to remove
+    /// it.
+    pub fn node(&self, index: usize) -> Option<Rc<Node>> {
+        self.nodes[index].clone()
     }
 
-    /// The entrance of a node that runs.
-    pub fn handle(&self, at: usize) -> Option<Gateway> {
-        self.nodes[at].as_ref().map(|node| node.handle().clone())
+    /// Returns the handle to the actors of a running node.
+    pub fn handle(&self, index: usize) -> Option<NodeHandle> {
+        self.nodes[index].as_ref().map(|node| node.handle().clone())
     }
 
-    pub(super) fn set_disk(&self, at: usize, state: DiskState) {
-        self.machines[at].set_disk_state(state);
+    pub(super) fn set_disk(&self, index: usize, state: DiskState) {
+        self.machines[index].set_disk_state(state);
     }
 
     /// Gives a stopped node an empty disk, and keeps its own for [`Cluster::remount`].
-    pub fn unmount(&mut self, at: usize) {
-        let empty = Machine::new(self.disk_seed(at));
-        let own = std::mem::replace(&mut self.machines[at], empty);
-        self.unmounted.entry(at).or_insert(own);
+    pub fn unmount(&mut self, index: usize) {
+        let empty = Machine::new(self.disk_seed(index));
+        let own = std::mem::replace(&mut self.machines[index], empty);
+        self.unmounted.entry(index).or_insert(own);
     }
 
     /// Gives a stopped node its own disk back, if it was unmounted, and discards the other one.
-    pub fn remount(&mut self, at: usize) {
-        if let Some(own) = self.unmounted.remove(&at) {
-            self.machines[at] = own;
+    pub fn remount(&mut self, index: usize) {
+        if let Some(own) = self.unmounted.remove(&index) {
+            self.machines[index] = own;
         }
     }
 
     /// Takes a snapshot of a node's disk for [`Cluster::restore`].
-    pub fn snapshot(&mut self, at: usize) {
-        let snapshot = self.machines[at].snapshot(self.disk_seed(at));
-        self.snapshots.insert(at, snapshot);
+    pub fn snapshot(&mut self, index: usize) {
+        let snapshot = self.machines[index].snapshot(self.disk_seed(index));
+        self.snapshots.insert(index, snapshot);
     }
 
     /// Replaces the disk of a stopped node by its snapshot, if it has one.
-    pub fn restore(&mut self, at: usize) {
-        if let Some(snapshot) = self.snapshots.remove(&at) {
-            self.machines[at] = snapshot;
+    pub fn restore(&mut self, index: usize) {
+        if let Some(snapshot) = self.snapshots.remove(&index) {
+            self.machines[index] = snapshot;
         }
     }
 
-    fn disk_seed(&self, at: usize) -> u64 {
-        self.seed ^ (self.generations << 40) ^ ((at as u64) << 32)
+    fn disk_seed(&self, index: usize) -> u64 {
+        self.seed ^ (self.generations << 40) ^ ((index as u64) << 32)
     }
 
     /// Returns the nodes whose disks are unmounted.
@@ -163,18 +165,18 @@ impl Cluster {
             .collect()
     }
 
-    /// What the node would have if it started now.
-    pub(super) fn on_disk(&self, at: usize) -> Vec<RangeState> {
-        self.machines[at].range_states()
+    /// Returns the range states that the node would recover from its disk if it started now.
+    pub(super) fn on_disk(&self, index: usize) -> Vec<RangeState> {
+        self.machines[index].range_states()
     }
 
-    /// The nodes that run, by place.
+    /// Returns the running nodes with their indexes.
     pub(super) fn running(&self) -> impl Iterator<Item = (usize, &Rc<Node>)> {
         let nodes = self.nodes.iter().enumerate();
-        nodes.filter_map(|(at, node)| node.as_ref().map(|node| (at, node)))
+        nodes.filter_map(|(index, node)| node.as_ref().map(|node| (index, node)))
     }
 
-    /// The nodes of each shard by the map that the first node goes by, by place.
+    /// Returns the node indexes of each shard, according to the first running node's map.
     pub(super) fn shards(&self) -> Vec<Vec<usize>> {
         let Some((_, first)) = self.running().next() else {
             return Vec::new();
@@ -182,37 +184,37 @@ impl Cluster {
         let map = first.handle().topology().map.clone();
         let nodes = || self.addresses.iter().enumerate();
         let members = |shard| {
-            let its = nodes().filter(|(_, node)| map.is_owner(Member::new(**node), shard));
-            its.map(|(at, _)| at).collect()
+            let owners = nodes().filter(|(_, node)| map.is_owner(Member::new(**node), shard));
+            owners.map(|(index, _)| index).collect()
         };
         map.shards().map(members).collect()
     }
 
-    /// How often a node was started.
+    /// Returns the number of node starts so far, over all nodes.
     pub fn generations(&self) -> u64 {
         self.generations
     }
 
-    /// What the slowest wall clock shows.
+    /// Returns the earliest reading among the nodes' wall clocks.
     pub fn slowest_clock_ms(&self) -> u64 {
-        let shown = self.clocks.iter().map(WallClock::now_ms);
-        shown.min().unwrap_or(0)
+        let readings = self.clocks.iter().map(WallClock::now_ms);
+        readings.min().unwrap_or(0)
     }
 
-    /// Sets a node's wall clock.
-    pub fn jump_clock(&self, at: usize, by_ms: i64) {
-        self.clocks[at].jump(by_ms);
+    /// Moves a node's wall clock by `by_ms`, forwards or backwards.
+    pub fn jump_clock(&self, index: usize, by_ms: i64) {
+        self.clocks[index].jump(by_ms);
     }
 
-    /// What a node that runs has.
-    pub async fn digest(&self, at: usize) -> Option<DigestReport> {
-        self.handle(at)?.digest().await.ok()
+    /// Returns a node's digest, or `None` if the node is not running or does not respond.
+    pub async fn digest(&self, index: usize) -> Option<DigestReport> {
+        self.handle(index)?.digest().await.ok()
     }
 
-    /// What every life of every node has counted, in Prometheus text.
+    /// Returns the Prometheus text of every node process, including the crashed ones.
     pub fn metrics(&self) -> Vec<String> {
         let running = self.nodes.iter().flatten();
-        let all = running.chain(&self.ended);
+        let all = running.chain(&self.stopped);
         all.map(|node| node.handle().metrics_text()).collect()
     }
 }
@@ -227,21 +229,21 @@ mod tests {
     use crate::core::id::Key;
     use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
-    /// Clients of a plan hardly ever meet between the look at a key and the write.
+    /// Generated plans almost never put a second write between a condition check and its write.
     #[actix_rt::test]
-    async fn of_two_who_compare_at_one_node_at_the_same_moment_one_writes() {
+    async fn of_two_simultaneous_conditional_creates_at_one_node_only_one_succeeds() {
         tokio::time::pause();
         let mut cluster = Cluster::new(&plan::Plan::from_seed(1).cluster, 1);
         cluster.start(0);
         tokio::time::sleep(Duration::from_secs(2)).await;
-        let (gateway, key) = (cluster.handle(0).unwrap(), Key::new("k").unwrap());
+        let (handle, key) = (cluster.handle(0).unwrap(), Key::new("k").unwrap());
         let create = async || {
-            let change = ClientWrite {
+            let write = ClientWrite {
                 if_unchanged: Some(read_token(&key, None)),
                 ..ClientWrite::put(key.clone(), Value::new("1").unwrap())
             };
-            let asked = gateway.client(Operation::Write(change), Metadata::default(), None);
-            asked.await.unwrap().outcome
+            let response = handle.execute(Operation::Write(write), Metadata::default(), None);
+            response.await.unwrap().outcome
         };
         let both = futures::join!(create(), create());
         assert!(

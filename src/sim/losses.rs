@@ -81,7 +81,7 @@ async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
     let indexes = || 0..cluster.addresses.len();
     let mut sets = BTreeSet::from([indexes().collect()]);
     for handle in indexes().filter_map(|at| cluster.handle(at)) {
-        if let Ok(members) = handle.standing().await {
+        if let Ok(members) = handle.member_progress().await {
             let is_member = |at: &usize| {
                 let member = Member::new(cluster.addresses[*at]);
                 members.iter().any(|it| it.member == member)

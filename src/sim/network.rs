@@ -1,5 +1,5 @@
-//! The simulated network: delays, loses, doubles, cuts and holds by seed, and remembers all that
-//! passed as one hash.
+//! The simulated network. It delays, drops, duplicates and blocks messages by a seeded random
+//! generator, and hashes every transmission so that two runs can be compared.
 
 mod state;
 mod transport;
@@ -14,207 +14,210 @@ use rand::RngExt;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use self::state::State;
-use self::transport::Transport;
+use self::state::NetworkState;
+use self::transport::SimTransport;
 use crate::core::id::Address;
-use crate::http::forward::Forwarder;
-use crate::http::internal::PeerProblem;
 use crate::node::Node;
+use crate::service::{PeerError, Router, peer};
 use crate::transport::{Call, CallError, PeerTransport};
 
-/// What the network does to every message.
+/// The delays and fault rates that apply to every message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct NetworkConditions {
-    /// Shortest way, in microseconds.
+    /// The shortest one-way delay, in microseconds.
     pub delay_min_us: u64,
-    /// Longest way, but for stragglers.
+    /// The longest one-way delay, in microseconds, except for stragglers.
     pub delay_max_us: u64,
-    /// In a thousand: ways that take up to a hundred times as long, and so are overtaken.
-    pub stragglers: u32,
-    /// In a thousand: messages lost.
-    pub loss: u32,
-    /// In a thousand: messages that arrive twice; a client's request that is passed on never does, nor over HTTP.
-    pub doubles: u32,
+    /// The messages per thousand that take up to 100 times as long, so that later ones overtake
+    /// them.
+    pub straggler_permille: u32,
+    /// The messages per thousand that are dropped.
+    pub loss_permille: u32,
+    /// The messages per thousand that arrive twice. Forwarded client requests are never duplicated,
+    /// just as they are not over HTTP.
+    pub duplicate_permille: u32,
 }
 
 impl NetworkConditions {
-    /// Fast and faultless.
+    /// Short delays and no faults.
     pub const RELIABLE: Self = Self {
         delay_min_us: 100,
         delay_max_us: 2_000,
-        stragglers: 0,
-        loss: 0,
-        doubles: 0,
+        straggler_permille: 0,
+        loss_permille: 0,
+        duplicate_permille: 0,
     };
 }
 
-/// The network that all nodes share. Cheap to clone.
+/// The network that connects all simulated nodes. Clones refer to the same network.
 #[derive(Clone)]
-pub struct Network(Rc<RefCell<State>>);
+pub struct Network(Rc<RefCell<NetworkState>>);
 
-/// What happened on the network.
+/// Counts of the messages and faults in one run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct NetworkStats {
     /// Messages sent.
     pub sent: u64,
-    /// Of these lost by bad luck.
+    /// Messages dropped at random.
     pub lost: u64,
-    /// Sent where the way was cut.
+    /// Messages dropped because their link was blocked.
     pub partitioned: u64,
-    /// Delivered twice.
+    /// Messages delivered twice.
     pub duplicated: u64,
-    /// Held because a node was paused.
+    /// Times that a message had to wait for a paused node.
     pub held: u64,
-    /// Joins that were cut in the middle.
+    /// Repairs whose link was blocked between the request and the response.
     pub repairs_interrupted: u64,
 }
 
 impl Network {
-    /// A network without nodes, in fair weather.
+    /// Returns a reliable network without nodes.
     pub fn new(seed: u64) -> Self {
-        Self(Rc::new(RefCell::new(State::new(seed))))
+        Self(Rc::new(RefCell::new(NetworkState::new(seed))))
     }
 
-    /// The gate of one node to this network, for the life that begins now. What is left of a life that has ended sends
-    /// nothing: its process is gone.
-    pub fn transport(&self, me: Address) -> Rc<dyn PeerTransport> {
+    /// Returns the transport for a new process at `own_address`. The transports of earlier
+    /// processes at that address stop sending.
+    pub fn transport(&self, own_address: Address) -> Rc<dyn PeerTransport> {
         let network = self.clone();
         let mut state = self.0.borrow_mut();
-        let generation = state.generations.entry(me).or_default();
+        let generation = state.generations.entry(own_address).or_default();
         *generation += 1;
         let generation = *generation;
         drop(state);
-        Rc::new(Transport {
-            me,
+        Rc::new(SimTransport {
+            own_address,
             generation,
             network,
         })
     }
 
-    /// From now on `node` is reached at `address`.
+    /// Makes `node` reachable at `address`.
     pub fn attach(&self, address: Address, node: Rc<Node>) {
         let mut state = self.0.borrow_mut();
-        let forwarder = Rc::new(node.router());
-        state.forwarders.insert(address, forwarder);
+        let router = Rc::new(node.router());
+        state.routers.insert(address, router);
         state.nodes.insert(address, node);
     }
 
-    /// From now on nobody is reached at `address`.
+    /// Makes `address` unreachable, and returns the node that was attached there.
     pub fn detach(&self, address: Address) -> Option<Rc<Node>> {
         let mut state = self.0.borrow_mut();
-        state.ended.notify_waiters();
+        state.node_stopped.notify_waiters();
         state.nodes.remove(&address)
     }
 
-    /// Lets go of all nodes, whose gates hold on to the network: else neither would ever be freed, nor the runtime that their timers are of.
+    /// Drops all nodes. Their transports refer back to the network, and that cycle would leak both,
+    /// together with the runtime of their timers.
     pub(super) fn clear(&self) {
         let mut state = self.0.borrow_mut();
         state.nodes.clear();
-        state.forwarders.clear();
+        state.routers.clear();
     }
 
-    /// Waits until this life of the node is over.
+    /// Waits until `node` is no longer the process attached at `address`.
     pub(super) async fn until_ended(&self, address: Address, node: &Rc<Node>) {
-        let ended = self.0.borrow().ended.clone();
+        let node_stopped = self.0.borrow().node_stopped.clone();
         loop {
-            let notified = ended.notified();
-            if !self.is_generation(address, node) {
+            let notified = node_stopped.notified();
+            if !self.is_current(address, node) {
                 return;
             }
             notified.await;
         }
     }
 
-    /// The entrance there for requests that other nodes may have to answer.
-    pub(super) fn router(&self, address: Address) -> Option<Rc<Forwarder>> {
+    /// Returns the router of the node attached at `address`, for sending it client requests.
+    pub(super) fn router(&self, address: Address) -> Option<Rc<Router>> {
         let state = self.0.borrow();
-        let forwarder = state.forwarders.get(&address).cloned();
-        forwarder.filter(|_| state.nodes.contains_key(&address))
+        let router = state.routers.get(&address).cloned();
+        router.filter(|_| state.nodes.contains_key(&address))
     }
 
-    /// Who is reached there.
+    /// Returns the node attached at `address`.
     pub fn node(&self, address: Address) -> Option<Rc<Node>> {
         self.0.borrow().nodes.get(&address).cloned()
     }
 
-    /// Changes what happens to every message.
-    pub fn set_conditions(&self, weather: NetworkConditions) {
-        self.0.borrow_mut().weather = weather;
+    /// Sets the delays and fault rates for all later messages.
+    pub fn set_conditions(&self, conditions: NetworkConditions) {
+        self.0.borrow_mut().conditions = conditions;
     }
 
-    /// From now on nothing passes from the one to the other; the way back is another matter.
+    /// Drops all later messages from `from` to `to`. The opposite direction is not affected.
     pub fn block(&self, from: Address, to: Address) {
-        self.0.borrow_mut().cut.insert((from, to));
+        self.0.borrow_mut().blocked.insert((from, to));
     }
 
-    /// Opens what [`Network::cut`] has closed.
+    /// Undoes [`Network::block`].
     pub fn unblock(&self, from: Address, to: Address) {
-        self.0.borrow_mut().cut.remove(&(from, to));
+        self.0.borrow_mut().blocked.remove(&(from, to));
     }
 
-    /// Everything passes again; nobody is slow.
+    /// Unblocks all links, removes all extra delays, and cancels a planned repair interruption.
     pub fn heal(&self) {
         let mut state = self.0.borrow_mut();
-        state.cut.clear();
-        state.slow.clear();
-        state.cut_next_join = false;
+        state.blocked.clear();
+        state.extra_delay.clear();
+        state.interrupt_next_repair = false;
     }
 
-    /// For `time`, nothing arrives at or leaves this node.
+    /// Holds back all messages to and from `node` for `time`.
     pub fn pause(&self, node: Address, time: Duration) {
         let until = Instant::now() + time;
-        self.0.borrow_mut().paused.insert(node, until);
+        self.0.borrow_mut().paused_until.insert(node, until);
     }
 
-    /// From now on every way from or to this node takes this much longer.
+    /// Adds the delay `by` to all later messages to and from `node`.
     pub fn slow_down(&self, node: Address, by: Duration) {
-        self.0.borrow_mut().slow.insert(node, by);
+        self.0.borrow_mut().extra_delay.insert(node, by);
     }
 
-    /// The next join that passes is cut after its first answer, both ways, until the heal.
+    /// Blocks the link of the next repair in both directions, after its first request is handled
+    /// and before the response arrives.
     pub fn interrupt_next_repair(&self) {
-        self.0.borrow_mut().cut_next_join = true;
+        self.0.borrow_mut().interrupt_next_repair = true;
     }
 
-    /// How many events there were, and the hash of them all in their order.
+    /// Returns the number of transmissions so far, and a hash of all of them in order.
     pub fn history(&self) -> (u64, u64) {
         let state = self.0.borrow();
-        (state.count, state.events.digest())
+        (state.event_count, state.event_hash.digest())
     }
 
-    /// What happened so far.
+    /// Returns the counts of messages and faults so far.
     pub fn stats(&self) -> NetworkStats {
-        self.0.borrow().tally
+        self.0.borrow().stats
     }
 
-    /// The last heartbeat that a node has sent.
+    /// Returns the encoded form of the last heartbeat that a node sent.
     pub(super) fn last_heartbeat(&self, from: Address) -> Option<Bytes> {
         self.0.borrow().heartbeats.get(&from).cloned()
     }
 
-    /// Whether this is what is reached there now, and not an earlier life of it.
-    fn is_generation(&self, address: Address, node: &Rc<Node>) -> bool {
+    /// True if `node` is the process that is now attached at `address`.
+    fn is_current(&self, address: Address, node: &Rc<Node>) -> bool {
         self.node(address).is_some_and(|now| Rc::ptr_eq(&now, node))
     }
 
     /// Waits while `node` is paused.
     pub async fn until_resumed(&self, node: Address) {
         loop {
-            let until = self.0.borrow().paused.get(&node).copied();
+            let until = self.0.borrow().paused_until.get(&node).copied();
             match until.filter(|until| *until > Instant::now()) {
                 None => return,
                 Some(until) => {
-                    self.0.borrow_mut().tally.held += 1;
+                    self.0.borrow_mut().stats.held += 1;
                     tokio::time::sleep_until(until).await;
                 }
             }
         }
     }
 
-    /// One way of a message; one that is lost is never heard of again.
-    async fn travel(&self, from: Address, to: Address, what: &str, bytes: &[u8]) {
+    /// Waits for the time that a message takes in one direction. Never returns if it is dropped.
+    async fn travel(&self, from: Address, to: Address, kind: &str, bytes: &[u8]) {
         self.until_resumed(from).await;
-        let delay = self.0.borrow_mut().pass(from, to, what, bytes);
+        let delay = self.0.borrow_mut().transmit(from, to, kind, bytes);
         match delay {
             Some(delay) => tokio::time::sleep(delay).await,
             None => std::future::pending().await,
@@ -222,33 +225,37 @@ impl Network {
         self.until_resumed(to).await;
     }
 
-    fn is_doubled(&self) -> bool {
+    fn roll_duplicate(&self) -> bool {
         let mut state = self.0.borrow_mut();
-        let chance = state.weather.doubles;
+        let chance = state.conditions.duplicate_permille;
         let twice = chance > 0 && state.rng.random_range(0..1_000) < chance;
-        state.tally.duplicated += u64::from(twice);
+        state.stats.duplicated += u64::from(twice);
         twice
     }
 
-    /// Hands a call over and returns its answer, as the callee's HTTP layer would. A connection that was begun with one process never leads
-    /// to the next one.
+    /// Passes a call to the receiver's service layer and returns the response. `connected_to` is
+    /// the process that ran at the address when the call began; a call never reaches its successor.
     async fn deliver(
         &self,
-        (to, begun): (Address, Option<Rc<Node>>),
+        (to, connected_to): (Address, Option<Rc<Node>>),
         call: Call,
         body: &[u8],
     ) -> Result<Bytes, CallError> {
         let refused = || CallError::Unreachable("connection refused".to_owned());
-        let is_same = |node: &Rc<Node>| begun.as_ref().is_none_or(|begun| Rc::ptr_eq(begun, node));
+        let is_same = |node: &Rc<Node>| {
+            connected_to
+                .as_ref()
+                .is_none_or(|connected_to| Rc::ptr_eq(connected_to, node))
+        };
         let node = self.node(to).filter(is_same).ok_or_else(refused)?;
-        let answer = node.handle().peer_call(call, body).await;
-        if call == Call::Forward && !self.is_generation(to, &node) {
-            // Its process is gone: nobody can tell what it has done.
+        let response = peer::handle_call(node.handle(), call, body).await;
+        if call == Call::Forward && !self.is_current(to, &node) {
+            // The process has crashed, so the caller cannot learn whether it executed the request.
             return Err(CallError::BrokenOff("connection reset".to_owned()));
         }
-        answer.map_err(|problem| match problem {
-            PeerProblem::Rejected(rejection) => CallError::Rejected(rejection),
-            PeerProblem::NotUnderstood(_) | PeerProblem::Refused(_) => CallError::Refused(503),
+        response.map_err(|error| match error {
+            PeerError::Rejected(rejection) => CallError::Rejected(rejection),
+            PeerError::Malformed(_) | PeerError::Unavailable(_) => CallError::UNAVAILABLE,
         })
     }
 
@@ -263,22 +270,22 @@ impl Network {
             let mut state = self.0.borrow_mut();
             state.heartbeats.insert(from, body.clone());
         }
-        let begun = self.node(to);
-        if call != Call::Forward && self.is_doubled() {
-            let (network, body, begun) = (self.clone(), body.clone(), begun.clone());
+        let connected_to = self.node(to);
+        if call != Call::Forward && self.roll_duplicate() {
+            let (network, body, connected_to) = (self.clone(), body.clone(), connected_to.clone());
             actix_rt::spawn(async move {
                 network.travel(from, to, call.name(), &body).await;
-                // Nobody waits for the second answer.
-                let _ = network.deliver((to, begun), call, &body).await;
+                // The caller only sees the response to the original.
+                let _ = network.deliver((to, connected_to), call, &body).await;
             });
         }
         self.travel(from, to, call.name(), &body).await;
-        let answer = self.deliver((to, begun), call, &body).await?;
+        let response = self.deliver((to, connected_to), call, &body).await?;
         if call == Call::Join {
-            self.0.borrow_mut().cut_join(from, to);
+            self.0.borrow_mut().interrupt_repair_if_armed(from, to);
         }
-        self.travel(to, from, call.name(), &answer).await;
-        Ok(answer)
+        self.travel(to, from, call.name(), &response).await;
+        Ok(response)
     }
 
     async fn send(self, from: Address, to: Address, bytes: Bytes) {

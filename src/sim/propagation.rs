@@ -93,7 +93,7 @@ async fn has_write(cluster: &Cluster, node: usize, key: &Key, id: WriteId) -> bo
         return false;
     };
     let get = Operation::Get { key: key.clone() };
-    let response = handle.client(get, Metadata::default(), None).await;
+    let response = handle.execute(get, Metadata::default(), None).await;
     let outcome = response.map(|response| response.outcome);
     matches!(outcome, Ok(ClientOutcome::Found(version)) if version.id >= id)
 }
@@ -114,7 +114,7 @@ async fn write(cluster: &Cluster, node: usize) -> Result<(Key, WriteId), (&'stat
     let written = key.zip(Value::new(&format!("\"n{node}\"")));
     let (key, value) = written.ok_or_else(|| refused("nothing".to_owned()))?;
     let put = Operation::Write(ClientWrite::put(key.clone(), value));
-    let response = handle.client(put, Metadata::default(), None).await;
+    let response = handle.execute(put, Metadata::default(), None).await;
     match response.map(|response| response.outcome) {
         Ok(ClientOutcome::Created(version) | ClientOutcome::Replaced(version)) => {
             Ok((key, version.id))

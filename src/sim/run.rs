@@ -23,7 +23,7 @@ use super::network::{Network, NetworkStats};
 use super::plan::{Fault, Plan, PlannedRequest, Timed};
 use super::violation::Violation;
 use crate::core::id::{Address, ShardId};
-use crate::messages::view::MapOutcome;
+use crate::service::admin;
 
 /// How often a run checks whether a member has been forgotten.
 const MEMBER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -238,15 +238,17 @@ impl Run {
         // Errors are ignored: the node may be stopping, and `end_all_faults` restores the view
         // later.
         if add {
-            let _ = handle.add(target).await;
+            let _ = handle.add_member(target).await;
         } else {
-            let _ = handle.remove(target, false).await;
+            let _ = handle.remove_member(target, false).await;
         }
     }
 
     async fn forget(&mut self, via: usize, target: usize) {
         if let Some(handle) = self.cluster.handle(via) {
-            let _ = handle.remove(self.cluster.addresses[target], true).await;
+            let _ = handle
+                .remove_member(self.cluster.addresses[target], true)
+                .await;
             self.check_forgotten_members().await;
         }
     }
@@ -258,8 +260,7 @@ impl Run {
         let changes = self.map_changes.clone();
         if let Some(handle) = self.cluster.handle(via) {
             actix_rt::spawn(async move {
-                let added = handle.add_member(node, shard).await;
-                if matches!(added, Some(MapOutcome::AlreadyMember(_))) {
+                if admin::add_to_shard(&handle, node, shard).await.is_ok() {
                     *changes.borrow_mut().entry("members added").or_default() += 1;
                 }
             });
@@ -270,8 +271,7 @@ impl Run {
         let changes = self.map_changes.clone();
         if let Some(handle) = self.cluster.handle(via) {
             actix_rt::spawn(async move {
-                let outcome = handle.reshard(shards).await;
-                if matches!(outcome, Some(MapOutcome::Created(_))) {
+                if admin::reshard(&handle, shards).await.is_ok() {
                     *changes
                         .borrow_mut()
                         .entry("reshards completed")

@@ -1,10 +1,10 @@
-//! Steady work for as long as wanted, by nodes that lose their memory one after the other, and what has gathered by then.
+//! Checks that a cluster's state does not grow under a long, steady load with restarts.
 //!
-//! Nothing may gather: clients put, delete and read in turns, so that always about as many keys exist; every restart begins a new life
-//! and ends one. At chosen moments the clients pause for a while, and everything is counted that a node keeps. What
-//! is larger then than it was at an earlier such moment has grown, and would go on growing.
+//! Clients put, delete and read in a cycle that keeps the number of keys constant, while the nodes
+//! restart empty one after another. At chosen points the clients pause, and the size of everything
+//! that the nodes hold is measured. A size that is larger than in an earlier measurement is a leak.
 
-mod figures;
+mod measurement;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -13,132 +13,137 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub use self::figures::{Measurement, grown};
-use self::worker::{Shift, Worker};
+pub use self::measurement::{Measurement, grown};
+use self::worker::{Worker, Workload};
 use super::cluster::Cluster;
 use super::network::NetworkConditions;
 use super::plan::ClusterConfig;
 use super::samples::{counter_name, parse_samples};
 use super::violation::Violation;
 
-/// Before a count, clients end their round of four requests and pause. This long after that every tombstone is
-/// collected, and nothing is on its way.
-const REST: Duration = Duration::from_secs(20);
+/// The idle time before a measurement. It is long enough for all tombstones to be collected and all
+/// messages to arrive.
+const QUIET_PERIOD: Duration = Duration::from_secs(20);
 
-/// What a run is made of.
+/// The parameters of a steady-load run.
 #[derive(Debug, Clone)]
 pub struct SteadyPlan {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u8,
-    /// All choices follow from it.
+    /// The seed of all random choices.
     pub seed: u64,
-    /// Clients, each with metadata of its own.
+    /// The number of clients. Each has its own causal metadata.
     pub clients: usize,
-    /// Keys that each client has for itself; half of them exist at a time.
+    /// The number of keys that only one client writes, per client. Half of them exist at any time.
     pub keys_each: u32,
-    /// From one request of a client to its next, in milliseconds.
+    /// The interval between one client's requests, in milliseconds.
     pub request_every_ms: u64,
-    /// From one restart to the next, in milliseconds. The nodes take turns.
+    /// The interval between restarts, in milliseconds. The nodes restart in turn.
     pub restart_every_ms: u64,
-    /// How long a node is down, in milliseconds.
+    /// The time that a restarting node stays down, in milliseconds.
     pub down_ms: u64,
-    /// After how many restarts to count, ascending; the last one ends the run.
+    /// The restart counts after which to measure, in ascending order. The run ends with the last
+    /// one.
     pub measure_after: Vec<u32>,
-    /// Whether the run ends with a week without requests and restarts, and a last count.
+    /// If true, the run ends with eight days without requests or restarts, and one more
+    /// measurement.
     pub idle_week: bool,
 }
 
-/// What came of it.
+/// The results of a steady-load run.
 #[derive(Debug, Clone)]
 pub struct SteadyReport {
-    /// What was counted, each time.
+    /// The measurements, in the order taken.
     pub measurements: Vec<Measurement>,
-    /// How often what happened, summed over all lives of all nodes and over all clients.
+    /// Event counts by name, summed over all node processes and all clients.
     pub counts: BTreeMap<String, u64>,
-    /// Promises that were broken.
+    /// The reads that did not return what their client had last written.
     pub violations: Vec<Violation>,
 }
 
-/// Runs it on this thread, in a runtime that `paused` makes (see [`run`](super::run::run)). `memory` tells how many bytes
-/// the process has allocated, if anybody knows. `seen` is shown each count when it is made.
+/// Executes `plan` on this thread, in the virtual-time runtime that `paused` builds (see
+/// [`run`](super::run::run)).
+///
+/// `allocated_bytes` returns the size of the process's heap, or `None` if it is unknown.
+/// `on_measurement` is called with each measurement as soon as it is taken.
 pub fn run(
-    course: &SteadyPlan,
+    plan: &SteadyPlan,
     paused: fn() -> tokio::runtime::Runtime,
-    memory: fn() -> Option<u64>,
-    mut seen: impl FnMut(&Measurement) + 'static,
+    allocated_bytes: fn() -> Option<u64>,
+    mut on_measurement: impl FnMut(&Measurement) + 'static,
 ) -> SteadyReport {
-    let course = course.clone();
+    let plan = plan.clone();
     let system = actix_rt::System::with_tokio_rt(paused);
     system.block_on(async move {
-        let mut run = Run::new(course, memory);
-        run.go(&mut seen).await;
-        run.outcome()
+        let mut run = Run::new(plan, allocated_bytes);
+        run.execute(&mut on_measurement).await;
+        run.into_report()
     })
 }
 
 struct Run {
-    course: SteadyPlan,
-    memory: fn() -> Option<u64>,
-    began: Instant,
+    plan: SteadyPlan,
+    allocated_bytes: fn() -> Option<u64>,
+    started: Instant,
     cluster: Cluster,
-    shift: Rc<Shift>,
-    figures: Vec<Measurement>,
-    /// Bytes that they take themselves.
-    figures_bytes: u64,
+    workload: Rc<Workload>,
+    measurements: Vec<Measurement>,
+    /// The heap that `measurements` itself uses, which must not count as growth.
+    measurements_bytes: u64,
     counts: BTreeMap<String, u64>,
 }
 
 impl Run {
-    fn new(course: SteadyPlan, memory: fn() -> Option<u64>) -> Self {
-        let shape = ClusterConfig {
-            nodes: course.nodes,
-            starts_ms: vec![0; usize::from(course.nodes)],
-            skews_ms: vec![0; usize::from(course.nodes)],
+    fn new(plan: SteadyPlan, allocated_bytes: fn() -> Option<u64>) -> Self {
+        let config = ClusterConfig {
+            nodes: plan.nodes,
+            starts_ms: vec![0; usize::from(plan.nodes)],
+            skews_ms: vec![0; usize::from(plan.nodes)],
             small_limits: false,
             forget_after_ms: None,
             tombstones_max: None,
             shards: None,
             disks: None,
         };
-        let cluster = Cluster::new(&shape, course.seed);
+        let cluster = Cluster::new(&config, plan.seed);
         cluster.network.set_conditions(NetworkConditions {
             delay_min_us: 1_000,
             delay_max_us: 1_000,
             ..NetworkConditions::RELIABLE
         });
-        let shift = Rc::new(Shift::new(&cluster));
+        let workload = Rc::new(Workload::new(&cluster));
         Self {
-            course,
-            memory,
-            began: Instant::now(),
+            plan,
+            allocated_bytes,
+            started: Instant::now(),
             cluster,
-            shift,
-            figures: Vec::new(),
-            figures_bytes: 0,
+            workload,
+            measurements: Vec::new(),
+            measurements_bytes: 0,
             counts: BTreeMap::new(),
         }
     }
 
-    async fn go(&mut self, seen: &mut impl FnMut(&Measurement)) {
+    async fn execute(&mut self, on_measurement: &mut impl FnMut(&Measurement)) {
         for node in 0..self.cluster.addresses.len() {
             self.cluster.start(node);
         }
-        let workers: Vec<_> = (0..self.course.clients)
-            .map(|n| actix_rt::spawn(Worker::new(n, &self.course, self.shift.clone()).work()))
+        let workers: Vec<_> = (0..self.plan.clients)
+            .map(|n| actix_rt::spawn(Worker::new(n, &self.plan, self.workload.clone()).work()))
             .collect();
-        let last = self.course.measure_after.last().copied().unwrap_or(0);
+        let last = self.plan.measure_after.last().copied().unwrap_or(0);
         for restart in 1..=last {
             self.restart(restart).await;
-            if self.course.measure_after.contains(&restart) {
-                self.shift.pause(true);
+            if self.plan.measure_after.contains(&restart) {
+                self.workload.pause(true);
                 tokio::time::sleep(self.pause()).await;
-                self.count(restart, seen).await;
-                self.shift.pause(restart == last);
+                self.measure(restart, on_measurement).await;
+                self.workload.pause(restart == last);
             }
         }
-        if self.course.idle_week {
+        if self.plan.idle_week {
             tokio::time::sleep(Duration::from_secs(8 * 24 * 3_600)).await;
-            self.count(last, seen).await;
+            self.measure(last, on_measurement).await;
         }
         for worker in workers {
             worker.abort();
@@ -149,15 +154,20 @@ impl Run {
     }
 
     fn pause(&self) -> Duration {
-        REST + 5 * Duration::from_millis(self.course.request_every_ms)
+        QUIET_PERIOD + 5 * Duration::from_millis(self.plan.request_every_ms)
     }
 
-    /// Half of the time before, half of it after the restart; with the pause, if there is one, as long as without.
+    /// Runs one restart interval, with the restart in its middle. If a measurement follows, the
+    /// second half is shortened by the pause, so that all intervals are equally long.
     async fn restart(&mut self, restart: u32) {
-        let counts = self.course.measure_after.contains(&restart);
-        let pause = if counts { self.pause() } else { Duration::ZERO };
-        let every = Duration::from_millis(self.course.restart_every_ms);
-        let down = Duration::from_millis(self.course.down_ms);
+        let is_measured = self.plan.measure_after.contains(&restart);
+        let pause = if is_measured {
+            self.pause()
+        } else {
+            Duration::ZERO
+        };
+        let every = Duration::from_millis(self.plan.restart_every_ms);
+        let down = Duration::from_millis(self.plan.down_ms);
         let node = (restart as usize - 1) % self.cluster.addresses.len();
         tokio::time::sleep(every / 2).await;
         self.crash(node);
@@ -168,8 +178,8 @@ impl Run {
 
     fn crash(&mut self, node: usize) {
         self.cluster.crash(node, false);
-        for ended in self.cluster.take_stopped() {
-            for (name, value) in parse_samples(&ended.handle().metrics_text()) {
+        for stopped in self.cluster.take_stopped() {
+            for (name, value) in parse_samples(&stopped.handle().metrics_text()) {
                 if let Some(name) = counter_name(name) {
                     *self.counts.entry(name).or_default() += value;
                 }
@@ -177,35 +187,35 @@ impl Run {
         }
     }
 
-    async fn count(&mut self, restarts: u32, seen: &mut impl FnMut(&Measurement)) {
-        let mut sizes = figures::of_nodes(&self.cluster).await;
-        self.shift.count(&mut sizes);
-        if let Some(bytes) = (self.memory)() {
-            let bytes = bytes.saturating_sub(self.figures_bytes);
-            sizes.insert(figures::ALLOCATED.to_owned(), bytes);
+    async fn measure(&mut self, restarts: u32, on_measurement: &mut impl FnMut(&Measurement)) {
+        let mut sizes = measurement::node_sizes(&self.cluster).await;
+        self.workload.add_sizes(&mut sizes);
+        if let Some(bytes) = (self.allocated_bytes)() {
+            let bytes = bytes.saturating_sub(self.measurements_bytes);
+            sizes.insert(measurement::ALLOCATED.to_owned(), bytes);
         }
-        let figures = Measurement {
-            after: self.began.elapsed(),
+        let measurement = Measurement {
+            after: self.started.elapsed(),
             restarts,
             sizes,
         };
-        seen(&figures);
-        let before = (self.memory)();
-        self.figures.push(figures.clone());
-        if let Some((before, after)) = before.zip((self.memory)()) {
-            self.figures_bytes += after.saturating_sub(before);
+        on_measurement(&measurement);
+        let before = (self.allocated_bytes)();
+        self.measurements.push(measurement.clone());
+        if let Some((before, after)) = before.zip((self.allocated_bytes)()) {
+            self.measurements_bytes += after.saturating_sub(before);
         }
     }
 
-    fn outcome(mut self) -> SteadyReport {
-        self.shift.tally(&mut self.counts);
+    fn into_report(mut self) -> SteadyReport {
+        self.workload.add_counts(&mut self.counts);
         let sent = self.cluster.network.stats().sent;
         self.counts
             .insert("messages between nodes".to_owned(), sent);
         SteadyReport {
-            measurements: self.figures,
+            measurements: self.measurements,
             counts: self.counts,
-            violations: self.shift.violations(),
+            violations: self.workload.violations(),
         }
     }
 }

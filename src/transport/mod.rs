@@ -64,6 +64,9 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// The peer is overloaded or stopping, and has not acted on the call.
+    pub const UNAVAILABLE: Self = Self::Refused(503);
+
     /// Whether the peer may have acted on the call all the same.
     pub fn may_have_acted(&self) -> bool {
         match self {

@@ -4,29 +4,27 @@
 
 use std::time::Duration;
 
+use actix_web::test::TestRequest;
 use causet::core::id::Key;
-use causet::core::wire::{KvsMethod, KvsRequest};
-use futures::future::join_all;
+use causet::core::wire::forward::KvsMethod;
 
 use crate::keys::{keys_of, settle, with_keys};
 use crate::simulation::{Cluster, request, run};
 
 /// Builds a PUT that is conditional on the version `read`.
-fn put_if(key: &str, read: &str) -> KvsRequest {
-    KvsRequest {
-        body: format!(r#"{{"value":2,"if-unchanged":{read}}}"#).into(),
-        ..request(KvsMethod::Put, key, "null")
-    }
+fn put_if(key: &str, read: &str) -> TestRequest {
+    let body = format!(r#"{{"value":2,"if-unchanged":{read}}}"#);
+    request(KvsMethod::Put, key, "null").set_payload(body)
 }
 
 /// Four clients race to create each of 20 keys of the other shard; exactly one must win each race.
 async fn race(cluster: &Cluster) {
     let topology = cluster.nodes[0].handle().topology();
     let is_remote = |key: &String| !topology.owns(topology.map.shard_of(&Key::new(key).unwrap()));
-    let entry = cluster.nodes[0].router();
     for key in (0..).map(|n| format!("race{n}")).filter(is_remote).take(20) {
-        let responses = join_all((0..4).map(|_| entry.kvs(put_if(&key, "null")))).await;
-        let mut statuses: Vec<u16> = responses.iter().map(|it| it.status).collect();
+        let creates = (0..4).map(|_| put_if(&key, "null")).collect();
+        let responses = cluster.send_together(0, creates).await;
+        let mut statuses: Vec<u16> = responses.iter().map(|(status, _)| *status).collect();
         statuses.sort_unstable();
         assert_eq!(statuses, [201, 409, 409, 409], "{key}");
     }
@@ -74,10 +72,7 @@ fn a_conditional_write_waits_for_a_push_in_flight_unless_the_client_declines() {
         let delay = Duration::from_millis(40);
         cluster.network.slow_down(cluster.addresses[3], delay);
         let (_, written) = cluster.send_simple(3, KvsMethod::Put, &key, "null").await;
-        let impatient = KvsRequest {
-            wait_ms: Some(0),
-            ..put_if(&key, &written)
-        };
+        let impatient = put_if(&key, &written).insert_header(("prefer", "wait=0"));
         assert_eq!(cluster.send(0, impatient).await.0, 503);
         assert_eq!(cluster.send(0, put_if(&key, &written)).await.0, 200);
     });

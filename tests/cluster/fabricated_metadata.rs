@@ -1,7 +1,7 @@
 //! Fabricated metadata, which no node has issued, does no lasting harm to other clients.
 
 use causet::core::id::timestamp::Timestamp;
-use causet::core::wire::KvsMethod;
+use causet::core::wire::forward::KvsMethod;
 use causet::time::WallClock;
 
 use crate::keys::{ReadResult, keys_of, read_key, settle, with_keys};

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use causet::config::Settings;
 use causet::core::causality::metadata::Metadata;
 use causet::core::wire::envelope::EnvelopeIdentity;
-use causet::core::wire::{self, KvsMethod, WireError};
-use causet::http::internal::PeerProblem;
+use causet::core::wire::forward::KvsMethod;
+use causet::core::wire::{self, WireError};
+use causet::service::{PeerError, peer};
 use causet::transport::Call;
 
 use crate::keys::{keys_of, settle, with_keys};
@@ -164,9 +165,9 @@ fn every_call_checks_the_protocol_version_and_then_the_envelope() {
         let foreign = EnvelopeIdentity::new(Some("staging"), other).seal(own, b"");
         let old = wire::PROTOCOL - 1;
         for call in Call::ALL {
-            let refused = handle.peer_call(call, &foreign).await;
-            assert!(matches!(refused, Err(PeerProblem::Rejected(_))), "{call:?}");
-            let refused = handle.peer_call(call, &[old, 1, 2]).await;
+            let refused = peer::handle_call(handle, call, &foreign).await;
+            assert!(matches!(refused, Err(PeerError::Rejected(_))), "{call:?}");
+            let refused = peer::handle_call(handle, call, &[old, 1, 2]).await;
             assert_eq!(refused, Err(WireError::Version(Some(old)).into()));
         }
     });

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use causet::core::id::Key;
-use causet::core::wire::KvsMethod;
-use causet::messages::view::MapOutcome;
+use causet::core::wire::forward::KvsMethod;
+use causet::service::admin;
 use tokio::time::sleep;
 
 use crate::simulation::{Cluster, request, request_with, until};
@@ -41,11 +41,8 @@ pub(crate) async fn with_keys_on(size: u8, shards: Option<usize>) -> (Cluster, S
 }
 
 pub(crate) async fn reshard_at(cluster: &Cluster, at: usize, count: usize) {
-    let outcome = cluster.nodes[at].handle().reshard(count).await;
-    assert!(
-        matches!(outcome, Some(MapOutcome::Created(_))),
-        "{outcome:?}"
-    );
+    let outcome = admin::reshard(cluster.nodes[at].handle(), count).await;
+    assert_eq!(outcome, Ok(()));
 }
 
 pub(crate) async fn restart(cluster: &mut Cluster, at: usize) {

@@ -6,8 +6,8 @@ use causet::core::causality::metadata::Metadata;
 use causet::core::id::Key;
 use causet::core::id::writer::Member;
 use causet::core::sharding::map::ShardMap;
-use causet::core::wire::KvsMethod;
-use causet::messages::view::MapOutcome;
+use causet::core::wire::forward::KvsMethod;
+use causet::service::admin;
 use tokio::time::{Instant, sleep};
 
 use crate::keys::{KEYS, reshard_at, restart, with_keys, with_keys_on};
@@ -30,7 +30,8 @@ fn a_reshard_interrupted_by_any_crash_completes_when_repeated_and_loses_no_key()
                 interrupted += run(async move {
                     let (mut cluster, metadata) = with_keys(before).await;
                     let handle = cluster.nodes[ENTRY].handle().clone();
-                    let pending = actix_rt::spawn(async move { handle.reshard(after).await });
+                    let pending =
+                        actix_rt::spawn(async move { admin::reshard(&handle, after).await });
                     sleep(Duration::from_millis(killed_after_ms)).await;
                     let interrupted = !pending.is_finished();
                     cluster.crash(victim);
@@ -39,11 +40,8 @@ fn a_reshard_interrupted_by_any_crash_completes_when_repeated_and_loses_no_key()
                     let again = (victim + 1) % 6;
                     let full = async || cluster.views_are_full().await;
                     until(10_000, "full views again", full).await;
-                    let outcome = cluster.nodes[again].handle().reshard(after).await;
-                    assert!(
-                        matches!(outcome, Some(MapOutcome::Created(_))),
-                        "{case}: {outcome:?}"
-                    );
+                    let outcome = admin::reshard(cluster.nodes[again].handle(), after).await;
+                    assert_eq!(outcome, Ok(()), "{case}");
                     for (at, n) in (0..6).flat_map(|at| (0..KEYS).map(move |n| (at, n))) {
                         let key = format!("key{n}");
                         let (status, _) = cluster
@@ -75,17 +73,14 @@ fn a_reshard_completes_even_if_a_node_crashes_for_good_meanwhile() {
         interrupted += run(async move {
             let (mut cluster, metadata) = with_keys(3).await;
             let handle = cluster.nodes[ENTRY].handle().clone();
-            let pending = actix_rt::spawn(async move { handle.reshard(2).await });
+            let pending = actix_rt::spawn(async move { admin::reshard(&handle, 2).await });
             sleep(Duration::from_millis(lost_after_ms)).await;
             let interrupted = !pending.is_finished();
             let lost = 5;
             cluster.crash(lost);
             let outcome = pending.await.unwrap();
             let case = format!("lost after {lost_after_ms} ms");
-            assert!(
-                matches!(outcome, Some(MapOutcome::Created(_))),
-                "{case}: {outcome:?}"
-            );
+            assert_eq!(outcome, Ok(()), "{case}");
             for (at, n) in (0..lost).flat_map(|at| (0..KEYS).map(move |n| (at, n))) {
                 let key = format!("key{n}");
                 let (status, _) = cluster

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use causet::core::wire::KvsMethod;
+use causet::core::wire::forward::KvsMethod;
+use causet::service::admin;
 use tokio::time::sleep;
 
 use crate::keys::{
@@ -45,7 +46,7 @@ async fn forget(cluster: &Cluster, at: usize, nodes: &[usize]) {
     for &target in nodes {
         let handle = cluster.nodes[at].handle();
         handle
-            .remove(cluster.addresses[target], true)
+            .remove_member(cluster.addresses[target], true)
             .await
             .unwrap();
     }
@@ -76,7 +77,11 @@ fn forgotten_nodes_bring_back_no_value_that_was_overwritten() {
         settle().await;
         // Forgetting removed every node from some view. Add the larger side back first.
         for address in &cluster.addresses {
-            cluster.nodes[0].handle().add(*address).await.unwrap();
+            cluster.nodes[0]
+                .handle()
+                .add_member(*address)
+                .await
+                .unwrap();
         }
         settle().await;
         expect_reads(&cluster, ALL, &all_keys(), &writer, ReadResult::Value(2)).await;
@@ -309,7 +314,7 @@ fn a_write_that_one_survivor_has_reaches_all_new_owners() {
                 let (mut cluster, _) = with_keys(2).await;
                 let keys = keys_of(&cluster, 0);
                 let handle = cluster.nodes[1].handle().clone();
-                actix_rt::spawn(async move { handle.reshard(3).await });
+                actix_rt::spawn(async move { admin::reshard(&handle, 3).await });
                 cluster
                     .network
                     .pause(cluster.addresses[5], Duration::from_secs(3));

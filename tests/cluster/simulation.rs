@@ -6,15 +6,20 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actix_web::App;
+use actix_web::http::Method;
+use actix_web::test::{TestRequest, call_service, init_service, read_body_json};
 use causet::config::Settings;
 use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::Value;
 use causet::core::id::{Address, Key};
-use causet::core::wire::{KvsMethod, KvsRequest};
+use causet::core::wire::forward::KvsMethod;
+use causet::http::{self, SharedState};
 use causet::messages::causality::{ClientOutcome, ClientWrite, DigestReport, Operation};
 use causet::node::{Environment, Node};
 use causet::sim::clock::SkewedClock;
 use causet::sim::network::Network;
+use futures::future::join_all;
 use tokio::time::Instant;
 
 /// Builds a single-threaded runtime whose clock advances only when all tasks are idle.
@@ -150,12 +155,25 @@ impl Cluster {
     }
 
     /// Sends a request to a node, and returns the status and the JSON body of the response.
-    pub(crate) async fn send(&self, at: usize, request: KvsRequest) -> (u16, serde_json::Value) {
-        let response = self.nodes[at].router().kvs(request).await;
-        (
-            response.status,
-            serde_json::from_slice(&response.body).unwrap(),
-        )
+    pub(crate) async fn send(&self, at: usize, request: TestRequest) -> (u16, serde_json::Value) {
+        self.send_together(at, vec![request]).await.remove(0)
+    }
+
+    /// Sends requests concurrently to one HTTP worker of a node, without a socket.
+    pub(crate) async fn send_together(
+        &self,
+        at: usize,
+        requests: Vec<TestRequest>,
+    ) -> Vec<(u16, serde_json::Value)> {
+        let limits = Settings::new(self.addresses[at], Vec::new()).limits;
+        let (router, shared) = (self.nodes[at].router(), SharedState::new(limits, 0));
+        let app = App::new().configure(|config| http::configure(config, router, shared));
+        let app = init_service(app).await;
+        let send = async |request: TestRequest| {
+            let response = call_service(&app, request.to_request()).await;
+            (response.status().as_u16(), read_body_json(response).await)
+        };
+        join_all(requests.into_iter().map(send)).await
     }
 
     /// Returns how many requests the node has forwarded with this outcome, from its metrics.
@@ -168,7 +186,7 @@ impl Cluster {
 
     async fn execute(&self, at: usize, operation: Operation, metadata: &Metadata) -> ClientOutcome {
         let handle = self.nodes[at].handle().clone();
-        let response = handle.client(operation, metadata.clone(), None).await;
+        let response = handle.execute(operation, metadata.clone(), None).await;
         response.expect("the node runs").outcome
     }
 
@@ -241,7 +259,7 @@ impl Cluster {
 }
 
 /// Builds a client request. A PUT writes the value 1.
-pub(crate) fn request(method: KvsMethod, key: &str, metadata: &str) -> KvsRequest {
+pub(crate) fn request(method: KvsMethod, key: &str, metadata: &str) -> TestRequest {
     let value = (method == KvsMethod::Put).then_some("1");
     request_with(method, key, value, metadata)
 }
@@ -252,17 +270,17 @@ pub(crate) fn request_with(
     key: &str,
     value: Option<&str>,
     metadata: &str,
-) -> KvsRequest {
+) -> TestRequest {
     let value = value.map_or_else(String::new, |value| format!(r#""value":{value},"#));
-    KvsRequest {
-        method,
-        key: Key::new(key).unwrap(),
-        body: format!(r#"{{{value}"causal-metadata":{metadata}}}"#).into(),
-        metadata: Vec::new(),
-        wait_ms: None,
-        replicas: 1,
-        replicas_wait_ms: 0,
-    }
+    let method = match method {
+        KvsMethod::Get => Method::GET,
+        KvsMethod::Put => Method::PUT,
+        KvsMethod::Delete => Method::DELETE,
+    };
+    let body = format!(r#"{{{value}"causal-metadata":{metadata}}}"#);
+    TestRequest::with_uri(&format!("/kvs/{key}"))
+        .method(method)
+        .set_payload(body)
 }
 
 /// Polls `holds` until it is true, and returns the elapsed milliseconds of virtual time.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use causet::core::wire::KvsMethod;
+use causet::core::wire::forward::KvsMethod;
 use tokio::time::sleep;
 
 use crate::keys::{ReadResult, all_keys, expect_reads, overwrite, settle, with_keys_on};

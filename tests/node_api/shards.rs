@@ -310,7 +310,7 @@ fn a_forwarded_write_that_is_pending_at_a_stop_is_reported_as_possibly_applied()
     cluster[0].terminate();
     let response = client.read_response().unwrap();
     let response = response.expect_error(503, "Cannot forward request");
-    let detail = "a node that was asked has not answered; the write may have been done";
+    let detail = "the key's owner did not respond; the write may have been done";
     assert_eq!(response.json()["detail"], detail);
     assert_eq!(
         response.header("retry-after"),

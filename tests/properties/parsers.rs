@@ -18,9 +18,10 @@ use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{PageLimits, PageQuery, Store};
 use causet::core::wire::envelope::EnvelopeIdentity;
+use causet::core::wire::forward::ForwardedOperation;
 use causet::core::wire::{
-    self, ForwardRequest, ForwardResponse, ForwardedOperation, Heartbeat, HeartbeatResponse,
-    PushResponse, RepairQuery, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
+    self, ForwardRequest, ForwardResponse, Heartbeat, HeartbeatResponse, PushResponse, RepairQuery,
+    RepairRequest, RepairResponse, ServingStatus, WriteBatch,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,143 +1,223 @@
-//! What a node asks of one that keeps a key's shard, on behalf of a client.
+//! Client requests that one node forwards to an owner of the shard, and the owner's responses.
+//!
+//! The node that receives a client's request parses it once. The same typed request is then
+//! executed locally or forwarded, and the same typed result comes back in both cases. Nothing here
+//! depends on HTTP.
 
-use bytes::Bytes;
+mod kvs;
+
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::write::Value;
+pub use self::kvs::{
+    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue,
+    WriteConcern,
+};
+use crate::core::causality::losses::LostWrites;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::{Dependencies, Value};
+use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::ListQuery;
 
-/// What a node that does not keep a key's shard asks of one that does. It is answered there and then, never passed on again.
+/// A client's request on its way to an owner of its shard. The receiver never forwards it again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardRequest {
-    /// Who passes it on.
+    /// The forwarding node.
     pub from: Address,
-    /// The map by which the sender has found the receiver.
+    /// The shard map that the forwarding node used to choose the receiver.
     pub map: MapId,
-    /// What is asked for.
+    /// The operation to execute.
     pub operation: ForwardedOperation,
 }
 
-/// What a [`Forward`] asks for.
+/// The operation in a [`ForwardRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardedOperation {
-    /// What a client wants of a key.
+    /// Reads, writes or deletes one key.
     Kvs(KvsRequest),
-    /// How many keys the shard has.
+    /// Counts the keys of a shard.
     KeyCount(ShardId),
-    /// Which keys it has.
+    /// Lists one page of a shard's keys.
     List(ListRequest),
 }
 
-/// A client's list, as far as it concerns one shard.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListRequest {
-    /// The shard, and how many there are.
-    pub of: ShardRange,
-    /// Which of its keys.
-    pub wanted: ListQuery,
-    /// What the client has observed, as JSON.
-    pub metadata: String,
-    /// As with a [`KvsRequest`].
-    pub wait_ms: Option<u64>,
-}
-
-/// A page of the keys of one shard.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ListPage {
-    /// Those that exist.
-    pub keys: Vec<Key>,
-    /// Their values, if they are wanted.
-    pub values: Vec<Value>,
-    /// Where the next page begins, if this is not the last one.
-    pub after: Option<Key>,
-    /// What the client has observed by that, as JSON.
-    pub metadata: String,
-    /// What is lost of what it had observed: a JSON object.
-    pub lost: String,
-}
-
 impl ForwardedOperation {
-    /// Whether to ask twice does no more than to ask once.
+    /// True if the operation only reads, so it can be retried after an attempt with an unknown
+    /// result.
     pub fn is_repeatable(&self) -> bool {
         match self {
-            Self::Kvs(request) => request.method == KvsMethod::Get,
+            Self::Kvs(request) => !request.operation.is_write(),
             Self::KeyCount(_) | Self::List(_) => true,
         }
     }
 
-    /// The same, which may be parked for so many milliseconds.
+    /// True if the operation is a conditional write.
+    pub fn is_conditional(&self) -> bool {
+        matches!(self, Self::Kvs(request) if request.is_conditional())
+    }
+
+    /// Returns the shard that the operation addresses under `map`, or `None` if it has no valid
+    /// key.
+    pub fn shard(&self, map: &ShardMap) -> Option<ShardId> {
+        match self {
+            Self::Kvs(request) => request.operation.key().map(|key| map.shard_of(key)),
+            Self::KeyCount(shard) => Some(*shard),
+            Self::List(request) => Some(request.shard_range.shard()),
+        }
+    }
+
+    /// Returns the longest time that the owner may wait for dependencies, in milliseconds.
+    pub fn wait_ms(&self) -> u64 {
+        match self {
+            Self::Kvs(KvsRequest { wait_ms, .. }) | Self::List(ListRequest { wait_ms, .. }) => {
+                wait_ms.unwrap_or(0)
+            }
+            Self::KeyCount(_) => 0,
+        }
+    }
+
+    /// Returns a copy that lets the owner wait up to `limit_ms` for dependencies.
     #[must_use]
-    pub fn waiting(mut self, wait_ms: u64) -> Self {
-        match &mut self {
-            Self::Kvs(KvsRequest { wait_ms: its, .. })
-            | Self::List(ListRequest { wait_ms: its, .. }) => {
-                *its = Some(wait_ms);
+    pub fn with_wait(&self, limit_ms: u64) -> Self {
+        let mut copy = self.clone();
+        match &mut copy {
+            Self::Kvs(KvsRequest { wait_ms, .. }) | Self::List(ListRequest { wait_ms, .. }) => {
+                *wait_ms = Some(limit_ms);
             }
             Self::KeyCount(_) => {}
         }
-        self
+        copy
     }
 }
 
-/// A client's request, as it came.
+/// The part of a client's list request that goes to one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KvsRequest {
-    /// What to do.
-    pub method: KvsMethod,
-    /// Where.
-    pub key: Key,
-    /// The whole body, unparsed.
-    pub body: Bytes,
-    /// The values of its `Causal-Metadata` headers, unparsed.
-    pub metadata: Vec<Bytes>,
-    /// How long it may be parked, in milliseconds; `None` takes the answerer's default.
+pub struct ListRequest {
+    /// The shard to list. The request is refused if the owner's map has a different shard count.
+    pub shard_range: ShardRange,
+    /// Selects the keys.
+    pub query: ListQuery,
+    /// The client's causal metadata.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// The longest wait for dependencies, in milliseconds. `None` selects the owner's default.
     pub wait_ms: Option<u64>,
-    /// How many replicas are to have a write before it is answered.
-    pub replicas: usize,
-    /// So long these are waited for, in milliseconds.
-    pub replicas_wait_ms: u64,
 }
 
-/// What a client may do with a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KvsMethod {
-    /// Read it.
-    Get,
-    /// Write it.
-    Put,
-    /// Make it absent.
-    Delete,
+/// One page of keys, from one shard or merged from all shards.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListPage {
+    /// Existing keys, in ascending order.
+    pub keys: Vec<Key>,
+    /// The value of each key, in the same order. Empty if the query did not ask for values.
+    pub values: Vec<Value>,
+    /// The next page starts after this key. `None` on the last page.
+    pub after: Option<Key>,
+    /// The client's new metadata, which covers the versions read for this page.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// Writes that the client's metadata named and that are lost.
+    pub lost: LossReport,
 }
 
-/// Answer to a [`Forward`].
+/// The writes in a client's metadata that no replica has any more.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LossReport {
+    /// The lost timestamp range of each affected writer.
+    pub writes: LostWrites,
+    /// If set, the writes of all writers up to this timestamp are lost as well.
+    pub base: Option<Timestamp>,
+}
+
+impl LossReport {
+    /// True if no write is lost.
+    pub fn is_empty(&self) -> bool {
+        self.writes.is_empty() && self.base.is_none()
+    }
+
+    /// Adds another shard's report. If both name a writer, the range in `other` is kept.
+    pub fn merge(&mut self, other: Self) {
+        self.writes.extend(other.writes);
+        self.base = self.base.max(other.base);
+    }
+}
+
+/// An owner's response to a [`ForwardRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardResponse {
-    /// What the client is to get.
-    Kvs(KvsAnswer),
-    /// Keys of the shard that exist.
-    Keys(u64),
-    /// The first of those that are wanted.
+    /// The result of [`ForwardedOperation::Kvs`].
+    Kvs(KvsResponse),
+    /// The result of [`ForwardedOperation::KeyCount`]: the number of existing keys.
+    KeyCount(u64),
+    /// The result of [`ForwardedOperation::List`].
     Listed(ListPage),
-    /// Not now: the answerer is starting, removed or stopping.
+    /// The owner is serving but rejected this request. Nothing was applied.
+    Failed(OwnerError),
+    /// The receiver is starting, removed or stopping. Nothing was applied.
     NotServing,
-    /// Both mean the same map, by which the answerer does not keep that shard.
-    NotKept,
-    /// The answerer goes by another map, this one. The one of the two with the smaller id is outdated.
+    /// Both nodes use the same map, but the receiver does not own the shard. Nothing was applied.
+    NotOwner,
+    /// The receiver uses this other map; the map with the smaller ID is outdated. Nothing was
+    /// applied.
     OtherMap(ShardMap),
-    /// Whether a write was done nobody can tell: the asker fell silent while it waited, or the answerer ended.
-    GivenUp,
+    /// The receiver gave up because it lost contact with the sender or its actors stopped. A write
+    /// may have been applied.
+    Abandoned,
 }
 
-/// A client's answer, as it goes out.
+impl ForwardResponse {
+    /// True if the owner refused the request for a reason that another owner, or a later attempt,
+    /// may not have.
+    pub fn is_transient_refusal(&self) -> bool {
+        matches!(self, Self::Failed(error) if error.is_transient())
+    }
+}
+
+/// The reason why a serving owner rejected a forwarded request. Nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KvsAnswer {
-    /// The HTTP status.
-    pub status: u16,
-    /// The body.
-    pub body: Bytes,
-    /// The value of the `Causal-Metadata` header, if there is one.
-    pub metadata: Option<Bytes>,
+pub enum OwnerError {
+    /// The client's request is malformed.
+    Invalid(InvalidRequest),
+    /// The owner has not yet applied all writes that the client's metadata names.
+    UnmetDependencies {
+        /// The dependencies that the owner lacks.
+        missing: Dependencies,
+    },
+    /// The owner's process was suspended for so long that the client may have given up.
+    Paused,
+    /// The timestamp in the client's metadata is too far ahead of the owner's wall clock.
+    ClockSkew {
+        /// The distance from the owner's wall clock, in milliseconds.
+        ahead_ms: u64,
+    },
+    /// The owner's store is over its byte limit.
+    StoreFull,
+    /// A mailbox or waiting list of the owner is full.
+    Overloaded,
+}
+
+impl OwnerError {
+    fn is_transient(&self) -> bool {
+        match self {
+            Self::UnmetDependencies { .. }
+            | Self::Paused
+            | Self::ClockSkew { .. }
+            | Self::Overloaded => true,
+            Self::Invalid(_) | Self::StoreFull => false,
+        }
+    }
+}
+
+/// The binary form of [`Metadata`] between nodes. `Metadata` does not implement serde's traits, so
+/// that it cannot be mistaken for the JSON form that clients see.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Metadata")]
+struct MetadataFields {
+    timestamp: Timestamp,
+    deps: Arc<Dependencies>,
+    read_token: u64,
 }

@@ -1,4 +1,4 @@
-//! What the simulated network knows, and what becomes of one message on it.
+//! The state of the simulated network, and the fate of a single message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
@@ -14,103 +14,103 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::{NetworkConditions, NetworkStats};
 use crate::core::id::Address;
-use crate::http::forward::Forwarder;
 use crate::node::Node;
+use crate::service::Router;
 
-pub(super) struct State {
+pub(super) struct NetworkState {
     pub(super) rng: ChaCha8Rng,
     pub(super) nodes: BTreeMap<Address, Rc<Node>>,
-    /// One entrance for each life, so that its requests take turns.
-    pub(super) forwarders: BTreeMap<Address, Rc<Forwarder>>,
-    pub(super) weather: NetworkConditions,
-    /// Ordered pairs between which nothing passes.
-    pub(super) cut: BTreeSet<(Address, Address)>,
-    /// Until when nothing moves at a node.
-    pub(super) paused: BTreeMap<Address, Instant>,
-    /// What every way from or to a node takes in addition.
-    pub(super) slow: BTreeMap<Address, Duration>,
-    /// Cut the next two nodes between which a join runs.
-    pub(super) cut_next_join: bool,
-    pub(super) began: Instant,
-    pub(super) events: Xxh3,
-    pub(super) count: u64,
-    pub(super) tally: NetworkStats,
-    /// How many lives of each node have begun.
+    /// One router per process, so that its successive requests rotate among the owners.
+    pub(super) routers: BTreeMap<Address, Rc<Router>>,
+    pub(super) conditions: NetworkConditions,
+    /// The (sender, receiver) pairs whose messages are dropped.
+    pub(super) blocked: BTreeSet<(Address, Address)>,
+    /// For each paused node, the time at which its messages move again.
+    pub(super) paused_until: BTreeMap<Address, Instant>,
+    /// The delay added to each message to or from a node.
+    pub(super) extra_delay: BTreeMap<Address, Duration>,
+    /// If true, the link of the next repair is blocked.
+    pub(super) interrupt_next_repair: bool,
+    pub(super) started: Instant,
+    pub(super) event_hash: Xxh3,
+    pub(super) event_count: u64,
+    pub(super) stats: NetworkStats,
+    /// The number of processes started so far at each address.
     pub(super) generations: BTreeMap<Address, u64>,
-    /// What each node has said in its last heartbeat.
+    /// The last heartbeat that each node sent, encoded.
     pub(super) heartbeats: BTreeMap<Address, Bytes>,
-    /// Told of each end of a life.
-    pub(super) ended: Rc<Notify>,
+    /// Notified whenever a node is detached.
+    pub(super) node_stopped: Rc<Notify>,
 }
 
-impl State {
+impl NetworkState {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             rng: ChaCha8Rng::seed_from_u64(seed),
             nodes: BTreeMap::new(),
-            forwarders: BTreeMap::new(),
-            weather: NetworkConditions::RELIABLE,
-            cut: BTreeSet::new(),
-            paused: BTreeMap::new(),
-            slow: BTreeMap::new(),
-            cut_next_join: false,
-            began: Instant::now(),
-            events: Xxh3::new(),
-            count: 0,
-            tally: NetworkStats::default(),
+            routers: BTreeMap::new(),
+            conditions: NetworkConditions::RELIABLE,
+            blocked: BTreeSet::new(),
+            paused_until: BTreeMap::new(),
+            extra_delay: BTreeMap::new(),
+            interrupt_next_repair: false,
+            started: Instant::now(),
+            event_hash: Xxh3::new(),
+            event_count: 0,
+            stats: NetworkStats::default(),
             generations: BTreeMap::new(),
             heartbeats: BTreeMap::new(),
-            ended: Rc::default(),
+            node_stopped: Rc::default(),
         }
     }
 
-    /// Takes note of a message and says how long it takes; `None` if it does not arrive.
-    pub(super) fn pass(
+    /// Records a message and returns its delay, or `None` if it is dropped.
+    pub(super) fn transmit(
         &mut self,
         from: Address,
         to: Address,
-        what: &str,
+        kind: &str,
         bytes: &[u8],
     ) -> Option<Duration> {
-        let is_cut = self.cut.contains(&(from, to));
-        let is_lost = self.rng.random_range(0..1_000) < self.weather.loss;
+        let is_blocked = self.blocked.contains(&(from, to));
+        let is_lost = self.rng.random_range(0..1_000) < self.conditions.loss_permille;
         let delay = self.delay(from, to);
-        self.tally.sent += 1;
-        self.tally.partitioned += u64::from(is_cut);
-        self.tally.lost += u64::from(is_lost && !is_cut);
-        let passes = !is_cut && !is_lost;
-        self.note(from, to, what, bytes, passes);
-        passes.then_some(delay)
+        self.stats.sent += 1;
+        self.stats.partitioned += u64::from(is_blocked);
+        self.stats.lost += u64::from(is_lost && !is_blocked);
+        let arrives = !is_blocked && !is_lost;
+        self.record(from, to, kind, bytes, arrives);
+        arrives.then_some(delay)
     }
 
     fn delay(&mut self, from: Address, to: Address) -> Duration {
         let NetworkConditions {
             delay_min_us,
             delay_max_us,
-            stragglers,
+            straggler_permille,
             ..
-        } = self.weather;
+        } = self.conditions;
         let mut delay = self.rng.random_range(delay_min_us..=delay_max_us);
-        if self.rng.random_range(0..1_000) < stragglers {
+        if self.rng.random_range(0..1_000) < straggler_permille {
             delay *= self.rng.random_range(2..100);
         }
-        let slow = |node| self.slow.get(&node).copied().unwrap_or_default();
-        Duration::from_micros(delay) + slow(from) + slow(to)
+        let extra_delay = |node| self.extra_delay.get(&node).copied().unwrap_or_default();
+        Duration::from_micros(delay) + extra_delay(from) + extra_delay(to)
     }
 
-    fn note(&mut self, from: Address, to: Address, what: &str, bytes: &[u8], passes: bool) {
-        let at = self.began.elapsed().as_micros();
-        let event = (at, from, to, what, passes, bytes);
+    fn record(&mut self, from: Address, to: Address, kind: &str, bytes: &[u8], arrives: bool) {
+        let at = self.started.elapsed().as_micros();
+        let event = (at, from, to, kind, arrives, bytes);
         log::trace!("{event:?}");
-        event.hash(&mut self.events);
-        self.count += 1;
+        event.hash(&mut self.event_hash);
+        self.event_count += 1;
     }
 
-    pub(super) fn cut_join(&mut self, from: Address, to: Address) {
-        if std::mem::take(&mut self.cut_next_join) {
-            self.tally.repairs_interrupted += 1;
-            self.cut.insert((from, to));
-            self.cut.insert((to, from));
+    pub(super) fn interrupt_repair_if_armed(&mut self, from: Address, to: Address) {
+        if std::mem::take(&mut self.interrupt_next_repair) {
+            self.stats.repairs_interrupted += 1;
+            self.blocked.insert((from, to));
+            self.blocked.insert((to, from));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The gate of one life of a node to the simulated network.
+//! The transport that connects one node process to the simulated network.
 
 use std::time::Duration;
 
@@ -11,21 +11,22 @@ use crate::core::id::Address;
 use crate::transport::{Call, CallError, PeerTransport};
 
 #[derive(Debug)]
-pub(super) struct Transport {
-    pub(super) me: Address,
+pub(super) struct SimTransport {
+    pub(super) own_address: Address,
     pub(super) generation: u64,
     pub(super) network: Network,
 }
 
-impl Transport {
-    fn is_over(&self) -> bool {
+impl SimTransport {
+    /// True if this transport's process has crashed or been replaced, so it must send nothing.
+    fn has_stopped(&self) -> bool {
         let state = self.network.0.borrow();
-        state.generations.get(&self.me) != Some(&self.generation)
-            || !state.nodes.contains_key(&self.me)
+        state.generations.get(&self.own_address) != Some(&self.generation)
+            || !state.nodes.contains_key(&self.own_address)
     }
 }
 
-impl PeerTransport for Transport {
+impl PeerTransport for SimTransport {
     fn call(
         &self,
         to: Address,
@@ -33,25 +34,29 @@ impl PeerTransport for Transport {
         body: Bytes,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
-        if self.is_over() {
+        if self.has_stopped() {
             return std::future::pending().boxed_local();
         }
-        let exchange = self.network.clone().call(self.me, to, call, body);
+        let exchange = self.network.clone().call(self.own_address, to, call, body);
         async move {
-            let answered = tokio::time::timeout(timeout, exchange).await;
-            answered.unwrap_or(Err(CallError::TimedOut(timeout)))
+            let result = tokio::time::timeout(timeout, exchange).await;
+            result.unwrap_or(Err(CallError::TimedOut(timeout)))
         }
         .boxed_local()
     }
 
     fn datagram(&self, to: Address, bytes: Bytes) {
-        if self.is_over() {
+        if self.has_stopped() {
             return;
         }
-        if self.network.is_doubled() {
-            actix_rt::spawn(self.network.clone().send(self.me, to, bytes.clone()));
+        if self.network.roll_duplicate() {
+            actix_rt::spawn(
+                self.network
+                    .clone()
+                    .send(self.own_address, to, bytes.clone()),
+            );
         }
-        actix_rt::spawn(self.network.clone().send(self.me, to, bytes));
+        actix_rt::spawn(self.network.clone().send(self.own_address, to, bytes));
     }
 
     fn disconnect(&self, _: Address) {}

@@ -121,10 +121,12 @@ impl PlanBuilder {
         self.plan.kinds.insert(kind);
         let times = self.rng.random_range(1..=4);
         match kind {
-            FaultKind::Loss => self.plan.network.loss = self.rng.random_range(5..100),
-            FaultKind::Duplication => self.plan.network.doubles = self.rng.random_range(5..200),
+            FaultKind::Loss => self.plan.network.loss_permille = self.rng.random_range(5..100),
+            FaultKind::Duplication => {
+                self.plan.network.duplicate_permille = self.rng.random_range(5..200);
+            }
             FaultKind::Reordering => {
-                self.plan.network.stragglers = self.rng.random_range(5..200);
+                self.plan.network.straggler_permille = self.rng.random_range(5..200);
                 self.plan.network.delay_max_us = self.rng.random_range(2_000..20_000);
             }
             FaultKind::Skew => {

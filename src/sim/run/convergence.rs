@@ -77,7 +77,7 @@ impl Run {
             if view.as_ref() != Ok(&self.cluster.addresses) {
                 return Some(format!("n{node} has the view {view:?}"));
             }
-            let members = running.handle().standing().await.ok()?;
+            let members = running.handle().member_progress().await.ok()?;
             let is_done = |it: &MemberProgress| it.up && it.ready && it.map == Some(first);
             if let Some(other) = members.iter().find(|it| !is_done(it)) {
                 return Some(format!("n{node} reports {other:?}"));
@@ -206,7 +206,7 @@ impl Run {
             });
             let is_settled = range_states.iter().all(is_settled) && are_coalesced;
             if summary.tombstones > 0 || !is_settled {
-                let members = self.cluster.handle(node)?.standing().await.ok();
+                let members = self.cluster.handle(node)?.member_progress().await.ok();
                 let known: Option<Vec<Member>> =
                     members.map(|it| it.into_iter().map(|it| it.member).collect());
                 return Some(format!("n{node} has {digest:?}, members {known:?}"));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::clients::{AcknowledgedWrite, ClientResponse, key_name};
+use super::super::clients::{AcknowledgedWrite, key_name, reports_lost, returned_value};
 use super::super::plan::{Durability, Fault, Timed};
 use super::super::propagation;
 use super::super::samples::{counter_name, parse_samples};
@@ -13,7 +13,7 @@ use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::placement::slot_of_str;
-use crate::core::wire::{KvsMethod, KvsRequest};
+use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse};
 
 /// The most metadata values from past responses that are replayed at the end of a run.
 const METADATA_SAMPLES: usize = 100;
@@ -70,7 +70,7 @@ impl Run {
             let mut held = BTreeMap::new();
             for key in keys.iter().map(|key| key_name(*key)) {
                 if let Some(response) = self.read(node, &key, &newest).await {
-                    let value = response.value().map(str::to_owned);
+                    let value = returned_value(&response);
                     let value = value.map_or(Held::Absent(Absence::Unnamed), Held::Value);
                     held.insert(key, value);
                 }
@@ -83,28 +83,16 @@ impl Run {
 
     /// Reads a key at a node. A refusal is a violation, because a converged cluster must satisfy
     /// any metadata that it has ever returned.
-    async fn read(
-        &mut self,
-        node: usize,
-        key: &str,
-        metadata: &Metadata,
-    ) -> Option<ClientResponse> {
+    async fn read(&mut self, node: usize, key: &str, metadata: &Metadata) -> Option<KvsResponse> {
         let router = self.network.router(self.cluster.addresses[node])?;
-        let json = metadata.to_json();
-        let request = KvsRequest {
-            method: KvsMethod::Get,
+        let get = KvsOperation::Get {
             key: Key::new(key)?,
-            body: format!(r#"{{"causal-metadata":{json}}}"#).into(),
-            metadata: Vec::new(),
-            wait_ms: None,
-            replicas: 1,
-            replicas_wait_ms: 0,
         };
-        let response = ClientResponse::read(&router.kvs(request).await);
-        match response {
-            Ok(response) if response.status != 503 => Some(response),
-            other => {
-                let text = format!("n{node} responded {other:?} to a read of {key} with {json}");
+        match router.kvs(KvsRequest::new(get, metadata.clone())).await {
+            Ok(response) => Some(response),
+            Err(error) => {
+                let json = metadata.to_json();
+                let text = format!("n{node} responded {error:?} to a read of {key} with {json}");
                 self.violation("unsatisfiable metadata", text);
                 None
             }
@@ -273,7 +261,9 @@ impl Run {
             let shard = |key: &str| Key::new(key).map(|key| map.shard_of(&key));
             let is_false_report = |it: &(&OperationId, &AcknowledgedWrite)| {
                 let same_shard = shard(it.1.key.as_str()) == shard(&key);
-                response.reports_lost(&it.1.id) && same_shard && !self.losses.lost().contains(it.0)
+                reports_lost(&response, &it.1.id)
+                    && same_shard
+                    && !self.losses.lost().contains(it.0)
             };
             // After a real loss, an empty replica cannot know which other writes are gone.
             let is_false_report = |it: &(&OperationId, &AcknowledgedWrite)| {

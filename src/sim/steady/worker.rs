@@ -1,4 +1,4 @@
-//! Clients that work steadily: put, delete and read in turns, at whichever node answers.
+//! The clients of a steady-load run. Each puts, deletes and reads in a cycle, at a random node.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -17,28 +17,28 @@ use crate::core::causality::write::Value;
 use crate::core::id::{Address, Key};
 use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
-/// Keys that all clients write and nobody deletes.
+/// The number of keys that all clients overwrite and never delete.
 const SHARED_KEYS: u32 = 20;
 
-/// How long a request may be parked.
+/// The longest time that a request may wait for its dependencies, in milliseconds.
 const WAIT_MS: u64 = 1_000;
 
-/// After all nodes have refused, the first is asked again after this.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The pause after each cycle of refusals through the list of nodes.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// What all clients share.
+/// The state that all clients share.
 #[derive(Debug)]
-pub(super) struct Shift {
+pub(super) struct Workload {
     network: Network,
     addresses: Vec<Address>,
     paused: Cell<bool>,
-    /// By client: its newest metadata, entries and bytes.
+    /// The number of entries and of bytes in each client's latest metadata.
     metadata: RefCell<BTreeMap<usize, (usize, usize)>>,
     counts: RefCell<BTreeMap<&'static str, u64>>,
-    broken: RefCell<Vec<Violation>>,
+    violations: RefCell<Vec<Violation>>,
 }
 
-impl Shift {
+impl Workload {
     pub(super) fn new(cluster: &Cluster) -> Self {
         Self {
             network: cluster.network.clone(),
@@ -46,179 +46,184 @@ impl Shift {
             paused: Cell::new(false),
             metadata: RefCell::default(),
             counts: RefCell::default(),
-            broken: RefCell::default(),
+            violations: RefCell::default(),
         }
     }
 
-    /// From now on no client begins a round, or they go on.
+    /// Pauses or resumes the clients. A paused client first finishes its current round.
     pub(super) fn pause(&self, paused: bool) {
         self.paused.set(paused);
     }
 
-    fn note(&self, name: &'static str) {
+    fn increment(&self, name: &'static str) {
         *self.counts.borrow_mut().entry(name).or_default() += 1;
     }
 
-    /// The sizes of what clients carry; of all of them the largest.
-    pub(super) fn count(&self, sizes: &mut BTreeMap<String, u64>) {
+    /// Adds the size of the largest metadata that any client holds.
+    pub(super) fn add_sizes(&self, sizes: &mut BTreeMap<String, u64>) {
         let metadata = self.metadata.borrow();
         let entries = metadata.values().map(|(entries, _)| *entries).max();
         let bytes = metadata.values().map(|(_, bytes)| *bytes).max();
-        let mut note = |name: &str, size: Option<usize>| {
+        let mut record = |name: &str, size: Option<usize>| {
             sizes.insert(name.to_owned(), size.unwrap_or(0) as u64);
         };
-        note("entries of a client's metadata", entries);
-        note("bytes of a client's metadata", bytes);
+        record("entries of a client's metadata", entries);
+        record("bytes of a client's metadata", bytes);
     }
 
-    /// Adds how often what happened to clients.
-    pub(super) fn tally(&self, counts: &mut BTreeMap<String, u64>) {
-        for (name, count) in self.counts.borrow().iter() {
-            counts.insert((*name).to_owned(), *count);
+    /// Adds the clients' event counts to `counts`.
+    pub(super) fn add_counts(&self, counts: &mut BTreeMap<String, u64>) {
+        for (name, total) in self.counts.borrow().iter() {
+            counts.insert((*name).to_owned(), *total);
         }
     }
 
     pub(super) fn violations(&self) -> Vec<Violation> {
-        self.broken.borrow().clone()
+        self.violations.borrow().clone()
     }
 }
 
-/// One client.
+/// One simulated client.
 #[derive(Debug)]
 pub(super) struct Worker {
     number: usize,
     keys: u32,
-    every: Duration,
-    first: Duration,
+    interval: Duration,
+    start_delay: Duration,
     rng: ChaCha8Rng,
     metadata: Metadata,
-    /// Of its own keys, what it has put last; `None` if it has deleted it since.
-    own: BTreeMap<u32, Option<String>>,
-    shift: Rc<Shift>,
+    /// The value that this client last wrote to each of its own keys. `None` after a delete.
+    expected: BTreeMap<u32, Option<String>>,
+    workload: Rc<Workload>,
 }
 
 impl Worker {
-    pub(super) fn new(number: usize, course: &SteadyPlan, shift: Rc<Shift>) -> Self {
-        let every = Duration::from_millis(course.request_every_ms);
-        let clients = u32::try_from(course.clients).unwrap_or(u32::MAX);
+    pub(super) fn new(number: usize, plan: &SteadyPlan, workload: Rc<Workload>) -> Self {
+        let interval = Duration::from_millis(plan.request_every_ms);
+        let clients = u32::try_from(plan.clients).unwrap_or(u32::MAX);
         Self {
             number,
-            keys: course.keys_each.max(2),
-            every,
-            first: every * u32::try_from(number).unwrap_or(0) / clients.max(1),
-            rng: ChaCha8Rng::seed_from_u64(course.seed.wrapping_add(number as u64)),
+            keys: plan.keys_each.max(2),
+            interval,
+            start_delay: interval * u32::try_from(number).unwrap_or(0) / clients.max(1),
+            rng: ChaCha8Rng::seed_from_u64(plan.seed.wrapping_add(number as u64)),
             metadata: Metadata::default(),
-            own: BTreeMap::new(),
-            shift,
+            expected: BTreeMap::new(),
+            workload,
         }
     }
 
-    /// Works until it is aborted. Each round puts the next of its own keys, deletes the one that was put half of them ago, puts a shared
-    /// one, and reads one of its own.
+    /// Sends requests until the task is aborted. Each round puts the client's next own key, deletes
+    /// the own key that is half a cycle older, puts a shared key, and reads a random own key.
     pub(super) async fn work(mut self) {
-        tokio::time::sleep(self.first).await;
+        tokio::time::sleep(self.start_delay).await;
         for round in 0_u64.. {
-            let place = u32::try_from(round % u64::from(self.keys)).unwrap_or(0);
+            let index = u32::try_from(round % u64::from(self.keys)).unwrap_or(0);
             let value = format!("\"{:0>98}\"", format!("{}.{round}", self.number));
-            self.turn().await;
-            while self.shift.paused.get() {
-                self.turn().await;
+            self.wait_interval().await;
+            while self.workload.paused.get() {
+                self.wait_interval().await;
             }
-            self.put_own(place, value.clone()).await;
-            self.turn().await;
-            self.delete_own((place + self.keys / 2) % self.keys).await;
-            self.turn().await;
+            self.put_own(index, value.clone()).await;
+            self.wait_interval().await;
+            self.delete_own((index + self.keys / 2) % self.keys).await;
+            self.wait_interval().await;
             let shared = self.rng.random_range(0..SHARED_KEYS);
             self.put(format!("shared {shared}"), &value).await;
-            self.turn().await;
+            self.wait_interval().await;
             let read = self.rng.random_range(0..self.keys);
             self.read_own(read).await;
         }
     }
 
-    async fn turn(&self) {
-        tokio::time::sleep(self.every).await;
+    async fn wait_interval(&self) {
+        tokio::time::sleep(self.interval).await;
     }
 
-    fn own_key(&self, place: u32) -> String {
-        format!("client {} key {place}", self.number)
+    fn own_key(&self, index: u32) -> String {
+        format!("client {} key {index}", self.number)
     }
 
-    async fn put_own(&mut self, place: u32, value: String) {
-        self.put(self.own_key(place), &value).await;
-        self.own.insert(place, Some(value));
-        self.shift.note("puts of clients' own keys");
+    async fn put_own(&mut self, index: u32, value: String) {
+        self.put(self.own_key(index), &value).await;
+        self.expected.insert(index, Some(value));
+        self.workload.increment("puts of clients' own keys");
     }
 
     async fn put(&mut self, key: String, value: &str) {
         let value = Value::new(value).expect("a string is not nested");
         let put = |key| Operation::Write(ClientWrite::put(key, value.clone()));
-        self.perform(&key, put).await;
+        self.execute(&key, put).await;
     }
 
-    async fn delete_own(&mut self, place: u32) {
+    async fn delete_own(&mut self, index: u32) {
         let delete = |key| Operation::Write(ClientWrite::delete(key));
-        self.perform(&self.own_key(place), delete).await;
-        self.own.insert(place, None);
-        self.shift.note("deletes");
+        self.execute(&self.own_key(index), delete).await;
+        self.expected.insert(index, None);
+        self.workload.increment("deletes");
     }
 
-    async fn read_own(&mut self, place: u32) {
-        let key = self.own_key(place);
-        let outcome = self.perform(&key, |key| Operation::Get { key }).await;
+    async fn read_own(&mut self, index: u32) {
+        let key = self.own_key(index);
+        let outcome = self.execute(&key, |key| Operation::Get { key }).await;
         let found = match &outcome {
             ClientOutcome::Found(version) => version.content.value().map(|it| it.json().to_owned()),
             _ => None,
         };
-        self.shift.note("reads");
-        // What it does not know, because some of what it had written was lost, it learns.
-        let known = self.own.entry(place).or_insert_with(|| found.clone());
-        if *known != found {
-            let text = format!("{key} is {found:?}, and its only client had left {known:?}");
-            let violation = Violation::new("not what was left", text);
-            self.shift.broken.borrow_mut().push(violation);
+        self.workload.increment("reads");
+        // If the client has no expectation for this key, for example after a loss, it adopts the
+        // result.
+        let expected = self.expected.entry(index).or_insert_with(|| found.clone());
+        if *expected != found {
+            let text = format!("{key} is {found:?}, but its only writer last wrote {expected:?}");
+            let violation = Violation::new("read differs from last write", text);
+            self.workload.violations.borrow_mut().push(violation);
         }
     }
 
-    /// Asks one node after the other until one performs it.
-    async fn perform(&mut self, key: &str, operation: impl Fn(Key) -> Operation) -> ClientOutcome {
-        let first = self.rng.random_range(0..self.shift.addresses.len());
-        for at in first.. {
-            let address = self.shift.addresses[at % self.shift.addresses.len()];
-            let key = Key::new(key).expect("a short name is a key");
-            if let Some(outcome) = self.ask(address, operation(key)).await {
+    /// Tries the nodes in turn, starting at a random one, until one executes the operation.
+    async fn execute(&mut self, key: &str, operation: impl Fn(Key) -> Operation) -> ClientOutcome {
+        let start_delay = self.rng.random_range(0..self.workload.addresses.len());
+        for at in start_delay.. {
+            let address = self.workload.addresses[at % self.workload.addresses.len()];
+            let key = Key::new(key).expect("the name is short enough for a key");
+            if let Some(outcome) = self.try_node(address, operation(key)).await {
                 return outcome;
             }
-            self.shift.note("refusals that clients have met");
-            if at % self.shift.addresses.len() == 0 {
-                tokio::time::sleep(AGAIN).await;
+            self.workload.increment("refused requests");
+            if at % self.workload.addresses.len() == 0 {
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
-        unreachable!("some node answers in the end")
+        unreachable!("the loop only ends by returning")
     }
 
-    async fn ask(&mut self, address: Address, operation: Operation) -> Option<ClientOutcome> {
-        let node = self.shift.network.node(address)?;
-        let (gateway, sent) = (node.handle(), self.metadata.clone());
-        let answer = gateway.client(operation, sent.clone(), Some(WAIT_MS));
-        let answer = answer.await.ok()?;
-        if matches!(answer.outcome, ClientOutcome::Refused(_)) {
+    async fn try_node(&mut self, address: Address, operation: Operation) -> Option<ClientOutcome> {
+        let node = self.workload.network.node(address)?;
+        let (handle, sent) = (node.handle(), self.metadata.clone());
+        let response = handle.execute(operation, sent.clone(), Some(WAIT_MS));
+        let response = response.await.ok()?;
+        if matches!(response.outcome, ClientOutcome::Refused(_)) {
             return None;
         }
-        let seen = answer.outcome.observed_version().map(AsRef::as_ref);
-        let metadata = answer.admitted.response_metadata(sent, seen);
-        self.observe(metadata, answer.admitted.has_losses());
-        Some(answer.outcome)
+        let version = response.outcome.observed_version().map(AsRef::as_ref);
+        let metadata = response.admitted.response_metadata(sent, version);
+        self.observe(metadata, response.admitted.has_losses());
+        Some(response.outcome)
     }
 
     fn observe(&mut self, metadata: Metadata, lost: bool) {
         if lost {
-            // Which of its keys that was about, it does not know.
-            self.own.clear();
-            self.shift.note("answers that something was lost");
+            // A loss report does not name keys, so all expectations are void.
+            self.expected.clear();
+            self.workload
+                .increment("responses that reported lost writes");
         }
         let size = (metadata.deps.clock.len(), metadata.to_json().len());
-        self.shift.metadata.borrow_mut().insert(self.number, size);
+        self.workload
+            .metadata
+            .borrow_mut()
+            .insert(self.number, size);
         self.metadata = metadata;
     }
 }

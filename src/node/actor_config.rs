@@ -1,4 +1,4 @@
-//! What the settings say, as the actors take it.
+//! Derives the actors' configuration from the node's settings.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::core::replication::link::LinkRules;
 use crate::core::replication::outbox::OutboxLimits;
 use crate::core::replication::replica::ReplicaConfig;
 
-/// Framing around the writes of a batch or page, generously.
+/// A generous allowance for the encoding overhead of a batch or repair page.
 const FRAMING_BYTES: usize = 1 << 20;
 
-pub(super) fn link_rules(replication: &ReplicationSettings) -> PeerLinkConfig {
+pub(super) fn peer_link_config(replication: &ReplicationSettings) -> PeerLinkConfig {
     PeerLinkConfig {
         link: LinkRules {
             break_ms: replication.link_break_ms,
@@ -33,7 +33,7 @@ pub(super) fn link_rules(replication: &ReplicationSettings) -> PeerLinkConfig {
     }
 }
 
-pub(super) fn membership_parameters(settings: config::MembershipSettings) -> MembershipConfig {
+pub(super) fn membership_config(settings: config::MembershipSettings) -> MembershipConfig {
     MembershipConfig {
         timing: Timing {
             probe_period_ms: settings.probe_period_ms,
@@ -46,16 +46,17 @@ pub(super) fn membership_parameters(settings: config::MembershipSettings) -> Mem
     }
 }
 
-/// Longest wait for a connection to another node through which a request is passed on: one that takes longer is of no use to a link, which
-/// breaks when a connection and an answer together take twice that.
+/// Returns the timeout for connecting to an owner when a request is forwarded. A slower connection
+/// would be useless: a link counts as broken when connecting and responding take twice this long.
 pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
     replication.link_break_ms / 2
 }
 
-/// How much promises are behind the slowest wall clock: how late a push may come, and by how much clocks may differ.
+/// How far closed timestamps trail the slowest wall clock, in milliseconds. It bounds the delay of
+/// a push plus the difference between clocks that the protocol tolerates without a repair.
 const MARGIN_MS: u64 = 2_000;
 
-pub(super) fn causality_rules(settings: &Settings) -> CausalityConfig {
+pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
     let (replication, limits) = (&settings.replication, &settings.limits);
     CausalityConfig {
         replica: ReplicaConfig {
@@ -77,8 +78,8 @@ pub(super) fn causality_rules(settings: &Settings) -> CausalityConfig {
     }
 }
 
-/// A batch or a page may hold one write that is as large as a client's body may be, with metadata
-/// that is as large again.
+/// Returns the size limit for a peer message, in bytes. A full batch or page may exceed its limit
+/// by one write, whose value and metadata can each be as large as a client's body.
 pub(super) fn peer_message_max(settings: &Settings) -> usize {
     settings.replication.batch_max_bytes + 2 * settings.limits.body_max_bytes + FRAMING_BYTES
 }

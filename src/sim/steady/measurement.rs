@@ -1,4 +1,4 @@
-//! What is counted.
+//! Measures the size of a cluster's state, and compares two measurements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,27 +6,28 @@ use std::time::Duration;
 use super::super::cluster::Cluster;
 use super::super::samples::{metric_family, parse_samples};
 
-/// Bytes that the process has allocated, by its name among the sizes.
+/// The name of the size that holds the process's allocated bytes.
 pub(super) const ALLOCATED: &str = "bytes allocated by the process";
 
-/// The most that one more writer may take in the memory of a small cluster.
+/// The most heap that one more writer may cost in a small cluster, in bytes.
 const ALLOCATED_PER_WRITER: u64 = 512;
 
-/// Sizes of one moment.
+/// The sizes of a cluster's state at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Measurement {
-    /// Simulated time since the start.
+    /// The simulated time since the start of the run.
     pub after: Duration,
-    /// Restarts so far.
+    /// The number of restarts so far.
     pub restarts: u32,
-    /// By name; of the nodes and clients, the largest.
+    /// Each size by name, as the maximum over all nodes or all clients.
     pub sizes: BTreeMap<String, u64>,
 }
 
-/// The names of what is larger in the later figures than in the earlier ones. Numbers must not be larger at all. Bytes may
-/// be by one in fifty, and 64: counters and stamps have more digits at one time than at another, and an allocator's tables grow in steps.
+/// Returns the names of the sizes that have grown from `earlier` to `later`.
 ///
-/// The one exception is the stable part of the vector clocks, which gains an entry at each restart.
+/// A count must not grow at all. A size in bytes may grow by 2% plus 64, because numbers vary in
+/// length and the allocator's tables grow in steps. The stable part of the vector clocks is
+/// expected to gain one entry per restart, and is allowed to.
 pub fn grown(earlier: &Measurement, later: &Measurement) -> Vec<String> {
     let is_larger = |(name, now): &(&String, &u64)| {
         let before = earlier.sizes.get(*name).copied().unwrap_or(0);
@@ -47,41 +48,41 @@ pub fn grown(earlier: &Measurement, later: &Measurement) -> Vec<String> {
     larger.map(|(name, _)| name.clone()).collect()
 }
 
-/// Gauges that are no size: how long something took, how things stand.
-const NO_SIZES: [&str; 3] = [
+/// Gauges that report a duration or a state instead of a size.
+const NOT_SIZES: [&str; 3] = [
     "causet_stable_age_seconds",
     "causet_link_state",
     "causet_members_up",
 ];
 
-/// Everything that the nodes keep: by what they say to those who ask, by their metrics, and by their own heartbeats.
-pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
+/// Returns the sizes of the nodes' state, taken from their digests, heartbeats and metrics.
+pub(super) async fn node_sizes(cluster: &Cluster) -> BTreeMap<String, u64> {
     let mut sizes = BTreeMap::new();
-    let mut note = |name: &str, size: usize| {
+    let mut record = |name: &str, size: usize| {
         let largest = sizes.entry(name.to_owned()).or_default();
         *largest = size.max(*largest);
     };
     for (node, address) in cluster.addresses.iter().enumerate() {
         if let Some(digest) = cluster.digest(node).await {
-            note("holdings", digest.range_states.len());
+            record("range states", digest.range_states.len());
             for range_state in &digest.range_states {
-                note(
+                record(
                     "recent clock entries",
                     range_state.coverage.clock.recent().len(),
                 );
-                note("floors", range_state.coverage.watermark.len());
+                record("watermarks", range_state.coverage.watermark.len());
             }
         }
         if let Some(bytes) = cluster.network.last_heartbeat(*address) {
-            note("bytes of a heartbeat", bytes.len());
+            record("bytes of a heartbeat", bytes.len());
         }
     }
     for text in cluster.metrics() {
         for (name, value) in parse_samples(&text) {
             let family = metric_family(name);
-            let is_size = !family.ends_with("_total") && !NO_SIZES.contains(&family);
+            let is_size = !family.ends_with("_total") && !NOT_SIZES.contains(&family);
             if is_size {
-                note(name, usize::try_from(value).unwrap_or(usize::MAX));
+                record(name, usize::try_from(value).unwrap_or(usize::MAX));
             }
         }
     }
@@ -95,7 +96,7 @@ pub(super) async fn of_nodes(cluster: &Cluster) -> BTreeMap<String, u64> {
 mod tests {
     use super::*;
 
-    fn figures(sizes: &[(&str, u64)]) -> Measurement {
+    fn measurement(sizes: &[(&str, u64)]) -> Measurement {
         Measurement {
             after: Duration::from_secs(3_600),
             restarts: 0,
@@ -104,12 +105,12 @@ mod tests {
     }
 
     #[test]
-    fn numbers_must_not_be_larger_and_bytes_not_by_much() {
-        let before = figures(&[("clock entries", 3), ("bytes of a digest", 200)]);
+    fn counts_may_not_grow_and_byte_sizes_may_grow_only_slightly() {
+        let before = measurement(&[("clock entries", 3), ("bytes of a digest", 200)]);
         assert_eq!(grown(&before, &before), [""; 0]);
-        let more = figures(&[("clock entries", 4), ("bytes of a digest", 250)]);
+        let more = measurement(&[("clock entries", 4), ("bytes of a digest", 250)]);
         assert_eq!(grown(&before, &more), ["clock entries"]);
-        let larger = figures(&[("bytes of a digest", 300), ("new", 1)]);
+        let larger = measurement(&[("bytes of a digest", 300), ("new", 1)]);
         assert_eq!(grown(&before, &larger), ["bytes of a digest", "new"]);
         assert_eq!(grown(&more, &before), [""; 0]);
     }

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-use super::internal::PeerProblem;
+use super::error::PeerError;
+use super::log_limit::LogLimiter;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::{
     Direction, EnvelopeIdentity, OpenedPacket, RecentRejections, RejectedPeer, Rejection,
@@ -14,30 +15,31 @@ use crate::metrics::Metrics;
 use crate::time::Uptime;
 use crate::transport::sealed::Sender;
 
-/// What to do with an inbound datagram.
+/// The action to take for an inbound datagram.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum InboundDatagram {
     /// Pass this payload to the membership protocol.
     Deliver(Bytes),
     /// Send this rejection back to the datagram's source.
     Respond(Bytes),
-    /// Nothing.
+    /// Drop the datagram.
     Discard,
 }
 
-/// The identity check of one node. Clones share their state.
+/// Checks that peer messages are addressed to this node and its cluster. Clones share their state.
 #[derive(Debug, Clone)]
 pub(super) struct IdentityCheck {
     identity: EnvelopeIdentity,
     metrics: Metrics,
     uptime: Uptime,
     reports: Arc<Mutex<Reports>>,
+    malformed_datagram_log: LogLimiter,
 }
 
 #[derive(Debug, Default)]
 struct Reports {
     recent: RecentRejections,
-    /// The series that the gauge has now.
+    /// The series that `causet_peer_refused` currently exports.
     exported: BTreeSet<RejectedPeer>,
 }
 
@@ -48,16 +50,17 @@ impl IdentityCheck {
             metrics,
             uptime,
             reports: Arc::default(),
+            malformed_datagram_log: LogLimiter::new(uptime),
         }
     }
 
     /// Returns the payload of a call that is meant for this node.
-    pub(super) fn open_call<'a>(&self, body: &'a [u8]) -> Result<&'a [u8], PeerProblem> {
+    pub(super) fn open_call<'a>(&self, body: &'a [u8]) -> Result<&'a [u8], PeerError> {
         match self.identity.open(body)? {
             OpenedPacket::Accepted(payload) => Ok(payload),
             OpenedPacket::Rejected(rejection) => {
-                self.note(&rejection, Direction::Inbound);
-                Err(PeerProblem::Rejected(Box::new(rejection)))
+                self.report(&rejection, Direction::Inbound);
+                Err(PeerError::Rejected(Box::new(rejection)))
             }
             OpenedPacket::Returned(_) | OpenedPacket::Stray => {
                 Err(WireError::Inconsistent("a rejection in place of a call").into())
@@ -65,11 +68,25 @@ impl IdentityCheck {
         }
     }
 
-    pub(super) fn open_datagram(&self, bytes: &Bytes) -> Result<InboundDatagram, WireError> {
+    /// Checks the envelope of a datagram. A malformed datagram is counted and discarded.
+    pub(super) fn open_datagram(&self, bytes: &Bytes) -> InboundDatagram {
+        self.try_open_datagram(bytes).unwrap_or_else(|error| {
+            let malformed = &self.metrics.peer_messages_malformed;
+            let malformed = malformed.with_label_values(&["swim"]);
+            malformed.inc();
+            if self.malformed_datagram_log.allows(None) {
+                let total = malformed.get();
+                log::warn!("dropped {total} malformed SWIM datagrams so far; last error: {error}");
+            }
+            InboundDatagram::Discard
+        })
+    }
+
+    fn try_open_datagram(&self, bytes: &Bytes) -> Result<InboundDatagram, WireError> {
         Ok(match self.identity.open(bytes)? {
             OpenedPacket::Accepted(payload) => InboundDatagram::Deliver(bytes.slice_ref(payload)),
             OpenedPacket::Rejected(rejection) => {
-                self.note(&rejection, Direction::Inbound);
+                self.report(&rejection, Direction::Inbound);
                 InboundDatagram::Respond(rejection.encode().into())
             }
             OpenedPacket::Returned(rejection) => {
@@ -86,7 +103,7 @@ impl IdentityCheck {
         let reported = reports.recent.reported(self.uptime.now());
         let gauge = &self.metrics.peer_refused;
         for ended in reports.exported.difference(&reported) {
-            // The series is gone either way.
+            // An error only means that the series is already gone.
             let _ = gauge.remove_label_values(&labels(ended));
         }
         for peer in &reported {
@@ -95,7 +112,7 @@ impl IdentityCheck {
         reports.exported = reported;
     }
 
-    fn note(&self, rejection: &Rejection, direction: Direction) {
+    fn report(&self, rejection: &Rejection, direction: Direction) {
         let now = self.uptime.now();
         if !self.reports().recent.record(rejection, direction, now) {
             return;
@@ -118,7 +135,7 @@ impl Sender for IdentityCheck {
     }
 
     fn note_returned(&self, rejection: &Rejection) {
-        self.note(rejection, Direction::Outbound);
+        self.report(rejection, Direction::Outbound);
     }
 }
 

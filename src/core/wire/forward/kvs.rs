@@ -1,0 +1,224 @@
+//! A client's request for a single key, and its result.
+
+use serde::{Deserialize, Serialize};
+
+use super::{LossReport, MetadataFields};
+use crate::core::causality::metadata::{Metadata, read_token};
+use crate::core::causality::write::Value;
+use crate::core::id::{Key, ShardId};
+
+/// A client's parsed request for one key. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvsRequest {
+    /// The operation and its key.
+    pub operation: KvsOperation,
+    /// The client's causal metadata. The owner must have applied the writes that it names.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// For a conditional write, the [`read_token`] that the key must still have.
+    pub expected_token: Option<u64>,
+    /// The longest wait for dependencies, in milliseconds. `None` selects the server's default.
+    pub wait_ms: Option<u64>,
+    /// The number of replicas that a write waits for.
+    pub write_concern: WriteConcern,
+}
+
+impl KvsRequest {
+    /// Returns an unconditional request with the default wait, which waits for no other replica.
+    pub fn new(operation: KvsOperation, metadata: Metadata) -> Self {
+        Self {
+            operation,
+            metadata,
+            expected_token: None,
+            wait_ms: None,
+            write_concern: WriteConcern::LOCAL,
+        }
+    }
+
+    /// Makes a write conditional on the key being unchanged since the response that carried `read`.
+    /// Empty metadata requires the key to be absent.
+    ///
+    /// The write also depends on `read`: an owner that has not applied that version yet would
+    /// otherwise report a false conflict.
+    pub fn require_unchanged(&mut self, read: &Metadata) {
+        self.metadata.merge(read);
+        self.expected_token = Some(match self.operation.key() {
+            Some(key) if *read == Metadata::default() => read_token(key, None),
+            _ => read.read_token,
+        });
+    }
+
+    /// True if the request is a conditional write.
+    pub fn is_conditional(&self) -> bool {
+        self.expected_token.is_some()
+    }
+}
+
+/// The operation of a [`KvsRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KvsOperation {
+    /// Reads a key.
+    Get {
+        /// The key to read.
+        key: Key,
+    },
+    /// Writes a key.
+    Put {
+        /// The key to write.
+        key: Key,
+        /// The new value.
+        value: Value,
+        /// The value's time to live, in milliseconds. `None` if it never expires.
+        ttl_ms: Option<u64>,
+    },
+    /// Deletes a key.
+    Delete {
+        /// The key to delete.
+        key: Key,
+    },
+    /// A malformed request, which changes nothing. It is still routed like a valid one, because an
+    /// unavailable shard, and for most errors an unmet dependency, is reported first (contract §2).
+    Invalid {
+        /// The key, or `None` if the key itself is invalid.
+        key: Option<Key>,
+        /// The kind of operation that the client intended.
+        method: KvsMethod,
+        /// The first defect in the contract's order of checks.
+        error: InvalidRequest,
+    },
+}
+
+impl KvsOperation {
+    /// Returns the key, or `None` if the client sent an invalid one.
+    pub fn key(&self) -> Option<&Key> {
+        match self {
+            Self::Get { key } | Self::Put { key, .. } | Self::Delete { key } => Some(key),
+            Self::Invalid { key, .. } => key.as_ref(),
+        }
+    }
+
+    /// True if the client asked for a PUT or DELETE.
+    pub fn is_write(&self) -> bool {
+        match self {
+            Self::Get { .. } => false,
+            Self::Put { .. } | Self::Delete { .. } => true,
+            Self::Invalid { method, .. } => *method != KvsMethod::Get,
+        }
+    }
+}
+
+/// The kind of a [`KvsOperation`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KvsMethod {
+    /// A read.
+    Get,
+    /// A write of a value.
+    Put,
+    /// A delete.
+    Delete,
+}
+
+/// A defect in a client's request. Each `String` explains the defect to the client.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InvalidRequest {
+    /// The body of a read, delete or list is not a JSON object.
+    UnreadableBody(String),
+    /// The body of a PUT is not a JSON object.
+    UnreadablePutBody(String),
+    /// The causal metadata is malformed.
+    MalformedMetadata(String),
+    /// A PUT has no value, or its value is nested too deeply.
+    NoValue(String),
+    /// The time to live is not a number in the allowed range.
+    MalformedTtl(String),
+    /// The metadata of a conditional write's condition is malformed.
+    MalformedCondition(String),
+    /// The key has more than [`Key::MAX_CHARS`] characters.
+    KeyTooLong,
+    /// The key is not valid UTF-8.
+    KeyNotUtf8,
+}
+
+impl InvalidRequest {
+    /// True if the defect makes the request's metadata unreadable, so its dependencies cannot be
+    /// checked.
+    pub fn hides_metadata(&self) -> bool {
+        matches!(
+            self,
+            Self::UnreadableBody(_) | Self::UnreadablePutBody(_) | Self::MalformedMetadata(_)
+        )
+    }
+}
+
+/// The number of replicas that should have a write before the client gets its response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteConcern {
+    /// The number of replicas, including the one that accepts the write. 0 means the same as 1.
+    pub replicas: usize,
+    /// The longest wait for them, in milliseconds. The write succeeds even if this time runs out.
+    pub timeout_ms: u64,
+}
+
+impl WriteConcern {
+    /// Waits for no other replica.
+    pub const LOCAL: Self = Self {
+        replicas: 1,
+        timeout_ms: 0,
+    };
+
+    /// True if the write waits for at least one other replica.
+    pub fn waits_for_peers(self) -> bool {
+        self.replicas > 1
+    }
+}
+
+/// The result of a [`KvsRequest`] that an owner has executed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KvsResponse {
+    /// The effect of the request, or the state of the key that it read.
+    pub outcome: KvsOutcome,
+    /// The client's new metadata. It covers the metadata sent and the version read or written.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// The key's shard under the map that the owner used. `None` in a cluster without shards.
+    pub shard: Option<ShardId>,
+    /// The number of replicas known to have the write. `None` unless the request wrote and waited
+    /// for other replicas.
+    pub replicas: Option<usize>,
+    /// Writes that the client's metadata named and that are lost.
+    pub lost: LossReport,
+}
+
+/// The effect of a [`KvsRequest`], or the state of the key that it read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KvsOutcome {
+    /// A PUT wrote a key that did not exist.
+    Created,
+    /// A PUT overwrote an existing key.
+    Replaced,
+    /// A DELETE removed an existing key.
+    Deleted,
+    /// A GET found this value.
+    Found(StoredValue),
+    /// A GET or DELETE found that the key does not exist. Nothing was written.
+    Absent,
+    /// The condition of a conditional write failed, so nothing was written. Holds the key's current
+    /// value, or `None` if the key is absent.
+    Conflict(Option<StoredValue>),
+}
+
+impl KvsOutcome {
+    /// True if the request wrote or deleted the key.
+    pub fn is_write(&self) -> bool {
+        matches!(self, Self::Created | Self::Replaced | Self::Deleted)
+    }
+}
+
+/// A key's current value, as a client sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredValue {
+    /// The JSON text, shared with the store.
+    pub value: Value,
+    /// The time left until the value expires, in milliseconds. `None` if it never expires.
+    pub ttl_ms: Option<u64>,
+}

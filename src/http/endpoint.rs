@@ -1,0 +1,159 @@
+//! The steps that surround every handler: reading the body before it, and error responses,
+//! connection handling and metrics after it.
+//!
+//! The body is read first on every route, even for a GET or an unknown path, because a connection
+//! with an unread body cannot be reused. These steps are a wrapper function instead of middleware,
+//! which would box one more future for each request.
+
+use std::time::Duration;
+
+use actix_http::ConnectionType;
+use actix_web::http::header::{HeaderValue, RETRY_AFTER};
+use actix_web::http::{Method, StatusCode};
+use actix_web::web::{self, Data, Payload};
+use actix_web::{HttpRequest, HttpResponse, Route};
+use tokio::time::Instant;
+
+use super::body::{self, BodyLimits};
+use super::budget::BodyBudget;
+use super::connection::ConnectionState;
+use super::error::ApiError;
+use super::request::Request;
+use super::state::{SharedState, Worker};
+use crate::metrics::Metrics;
+
+/// After a body is rejected, up to this multiple of the size limit is read and discarded, so that a
+/// client that writes before it reads still gets the response.
+const DRAIN_FACTOR: usize = 4;
+
+/// An async function that answers a [`Request`].
+pub(super) trait Handler:
+    AsyncFn(&Request<'_>) -> Result<HttpResponse, ApiError> + Clone + 'static
+{
+}
+
+impl<H> Handler for H where
+    H: AsyncFn(&Request<'_>) -> Result<HttpResponse, ApiError> + Clone + 'static
+{
+}
+
+/// The kind of body that a route receives. It selects the size limit and the memory budget.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BodyKind {
+    /// JSON from a client or operator.
+    Client,
+    /// A heartbeat, push or repair request from a peer.
+    Peer,
+    /// A client request that a peer has forwarded. It counts against the clients' budget, because
+    /// it stays in memory for as long as that client waits.
+    Forwarded,
+    /// The body of a request for an unknown path, which is discarded.
+    Ignored,
+}
+
+/// The properties that all methods of one path share.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Endpoint {
+    /// The `route` label in the request metrics.
+    pub(super) label: &'static str,
+    pub(super) body: BodyKind,
+}
+
+impl Endpoint {
+    /// Returns an actix-web route that reads the body, calls `handler`, and finishes the response.
+    pub(super) fn to(self, handler: impl Handler) -> Route {
+        web::to(
+            move |http: HttpRequest, payload: Payload, worker: Data<Worker>| {
+                let handler = handler.clone();
+                async move {
+                    let started = Instant::now();
+                    let result = self.call(handler, &http, payload, &worker).await;
+                    let response = self.finish(result, &http, &worker.shared);
+                    let metrics = worker.router.handle().metrics();
+                    self.record(metrics, http.method(), response.status(), started.elapsed());
+                    response
+                }
+            },
+        )
+    }
+
+    async fn call(
+        self,
+        handler: impl Handler,
+        http: &HttpRequest,
+        payload: Payload,
+        worker: &Worker,
+    ) -> Result<HttpResponse, ApiError> {
+        let connection = http.conn_data::<ConnectionState>();
+        if connection.is_some_and(ConnectionState::has_undeclared_body) {
+            return Err(ApiError::BodyWithoutLength);
+        }
+        // The reservation lasts until the handler returns, so it covers parked requests.
+        let mut reservation = self.budget(&worker.shared).reservation();
+        let limits = self.body_limits(&worker.shared);
+        let body = body::read(http.headers(), payload, limits, &mut reservation).await?;
+        if self.body == BodyKind::Client && !body.is_empty() {
+            body::check_encoding(http.headers())?;
+        }
+        handler(&Request { http, body, worker }).await
+    }
+
+    /// Turns an error into its response, sets `Retry-After`, and closes the connection if
+    /// necessary.
+    fn finish(
+        self,
+        result: Result<HttpResponse, ApiError>,
+        http: &HttpRequest,
+        shared: &SharedState,
+    ) -> HttpResponse {
+        let error = result.as_ref().err();
+        let is_body_unread = error.is_some_and(ApiError::leaves_body_unread);
+        let may_have_written =
+            error.is_some_and(ApiError::may_have_applied) && !http.method().is_safe();
+        let mut response = result.unwrap_or_else(ApiError::into_response);
+        // Many HTTP libraries repeat a request automatically when they see this header.
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE && !may_have_written {
+            response
+                .headers_mut()
+                .insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        // actix-web closes the connection after an upgrade offer, but would not announce that.
+        if is_body_unread || http.head().connection_type() == ConnectionType::Upgrade {
+            response
+                .head_mut()
+                .set_connection_type(ConnectionType::Close);
+        }
+        if is_body_unread && let Some(connection) = http.conn_data::<ConnectionState>() {
+            connection.drain(DRAIN_FACTOR * self.body_limits(shared).bytes);
+        }
+        response
+    }
+
+    fn record(self, metrics: &Metrics, method: &Method, status: StatusCode, elapsed: Duration) {
+        // A client can invent methods. These share one label, so that the number of series is
+        // bounded.
+        let known = ["GET", "PUT", "DELETE", "POST", "HEAD", "OPTIONS", "PATCH"];
+        let method = known.into_iter().find(|it| *it == method.as_str());
+        let labels = [self.label, method.unwrap_or("other"), status.as_str()];
+        metrics.requests.with_label_values(&labels).inc();
+        let latency = metrics.latency.with_label_values(&[self.label]);
+        latency.observe(elapsed.as_secs_f64());
+    }
+
+    fn body_limits(self, shared: &SharedState) -> BodyLimits {
+        BodyLimits {
+            bytes: match self.body {
+                BodyKind::Client | BodyKind::Ignored => shared.limits.body_max_bytes,
+                BodyKind::Peer | BodyKind::Forwarded => shared.peer_body_max,
+            },
+            timeout: Duration::from_millis(shared.limits.client_timeout_ms),
+        }
+    }
+
+    fn budget(self, shared: &SharedState) -> &BodyBudget {
+        match self.body {
+            BodyKind::Peer => &shared.peer_bodies,
+            BodyKind::Client | BodyKind::Forwarded | BodyKind::Ignored => &shared.client_bodies,
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Error responses. The statuses and `"error"` texts in this file are part of the public contract.
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use actix_web::http::header::{ACCEPT_ENCODING, ALLOW, HeaderValue};
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use super::response;
+use crate::core::causality::metadata::deps_to_json;
+use crate::core::wire::forward::InvalidRequest;
+use crate::service::ServiceError;
+
+/// The reason why a request gets an error response. Each `String` becomes its `"detail"`.
+///
+/// Nothing was written, unless [`ApiError::may_have_applied`] is true.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.status_and_text().1)]
+pub(super) enum ApiError {
+    NoSuchRoute,
+    MethodNotAllowed {
+        allow: HeaderValue,
+    },
+    /// The body is compressed with this `Content-Encoding`.
+    UnsupportedEncoding(String),
+    BodyTooLarge {
+        limit_bytes: usize,
+    },
+    /// The bodies of all requests in progress exceed the memory budget.
+    BodyBudgetExceeded,
+    /// A body follows a head without `Content-Length`, as some clients send it with GET and DELETE.
+    BodyWithoutLength,
+    BodyTimeout,
+    /// The connection or the chunked framing broke in the middle of the body.
+    BodyIncomplete(String),
+    MalformedQuery(String),
+    /// Has a detail only if the body is not a JSON object.
+    MalformedAddress(Option<String>),
+    /// Has a detail only if the body is not a JSON object.
+    MalformedShardCount(Option<String>),
+    MalformedForget,
+    MalformedPeerMessage(String),
+    Service(#[from] ServiceError),
+}
+
+impl From<InvalidRequest> for ApiError {
+    fn from(error: InvalidRequest) -> Self {
+        Self::Service(ServiceError::Invalid(error))
+    }
+}
+
+const BAD_REQUEST: StatusCode = StatusCode::BAD_REQUEST;
+const NOT_FOUND: StatusCode = StatusCode::NOT_FOUND;
+const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
+
+/// The JSON body of an error response.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "kebab-case")]
+struct ErrorBody {
+    error: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    detail: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit_bytes: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ahead_ms: Option<u64>,
+}
+
+impl ApiError {
+    /// True if a write may have been applied despite the error, so a client must not retry it
+    /// blindly.
+    pub(super) fn may_have_applied(&self) -> bool {
+        matches!(self, Self::Service(error) if error.may_have_applied())
+    }
+
+    /// True if part of the request body was not read, so the connection cannot be reused.
+    pub(super) fn leaves_body_unread(&self) -> bool {
+        matches!(
+            self,
+            Self::BodyTooLarge { .. }
+                | Self::BodyBudgetExceeded
+                | Self::BodyWithoutLength
+                | Self::BodyTimeout
+                | Self::BodyIncomplete(_)
+        )
+    }
+
+    pub(super) fn into_response(self) -> HttpResponse {
+        let (status, error) = self.status_and_text();
+        let mut body = ErrorBody {
+            error,
+            ..ErrorBody::default()
+        };
+        let mut header = None;
+        match self {
+            Self::MethodNotAllowed { allow } => header = Some((ALLOW, allow)),
+            Self::UnsupportedEncoding(encoding) => {
+                body.detail = Some(format!(
+                    "the body is encoded as {encoding}; send it uncompressed"
+                ));
+                header = Some((ACCEPT_ENCODING, HeaderValue::from_static("identity")));
+            }
+            Self::BodyTooLarge { limit_bytes } => body.limit_bytes = Some(limit_bytes),
+            Self::BodyIncomplete(detail)
+            | Self::MalformedQuery(detail)
+            | Self::MalformedPeerMessage(detail) => body.detail = Some(detail),
+            Self::MalformedAddress(detail) | Self::MalformedShardCount(detail) => {
+                body.detail = detail;
+            }
+            Self::Service(error) => body.describe(error),
+            Self::NoSuchRoute
+            | Self::BodyBudgetExceeded
+            | Self::BodyWithoutLength
+            | Self::BodyTimeout
+            | Self::MalformedForget => {}
+        }
+        let mut response = response::json(status, &body);
+        if let Some((name, value)) = header {
+            response.headers_mut().insert(name, value);
+        }
+        response
+    }
+
+    fn status_and_text(&self) -> (StatusCode, &'static str) {
+        match self {
+            Self::NoSuchRoute => (NOT_FOUND, "No such route"),
+            Self::MethodNotAllowed { .. } => (StatusCode::METHOD_NOT_ALLOWED, "Method not allowed"),
+            Self::UnsupportedEncoding(_) => (
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "Content-Encoding is not supported",
+            ),
+            Self::BodyTooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "Value is too large"),
+            Self::BodyBudgetExceeded => service_status_and_text(&ServiceError::Overloaded),
+            Self::BodyWithoutLength => (BAD_REQUEST, "Request body has no Content-Length"),
+            Self::BodyTimeout => (
+                StatusCode::REQUEST_TIMEOUT,
+                "Request body did not arrive in time",
+            ),
+            Self::BodyIncomplete(_) => (BAD_REQUEST, "Request body broke off"),
+            Self::MalformedQuery(_) => (BAD_REQUEST, "Query is malformed"),
+            Self::MalformedAddress(_) => (BAD_REQUEST, "socket-address is missing or malformed"),
+            Self::MalformedShardCount(_) => (BAD_REQUEST, "shard-count is missing or malformed"),
+            Self::MalformedForget => (BAD_REQUEST, "forget is malformed"),
+            Self::MalformedPeerMessage(_) => (BAD_REQUEST, "Peer message is not understood"),
+            Self::Service(error) => service_status_and_text(error),
+        }
+    }
+}
+
+fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
+    match error {
+        ServiceError::Invalid(error) => (BAD_REQUEST, invalid_request_text(error)),
+        ServiceError::UnmetDependencies { .. } => (
+            UNAVAILABLE,
+            "Causal dependencies not satisfied; try again later",
+        ),
+        ServiceError::Starting => (UNAVAILABLE, "Replica is starting"),
+        ServiceError::Removed => (UNAVAILABLE, "Replica was removed from the view"),
+        ServiceError::Stopping => (UNAVAILABLE, "Replica is shutting down"),
+        ServiceError::Paused => (UNAVAILABLE, "Replica was paused; try again later"),
+        ServiceError::Moved | ServiceError::NoOwnerAvailable | ServiceError::ForwardUnanswered => {
+            (UNAVAILABLE, "Cannot forward request")
+        }
+        ServiceError::ClockSkew { .. } => (
+            UNAVAILABLE,
+            "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
+        ),
+        ServiceError::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "Store is full"),
+        ServiceError::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
+        ServiceError::ActorStopped => (UNAVAILABLE, "Replica is stopping or has failed"),
+        ServiceError::NoSuchShard => (NOT_FOUND, "No such shard"),
+        ServiceError::NotInView => (NOT_FOUND, "View has no such replica"),
+        ServiceError::ViewFull => (UNAVAILABLE, "View has as many replicas as it may have"),
+        ServiceError::SelfForgotten => {
+            (UNAVAILABLE, "Replica was itself forgotten; try again later")
+        }
+        ServiceError::InAnotherShard => (BAD_REQUEST, "Node is in another shard"),
+        ServiceError::TooFewNodes => (
+            BAD_REQUEST,
+            "Not enough nodes to provide fault tolerance with requested shard count",
+        ),
+        ServiceError::ReshardSuperseded => (
+            UNAVAILABLE,
+            "Another reshard has taken the place of this one",
+        ),
+    }
+}
+
+fn invalid_request_text(error: &InvalidRequest) -> &'static str {
+    match error {
+        InvalidRequest::UnreadableBody(_) => "Request body is not a JSON object",
+        InvalidRequest::UnreadablePutBody(_) | InvalidRequest::NoValue(_) => {
+            "PUT request does not specify a value"
+        }
+        InvalidRequest::MalformedMetadata(_) => "causal-metadata is malformed",
+        InvalidRequest::MalformedTtl(_) => "ttl is malformed",
+        InvalidRequest::MalformedCondition(_) => "if-unchanged is malformed",
+        InvalidRequest::KeyTooLong => "Key is too long",
+        InvalidRequest::KeyNotUtf8 => "Key is not valid UTF-8",
+    }
+}
+
+impl ErrorBody {
+    /// Sets the members that accompany a service error.
+    ///
+    /// A 503 has a `"detail"` only if a write may have been applied. The client libraries rely on
+    /// that.
+    fn describe(&mut self, error: ServiceError) {
+        match error {
+            ServiceError::Invalid(
+                InvalidRequest::UnreadableBody(detail)
+                | InvalidRequest::UnreadablePutBody(detail)
+                | InvalidRequest::MalformedMetadata(detail)
+                | InvalidRequest::NoValue(detail)
+                | InvalidRequest::MalformedTtl(detail)
+                | InvalidRequest::MalformedCondition(detail),
+            ) => self.detail = Some(detail),
+            ServiceError::UnmetDependencies { missing } => {
+                self.missing = RawValue::from_string(deps_to_json(&missing)).ok();
+            }
+            ServiceError::ClockSkew { ahead_ms } => self.ahead_ms = Some(ahead_ms),
+            ServiceError::ForwardUnanswered => {
+                let detail = "the key's owner did not respond; the write may have been done";
+                self.detail = Some(detail.to_owned());
+            }
+            ServiceError::ActorStopped => {
+                self.detail = Some("the request may have been done".to_owned());
+            }
+            _ => {}
+        }
+    }
+}

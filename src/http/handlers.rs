@@ -1,0 +1,9 @@
+//! The request handlers. Each one parses its request, makes one call to the service layer, and
+//! prints the result.
+
+pub(super) mod keys;
+pub(super) mod list;
+pub(super) mod operator;
+pub(super) mod peer;
+pub(super) mod shard;
+pub(super) mod view;

@@ -1,0 +1,235 @@
+//! `GET`, `PUT` and `DELETE /kvs/<key>` (contract §2).
+
+use std::time::Duration;
+
+use actix_web::HttpResponse;
+use actix_web::http::header::HeaderValue;
+use actix_web::http::{Method, StatusCode};
+use bytes::Bytes;
+use percent_encoding::percent_decode_str;
+use serde_json::value::RawValue;
+
+use crate::core::causality::losses::lost_to_json;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Value;
+use crate::core::id::Key;
+use crate::core::wire::forward::{
+    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse,
+};
+use crate::http::error::ApiError;
+use crate::http::request::{ClientBody, Request};
+use crate::http::response::{self, CHUNK_BYTES, SharedBody};
+
+/// The longest time to live, in seconds: 100 years.
+const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
+
+/// Enough room for the members of a typical response other than its value and metadata.
+const OTHER_MEMBERS_BYTES: usize = 96;
+
+/// Reads, writes or deletes the key in the path.
+pub(in crate::http) async fn execute(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let method = match *request.http.method() {
+        Method::GET | Method::HEAD => KvsMethod::Get,
+        Method::PUT => KvsMethod::Put,
+        Method::DELETE => KvsMethod::Delete,
+        _ => {
+            let allow = HeaderValue::from_static("GET, HEAD, PUT, DELETE");
+            return Err(ApiError::MethodNotAllowed { allow });
+        }
+    };
+    let result = request.router().kvs(parse(request, method)).await?;
+    Ok(print(&result, request.has_metadata_header()))
+}
+
+/// Parses a request. A malformed one becomes [`KvsOperation::Invalid`] instead of failing here,
+/// because the contract reports some errors that only the service can find before it.
+fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
+    let key = parse_key(request.last_segment());
+    let invalid = |error| KvsOperation::Invalid {
+        key: key.clone().ok(),
+        method,
+        error,
+    };
+    let mut parsed = match ClientBody::parse(&request.body) {
+        Ok(body) => {
+            warn_of_misspelled_metadata(request, &body);
+            let condition = body.if_unchanged.filter(|_| method != KvsMethod::Get);
+            let condition = condition.map(parse_condition);
+            let (operation, metadata) = match request.metadata(&body) {
+                Ok(metadata) => (
+                    parse_operation(method, &key, &body, condition.as_ref()),
+                    metadata,
+                ),
+                Err(error) => (Err(error), Metadata::default()),
+            };
+            let mut parsed = KvsRequest::new(operation.unwrap_or_else(invalid), metadata);
+            if let Some(read) = condition {
+                // A request with a malformed condition is still routed as a conditional write.
+                parsed.require_unchanged(&read.unwrap_or_default());
+            }
+            parsed
+        }
+        Err(detail) => KvsRequest::new(invalid(unreadable(method, detail)), Metadata::default()),
+    };
+    let (replicas, wait_ms) = (request.preferred_replicas(), request.preferred_wait_ms());
+    parsed.wait_ms = wait_ms;
+    parsed.write_concern = request.router().write_concern(replicas, wait_ms);
+    parsed
+}
+
+fn unreadable(method: KvsMethod, detail: String) -> InvalidRequest {
+    match method {
+        KvsMethod::Put => InvalidRequest::UnreadablePutBody(detail),
+        KvsMethod::Get | KvsMethod::Delete => InvalidRequest::UnreadableBody(detail),
+    }
+}
+
+/// Returns the operation, or its first defect in this order: value, time to live, condition, key.
+fn parse_operation(
+    method: KvsMethod,
+    key: &Result<Key, InvalidRequest>,
+    body: &ClientBody<'_>,
+    condition: Option<&Result<Metadata, InvalidRequest>>,
+) -> Result<KvsOperation, InvalidRequest> {
+    let checked_key = || match condition {
+        Some(Err(error)) => Err(error.clone()),
+        _ => key.clone(),
+    };
+    Ok(match method {
+        KvsMethod::Get => KvsOperation::Get {
+            key: checked_key()?,
+        },
+        KvsMethod::Delete => KvsOperation::Delete {
+            key: checked_key()?,
+        },
+        KvsMethod::Put => {
+            let (value, ttl_ms) = parse_content(body)?;
+            let key = checked_key()?;
+            KvsOperation::Put { key, value, ttl_ms }
+        }
+    })
+}
+
+/// Logs a warning if a request has no metadata but a member with a similar name. Such a client
+/// would otherwise lose its causal guarantees without noticing.
+fn warn_of_misspelled_metadata(request: &Request<'_>, body: &ClientBody<'_>) {
+    if let Some(name) = body.misspelled_metadata()
+        && !request.has_metadata_header()
+        && request
+            .shared()
+            .misspelled_metadata_log
+            .allows(request.sender())
+    {
+        let sender = request.sender_name();
+        log::warn!(
+            "a request from {sender} has {name:?} instead of \"causal-metadata\"; ignoring it"
+        );
+    }
+}
+
+fn parse_key(segment: &str) -> Result<Key, InvalidRequest> {
+    let text = percent_decode_str(segment).decode_utf8();
+    Key::new(&text.map_err(|_| InvalidRequest::KeyNotUtf8)?).ok_or(InvalidRequest::KeyTooLong)
+}
+
+fn parse_condition(json: &RawValue) -> Result<Metadata, InvalidRequest> {
+    let read = Metadata::from_json(json.get());
+    read.map_err(|error| InvalidRequest::MalformedCondition(error.to_string()))
+}
+
+/// Returns the value of a PUT and its time to live in milliseconds.
+fn parse_content(body: &ClientBody<'_>) -> Result<(Value, Option<u64>), InvalidRequest> {
+    let Some(json) = body.value else {
+        return Err(InvalidRequest::NoValue(
+            "the body has no member \"value\"".to_owned(),
+        ));
+    };
+    let value = Value::new(json.get()).ok_or_else(|| {
+        InvalidRequest::NoValue(format!(
+            "the value is nested deeper than {}",
+            Value::MAX_DEPTH
+        ))
+    })?;
+    let ttl = body.ttl.map(RawValue::get).filter(|ttl| *ttl != "null");
+    Ok((value, ttl.map(parse_ttl_ms).transpose()?))
+}
+
+/// Converts a time to live from seconds to milliseconds, rounding down to no less than 1.
+fn parse_ttl_ms(json: &str) -> Result<u64, InvalidRequest> {
+    match json.parse::<f64>() {
+        Ok(seconds) if seconds > 0.0 && seconds <= TTL_MAX_S => {
+            let ms = Duration::from_secs_f64(seconds).as_millis();
+            Ok(u64::try_from(ms).unwrap_or(u64::MAX).max(1))
+        }
+        _ => Err(InvalidRequest::MalformedTtl(format!(
+            "expected a number of seconds above 0 and at most {TTL_MAX_S}, got {json}"
+        ))),
+    }
+}
+
+/// Prints a result. The JSON is assembled by hand so that a large value can be sent straight from
+/// the store's buffer; a serializer would copy it for every reader.
+fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
+    let (status, start, stored) = match &result.outcome {
+        KvsOutcome::Created => (StatusCode::CREATED, r#"{"result":"created""#, None),
+        KvsOutcome::Replaced => (StatusCode::OK, r#"{"result":"replaced""#, None),
+        KvsOutcome::Deleted => (StatusCode::OK, r#"{"result":"deleted""#, None),
+        KvsOutcome::Found(stored) => (StatusCode::OK, r#"{"result":"found""#, Some(stored)),
+        KvsOutcome::Absent => (
+            StatusCode::NOT_FOUND,
+            r#"{"error":"Key does not exist""#,
+            None,
+        ),
+        KvsOutcome::Conflict(stored) => (
+            StatusCode::CONFLICT,
+            r#"{"error":"Key has changed""#,
+            stored.as_ref(),
+        ),
+    };
+    let metadata = result.metadata.to_json();
+    let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
+    let mut response = match stored.map(|stored| &stored.value) {
+        Some(value) if value.json().len() > CHUNK_BYTES => {
+            let (head, mut tail) = ([start, r#","value":"#].concat(), String::new());
+            push_tail(&mut tail, result, ttl_ms, &metadata);
+            let parts = [head.into(), Bytes::from_owner(value.clone()), tail.into()];
+            response::json_text(status, SharedBody::new(parts))
+        }
+        value => {
+            let value_bytes = value.map_or(0, |value| value.json().len());
+            let mut body =
+                String::with_capacity(value_bytes + metadata.len() + OTHER_MEMBERS_BYTES);
+            body.push_str(start);
+            if let Some(value) = value {
+                body.extend([r#","value":"#, value.json()]);
+            }
+            push_tail(&mut body, result, ttl_ms, &metadata);
+            response::json_text(status, body)
+        }
+    };
+    if with_header {
+        response::set_metadata_header(&mut response, &metadata);
+    }
+    response
+}
+
+/// Appends the members that follow the value, and the closing brace.
+fn push_tail(body: &mut String, result: &KvsResponse, ttl_ms: Option<u64>, metadata: &str) {
+    if let Some(ms) = ttl_ms {
+        body.extend([r#","ttl":"#, &format!("{}.{:03}", ms / 1_000, ms % 1_000)]);
+    }
+    if let Some(shard) = result.shard {
+        body.extend([r#","shard-id":""#, &shard.to_string(), "\""]);
+    }
+    if let Some(replicas) = result.replicas {
+        body.extend([r#","replicas":"#, itoa::Buffer::new().format(replicas)]);
+    }
+    body.extend([r#","causal-metadata":"#, metadata]);
+    if !result.lost.is_empty() {
+        body.extend([
+            r#","lost":"#,
+            &lost_to_json(&result.lost.writes, result.lost.base),
+        ]);
+    }
+    body.push('}');
+}

@@ -1,0 +1,148 @@
+//! `GET /kvs`: the keys of all shards in ascending order, one page at a time.
+
+use std::collections::BTreeMap;
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use percent_encoding::percent_decode_str;
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::core::causality::losses::lost_to_json;
+use crate::core::id::Key;
+use crate::core::store::ListQuery;
+use crate::core::wire::forward::{InvalidRequest, ListPage};
+use crate::http::error::ApiError;
+use crate::http::request::{ClientBody, Request};
+use crate::http::response;
+
+/// The number of keys on a page if the query has no `limit`.
+const LIMIT_DEFAULT: usize = 100;
+const LIMIT_MAX: usize = 1_000;
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+struct ListBody<'a> {
+    result: &'static str,
+    keys: &'a [Key],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    values: Option<Vec<&'a RawValue>>,
+    after: Option<&'a Key>,
+    causal_metadata: &'a RawValue,
+    /// A map instead of raw text, so that a writer with losses in several shards appears once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lost: Option<BTreeMap<String, (u64, u64)>>,
+}
+
+/// Lists the page of keys that the query string selects.
+pub(in crate::http) async fn list(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let body = ClientBody::parse(&request.body).map_err(InvalidRequest::UnreadableBody)?;
+    let metadata = request.metadata(&body)?;
+    let query = parse_query(request.http.query_string()).map_err(ApiError::MalformedQuery)?;
+    let wait_ms = request.preferred_wait_ms();
+    let page = request.router().list(&query, &metadata, wait_ms).await?;
+    let metadata = page.metadata.to_json();
+    let body =
+        list_body(&page, query.values, &metadata).expect("values and metadata are valid JSON");
+    let mut response = response::json(StatusCode::OK, &body);
+    if request.has_metadata_header() {
+        response::set_metadata_header(&mut response, &metadata);
+    }
+    Ok(response)
+}
+
+fn list_body<'a>(
+    page: &'a ListPage,
+    with_values: bool,
+    metadata: &'a str,
+) -> serde_json::Result<ListBody<'a>> {
+    let values = page
+        .values
+        .iter()
+        .map(|value| serde_json::from_str(value.json()));
+    let lost = || serde_json::from_str(&lost_to_json(&page.lost.writes, page.lost.base));
+    Ok(ListBody {
+        result: "listed",
+        keys: &page.keys,
+        values: with_values.then(|| values.collect()).transpose()?,
+        after: page.after.as_ref(),
+        causal_metadata: serde_json::from_str(metadata)?,
+        lost: (!page.lost.is_empty()).then(lost).transpose()?,
+    })
+}
+
+/// Parses the query string. The error tells the client which parameter is wrong.
+fn parse_query(query: &str) -> Result<ListQuery, String> {
+    let mut parameters = split_query(query)?;
+    let mut take = |name| parameters.remove(name);
+    let query = ListQuery {
+        limit: take("limit").map_or(Ok(LIMIT_DEFAULT), |text| parse_limit(&text))?,
+        values: take("values").map_or(Ok(false), |text| parse_values_flag(&text))?,
+        prefix: take("prefix").unwrap_or_default(),
+        after: take("after").unwrap_or_default(),
+    };
+    match parameters.keys().next() {
+        Some(name) => Err(format!(
+            "unknown parameter {name:?}; expected prefix, after, limit or values"
+        )),
+        None => Ok(query),
+    }
+}
+
+/// Splits a query string into names and decoded values.
+///
+/// `form_urlencoded` and actix-web's `Query` are not used because they replace invalid UTF-8 with
+/// U+FFFD. A bad `prefix` or `after` would then list the wrong keys instead of getting a 400.
+fn split_query(query: &str) -> Result<BTreeMap<&str, String>, String> {
+    let mut parameters = BTreeMap::new();
+    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let value = value.replace('+', " ");
+        let value = percent_decode_str(&value).decode_utf8();
+        let value = value.map_err(|_| format!("{name} is not valid UTF-8"))?;
+        if parameters.insert(name, value.into_owned()).is_some() {
+            return Err(format!("{name} is given twice"));
+        }
+    }
+    Ok(parameters)
+}
+
+fn parse_limit(text: &str) -> Result<usize, String> {
+    match text.trim().parse() {
+        Ok(limit @ 1..=LIMIT_MAX) => Ok(limit),
+        _ => Err(format!(
+            "limit must be a number from 1 to {LIMIT_MAX}, got {text:?}"
+        )),
+    }
+}
+
+fn parse_values_flag(text: &str) -> Result<bool, String> {
+    match text.trim().to_lowercase().as_str() {
+        "true" | "1" | "" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(format!("values must be true or false, got {text:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_is_decoded_or_rejected_with_the_reason() {
+        let query = parse_query("prefix=caf%C3%A9+1&limit=7&values=TRUE&after=").unwrap();
+        assert_eq!((query.prefix.as_str(), query.limit), ("café 1", 7));
+        assert!(query.values);
+        for (query, reason) in [
+            ("limit=0", "limit"),
+            ("limit=1001", "1000"),
+            ("values=yes", "values"),
+            ("prefx=a", "prefx"),
+            ("prefix=a&prefix=b", "twice"),
+            ("after=%FF", "UTF-8"),
+        ] {
+            let error = parse_query(query).unwrap_err();
+            assert!(error.contains(reason), "{query}: {error}");
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Routes for operators, health probes and tools (contract §5).
+
+use std::convert::Infallible;
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use bytes::Bytes;
+use futures::stream;
+use serde::{Serialize, Serializer};
+use serde_json::json;
+
+use crate::http::error::ApiError;
+use crate::http::request::Request;
+use crate::http::response::{self, CHUNK_BYTES};
+use crate::metrics::as_gauge;
+use crate::service::admin;
+
+/// `GET /health`: succeeds whenever the process is running.
+pub(in crate::http) async fn health(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    Ok(response::json(StatusCode::OK, &json!({ "status": "up" })))
+}
+
+/// `GET /ready`: succeeds while the node serves clients.
+pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    admin::check_ready(request.handle()).await?;
+    Ok(response::json(
+        StatusCode::OK,
+        &json!({ "status": "ready" }),
+    ))
+}
+
+/// `GET /metrics`: all metrics in the Prometheus text format.
+pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let (metrics, shared) = (request.handle().metrics(), request.shared());
+    metrics.measure_process();
+    for (source, budget) in [
+        ("client", &shared.client_bodies),
+        ("peer", &shared.peer_bodies),
+    ] {
+        let gauge = metrics.body_bytes.with_label_values(&[source]);
+        gauge.set(as_gauge(budget.used()));
+    }
+    Ok(HttpResponse::Ok()
+        .content_type("text/plain; version=0.0.4; charset=utf-8")
+        .body(request.handle().metrics_text()))
+}
+
+/// The JSON form of [`admin::ReplicaDigest`].
+#[derive(Debug, Serialize)]
+struct DigestBody<'a> {
+    #[serde(rename = "domain")]
+    shard_range: String,
+    #[serde(rename = "clock", serialize_with = "as_object")]
+    unstable_writes: Vec<(String, u64)>,
+    #[serde(rename = "floors", serialize_with = "as_object")]
+    watermarks: Vec<(String, u64)>,
+    hash: String,
+    keys: u64,
+    tombstones: u64,
+    bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    directory: Option<&'a str>,
+}
+
+fn as_object<S: Serializer>(pairs: &[(String, u64)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(pairs.iter().map(|(name, number)| (name, number)))
+}
+
+/// `GET /internal/v1/digest`: a summary of this node's data, for comparing replicas.
+pub(in crate::http) async fn digest(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let digest = admin::replica_digest(request.handle()).await?;
+    let writes = digest.unstable_writes.iter();
+    let writes = writes.map(|(writer, last)| (writer.label().to_string(), last.as_u64()));
+    let watermarks = digest.watermark.iter();
+    let watermarks = watermarks.map(|(member, mark)| (member.to_string(), mark.as_u64()));
+    let body = DigestBody {
+        shard_range: digest
+            .shard_range
+            .map_or_else(|| "none".to_owned(), |it| it.to_string()),
+        unstable_writes: writes.collect(),
+        watermarks: watermarks.collect(),
+        hash: format!("{:016x}", digest.summary.hash),
+        keys: digest.summary.keys,
+        tombstones: digest.summary.tombstones,
+        bytes: digest.summary.bytes,
+        directory: digest.directory_id.as_deref(),
+    };
+    Ok(response::json(StatusCode::OK, &body))
+}
+
+/// `GET /internal/v1/export`: a snapshot of this node's keys as JSON lines, for `causet export`.
+pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let snapshot = request.handle().export().await?;
+    // The last line holds the key count, so that the reader can detect a truncated export.
+    let end = format!("{{\"end\":{}}}\n", snapshot.keys());
+    let chunks = snapshot.lines(CHUNK_BYTES).chain([end]).map(Bytes::from);
+    Ok(HttpResponse::Ok()
+        .content_type("application/jsonl")
+        .streaming(stream::iter(chunks.map(Ok::<_, Infallible>))))
+}

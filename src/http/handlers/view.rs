@@ -1,0 +1,62 @@
+//! `/view`: the nodes that are believed to be up (contract §3).
+
+use actix_web::HttpResponse;
+use actix_web::http::StatusCode;
+use serde_json::json;
+use serde_json::value::RawValue;
+
+use crate::core::id::Address;
+use crate::http::error::ApiError;
+use crate::http::request::Request;
+use crate::http::{json, response};
+use crate::service::admin::{self, ViewAddition, ViewRemoval};
+
+/// `GET /view`.
+pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let view = response::strings(request.handle().view().await?);
+    Ok(response::json(StatusCode::OK, &json!({ "view": view })))
+}
+
+/// `PUT /view`.
+pub(in crate::http) async fn add(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let node = NodeBody::parse(&request.body)?.address;
+    Ok(match admin::add_to_view(request.handle(), node).await? {
+        ViewAddition::Added => response::result(StatusCode::CREATED, "added"),
+        ViewAddition::AlreadyPresent => response::result(StatusCode::OK, "already present"),
+    })
+}
+
+/// `DELETE /view`.
+pub(in crate::http) async fn remove(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let body = NodeBody::parse(&request.body)?;
+    // Guessing the meaning of `"true"` or `1` could forget a member that should be kept.
+    let forget = match body.forget.map(RawValue::get) {
+        None | Some("false") => false,
+        Some("true") => true,
+        Some(_) => return Err(ApiError::MalformedForget),
+    };
+    let result = match admin::remove_from_view(request.handle(), body.address, forget).await? {
+        ViewRemoval::Removed => "deleted",
+        ViewRemoval::Forgotten => "forgotten",
+    };
+    Ok(response::result(StatusCode::OK, result))
+}
+
+/// A request body that names a node by `"socket-address"`.
+pub(super) struct NodeBody<'a> {
+    pub(super) address: Address,
+    /// The unparsed `"forget"` member, which only `DELETE /view` checks.
+    forget: Option<&'a RawValue>,
+}
+
+impl<'a> NodeBody<'a> {
+    pub(super) fn parse(body: &'a [u8]) -> Result<Self, ApiError> {
+        let members = json::members(body, ["socket-address", "forget"]);
+        let members = members.map_err(|detail| ApiError::MalformedAddress(Some(detail)))?;
+        let [address, forget] = members.known;
+        let text = address.and_then(|json| serde_json::from_str::<String>(json.get()).ok());
+        let address = text.and_then(|text| text.parse().ok());
+        let address = address.ok_or(ApiError::MalformedAddress(None))?;
+        Ok(Self { address, forget })
+    }
+}

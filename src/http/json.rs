@@ -1,0 +1,136 @@
+//! Splits a JSON request body into its members, without parsing or copying their values.
+//!
+//! The visitor is written by hand because a derived `Deserialize` cannot follow contract §2. It
+//! would accept an array in place of the object, treat `"value": null` as a missing member, and
+//! discard the names of unknown members, which are needed to warn about a misspelled
+//! `causal-metadata`.
+
+mod diagnosis;
+
+use std::borrow::Cow;
+use std::fmt;
+
+use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+/// Some programs put this mark at the start of every UTF-8 file.
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+/// The number of unknown member names that are kept. A body may have any number of them.
+const UNKNOWN_NAMES_MAX: usize = 8;
+
+/// The members of a JSON object.
+pub(super) struct Members<'a, const N: usize> {
+    /// The JSON text of each requested member, in the order requested. `None` if it is missing.
+    pub(super) known: [Option<&'a RawValue>; N],
+    /// The names of the first few other members.
+    pub(super) unknown: Vec<Cow<'a, str>>,
+}
+
+impl<const N: usize> Members<'_, N> {
+    const NONE: Self = Self {
+        known: [None; N],
+        unknown: Vec::new(),
+    };
+}
+
+/// Returns the members called `names` of the JSON object in `body`. A blank body has no members.
+///
+/// The error explains to the client why the body is not a JSON object.
+pub(super) fn members<'a, const N: usize>(
+    body: &'a [u8],
+    names: [&'static str; N],
+) -> Result<Members<'a, N>, String> {
+    let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
+    if body.iter().all(u8::is_ascii_whitespace) {
+        return Ok(Members::NONE);
+    }
+    let mut json = serde_json::Deserializer::from_slice(body);
+    let members = json.deserialize_map(MembersVisitor { names });
+    let members = members.and_then(|members| json.end().map(|()| members));
+    members.map_err(|error| diagnosis::explain(body, &error))
+}
+
+/// A member's name, borrowed from the body unless it contains escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct MemberName<'a>(#[serde(borrow)] Cow<'a, str>);
+
+struct MembersVisitor<const N: usize> {
+    names: [&'static str; N],
+}
+
+impl<'de, const N: usize> Visitor<'de> for MembersVisitor<N> {
+    type Value = Members<'de, N>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut members = Members::NONE;
+        while let Some(MemberName(name)) = map.next_key()? {
+            match self.names.iter().position(|known| *known == name) {
+                None => {
+                    map.next_value::<IgnoredAny>()?;
+                    if members.unknown.len() < UNKNOWN_NAMES_MAX {
+                        members.unknown.push(name);
+                    }
+                }
+                Some(index) if members.known[index].is_none() => {
+                    members.known[index] = Some(map.next_value()?);
+                }
+                // Choosing either value could silently drop a dependency or a write.
+                Some(index) => return Err(A::Error::duplicate_field(self.names[index])),
+            }
+        }
+        Ok(members)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(body: &[u8]) -> Result<Option<&str>, String> {
+        Ok(members(body, ["value"])?.known[0].map(RawValue::get))
+    }
+
+    #[test]
+    fn a_null_member_differs_from_a_missing_one() {
+        assert_eq!(value(br#"{"value":null}"#), Ok(Some("null")));
+        assert_eq!(value(b"{}"), Ok(None));
+        assert_eq!(value(b" \n"), Ok(None));
+    }
+
+    #[test]
+    fn a_member_keeps_its_exact_text() {
+        let body = br#"{"x":[1],"value": {"b":1.50e+3,"a":"\u00e9"} }"#;
+        assert_eq!(value(body), Ok(Some(r#"{"b":1.50e+3,"a":"\u00e9"}"#)));
+    }
+
+    #[test]
+    fn a_name_is_borrowed_unless_it_has_escapes() {
+        let members = members(br#"{"plain":1,"\u0061":2}"#, []).unwrap();
+        assert!(
+            matches!(&members.unknown[..], [Cow::Borrowed("plain"), Cow::Owned(a)] if a == "a")
+        );
+    }
+
+    #[test]
+    fn a_body_that_is_not_exactly_one_json_object_is_rejected() {
+        for body in [
+            "[1,2]",
+            "7",
+            "{",
+            "{} {}",
+            "{\"value\":}",
+            "{\"value\":1,\"value\":2}",
+            "{\"value\":1,}",
+        ] {
+            assert!(value(body.as_bytes()).is_err(), "{body}");
+        }
+        assert!(value(b"{\"value\":\"\xff\"}").is_err());
+    }
+}

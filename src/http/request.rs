@@ -1,0 +1,194 @@
+//! The [`Request`] that handlers receive, and the headers and body members that several routes
+//! share.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use actix_web::HttpRequest;
+use actix_web::http::header::{HeaderMap, HeaderName};
+use bytes::Bytes;
+use serde_json::value::RawValue;
+
+use super::json;
+use super::response::CAUSAL_METADATA;
+use super::state::{SharedState, Worker};
+use crate::core::causality::metadata::Metadata;
+use crate::core::wire::forward::InvalidRequest;
+use crate::service::{NodeHandle, Router};
+
+/// The header for a client's preferences (RFC 7240).
+pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
+
+/// A request whose body has been read completely.
+#[derive(Debug)]
+pub(super) struct Request<'a> {
+    pub(super) http: &'a HttpRequest,
+    pub(super) body: Bytes,
+    pub(super) worker: &'a Worker,
+}
+
+impl Request<'_> {
+    pub(super) fn router(&self) -> &Router {
+        &self.worker.router
+    }
+
+    pub(super) fn handle(&self) -> &NodeHandle {
+        self.worker.router.handle()
+    }
+
+    pub(super) fn shared(&self) -> &SharedState {
+        &self.worker.shared
+    }
+
+    /// Returns the last segment of the path, still percent-encoded. actix-web's `Path` extractor
+    /// would replace invalid UTF-8 instead of reporting it.
+    pub(super) fn last_segment(&self) -> &str {
+        let path = self.http.uri().path();
+        path.rsplit_once('/').map_or(path, |(_, segment)| segment)
+    }
+
+    /// Returns the sender's IP address, or `None` if the request did not come through a socket.
+    pub(super) fn sender(&self) -> Option<IpAddr> {
+        self.http.peer_addr().map(|address| address.ip())
+    }
+
+    /// Returns the sender's IP address for a log line.
+    pub(super) fn sender_name(&self) -> String {
+        self.sender()
+            .map_or_else(|| "an unknown address".to_owned(), |ip| ip.to_string())
+    }
+
+    /// True if the request has a `Causal-Metadata` header. The response then gets one too.
+    pub(super) fn has_metadata_header(&self) -> bool {
+        self.http.headers().contains_key(CAUSAL_METADATA)
+    }
+
+    /// Returns the client's metadata: that of the body, merged with all `Causal-Metadata` headers.
+    pub(super) fn metadata(&self, body: &ClientBody<'_>) -> Result<Metadata, InvalidRequest> {
+        let mut metadata = match body.metadata {
+            Some(json) => Metadata::from_json(json.get()).map_err(malformed_metadata)?,
+            None => Metadata::default(),
+        };
+        for line in self.http.headers().get_all(CAUSAL_METADATA) {
+            let line = std::str::from_utf8(line.as_bytes()).map_err(malformed_metadata)?;
+            for json in split_header_line(line) {
+                metadata.merge(&Metadata::from_json(json).map_err(malformed_metadata)?);
+            }
+        }
+        Ok(metadata)
+    }
+
+    /// Returns the `wait` preference in milliseconds.
+    pub(super) fn preferred_wait_ms(&self) -> Option<u64> {
+        preferred_wait_ms(self.http.headers())
+    }
+
+    /// Returns the `replicas` preference: the number of replicas that a write should reach.
+    pub(super) fn preferred_replicas(&self) -> Option<usize> {
+        preference(self.http.headers(), "replicas")?.try_into().ok()
+    }
+}
+
+fn malformed_metadata(error: impl std::error::Error) -> InvalidRequest {
+    InvalidRequest::MalformedMetadata(error.to_string())
+}
+
+/// Splits a header line at the commas outside of brackets. A proxy may join repeated headers with
+/// commas (RFC 9110, section 5.3).
+fn split_header_line(line: &str) -> impl Iterator<Item = &str> {
+    let mut depth = 0_i32;
+    line.split(move |c| {
+        match c {
+            '{' | '[' => depth += 1,
+            '}' | ']' => depth -= 1,
+            _ => {}
+        }
+        c == ',' && depth == 0
+    })
+}
+
+fn preferred_wait_ms(headers: &HeaderMap) -> Option<u64> {
+    preference(headers, "wait").map(|seconds| seconds.saturating_mul(1_000))
+}
+
+/// Returns the numeric preference called `wanted`. As RFC 7240 requires, a malformed preference is
+/// ignored, and the first of several counts.
+fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
+    let lines = headers
+        .get_all(PREFER)
+        .filter_map(|line| line.to_str().ok());
+    let mut preferences = lines.flat_map(|line| line.split(','));
+    preferences.find_map(|preference| {
+        let (name, number) = preference.split(';').next()?.split_once('=')?;
+        let number = number.trim().trim_matches('"');
+        let is_number = !number.is_empty() && number.bytes().all(|it| it.is_ascii_digit());
+        let is_match = is_number && name.trim().eq_ignore_ascii_case(wanted);
+        // An overflowing number saturates, and is later capped like any other large one.
+        is_match.then(|| number.parse().unwrap_or(u64::MAX))
+    })
+}
+
+const METADATA_MEMBER: &str = "causal-metadata";
+
+/// The largest edit distance at which a member name counts as a misspelling of `causal-metadata`.
+const TYPOS_MAX: usize = 2;
+
+/// The members of a `/kvs` request body, as unparsed JSON text. `None` if a member is missing.
+#[derive(Debug)]
+pub(super) struct ClientBody<'a> {
+    pub(super) value: Option<&'a RawValue>,
+    pub(super) metadata: Option<&'a RawValue>,
+    pub(super) ttl: Option<&'a RawValue>,
+    pub(super) if_unchanged: Option<&'a RawValue>,
+    unknown_names: Vec<Cow<'a, str>>,
+}
+
+impl<'a> ClientBody<'a> {
+    /// Splits a body into its members. The error explains why it is not a JSON object.
+    pub(super) fn parse(body: &'a [u8]) -> Result<Self, String> {
+        let members = json::members(body, ["value", METADATA_MEMBER, "ttl", "if-unchanged"])?;
+        let [value, metadata, ttl, if_unchanged] = members.known;
+        Ok(Self {
+            value,
+            metadata,
+            ttl,
+            if_unchanged,
+            unknown_names: members.unknown,
+        })
+    }
+
+    /// If the body has no metadata, returns the name of a member that was probably meant to be it.
+    pub(super) fn misspelled_metadata(&self) -> Option<&str> {
+        if self.metadata.is_some() {
+            return None;
+        }
+        let mut names = self.unknown_names.iter().map(AsRef::as_ref);
+        names.find(|name: &&str| {
+            name.len().abs_diff(METADATA_MEMBER.len()) <= TYPOS_MAX
+                && strsim::osa_distance(&name.to_lowercase(), METADATA_MEMBER) <= TYPOS_MAX
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::test::TestRequest;
+
+    use super::*;
+
+    #[test]
+    fn the_wait_preference_is_found_among_others_and_ignored_when_malformed() {
+        let wait = |text: &str| {
+            let request = TestRequest::default().insert_header((PREFER, text));
+            preferred_wait_ms(request.to_http_request().headers())
+        };
+        assert_eq!(wait("wait=5"), Some(5_000));
+        assert_eq!(wait("respond-async, Wait = 2"), Some(2_000));
+        assert_eq!(wait("wait=0"), Some(0));
+        assert_eq!(wait("wait=\"3\""), Some(3_000));
+        assert_eq!(wait("wait=18446744073709551616"), Some(u64::MAX));
+        for text in ["wait", "wait=", "wait=-1", "wait=x", "handling=lenient"] {
+            assert_eq!(wait(text), None, "{text}");
+        }
+    }
+}

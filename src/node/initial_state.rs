@@ -1,0 +1,83 @@
+//! The state that a node starts with: recovered from its data directory, or empty.
+
+use std::rc::Rc;
+
+use crate::config::Settings;
+use crate::core::id::writer::{Generation, Member};
+use crate::core::membership::cluster::ClusterState;
+use crate::core::replication::replica::ReplicaCheckpoint;
+use crate::core::sharding::map::MapOrigin;
+use crate::core::store::Store;
+use crate::disk::{Disk, RecoveredState};
+
+/// Everything that the actors need from a previous run, or its empty equivalent.
+#[derive(Debug)]
+pub(super) struct InitialState {
+    pub(super) generation: Generation,
+    pub(super) cluster: ClusterState,
+    /// The address and generation under which the checkpoint was written. `None` without one.
+    pub(super) previous_identity: Option<(Member, Generation)>,
+    pub(super) checkpoint: Option<ReplicaCheckpoint>,
+    pub(super) versions: Store,
+    pub(super) disk: Option<Rc<dyn Disk>>,
+    /// The ID of the data directory. `None` for a node that does not persist.
+    pub(super) directory_id: Option<String>,
+}
+
+impl InitialState {
+    /// Returns the state for a node that has `recovered` from a data directory, or that does not
+    /// persist (`None`). A shard map in the checkpoint takes precedence over the settings.
+    pub(super) fn new(
+        recovered: Option<RecoveredState>,
+        settings: &Settings,
+        wall_ms: u64,
+        random: u64,
+    ) -> Self {
+        let Some(recovered) = recovered else {
+            return Self::empty(settings, Generation::new(wall_ms, random));
+        };
+        let own = Member::new(settings.address);
+        let mut state = Self::empty(settings, recovered.generation);
+        if let Some(checkpoint) = &recovered.checkpoint {
+            let known = ClusterState::clone(&checkpoint.cluster);
+            state.cluster = known.resumed(own, recovered.generation, &members(settings));
+            let (old_member, old_generation) = (checkpoint.member, checkpoint.generation);
+            if old_member != own {
+                log::info!("{old_member} has moved to {own} with all of its data");
+                let origin = MapOrigin {
+                    author: own,
+                    wall_ms,
+                };
+                state
+                    .cluster
+                    .record_address_change(old_member, old_generation, origin);
+            }
+            state.previous_identity = Some((old_member, old_generation));
+        }
+        Self {
+            checkpoint: recovered.checkpoint,
+            versions: recovered.versions,
+            disk: Some(recovered.disk),
+            directory_id: Some(recovered.directory_id),
+            ..state
+        }
+    }
+
+    fn empty(settings: &Settings, generation: Generation) -> Self {
+        let (own, map) = (Member::new(settings.address), settings.shard_map());
+        let map = map.expect("settings are validated before a node starts");
+        Self {
+            generation,
+            cluster: ClusterState::new(own, generation, &members(settings), map),
+            previous_identity: None,
+            checkpoint: None,
+            versions: Store::default(),
+            disk: None,
+            directory_id: None,
+        }
+    }
+}
+
+fn members(settings: &Settings) -> Vec<Member> {
+    settings.view.iter().copied().map(Member::new).collect()
+}

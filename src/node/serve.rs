@@ -1,0 +1,220 @@
+//! Runs a node as a server process: binds its sockets, opens its data directory, and serves until
+//! it is asked to stop.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_server::Server;
+use bytes::Bytes;
+use socket2::SockRef;
+use tokio::net::UdpSocket;
+use tokio::sync::oneshot;
+
+use super::actor_config::{connect_timeout_ms, peer_message_max};
+use super::{Environment, Node, own_address};
+use crate::config::Settings;
+use crate::core::id::Address;
+use crate::core::id::writer::Member;
+use crate::core::membership::swim::DATAGRAM_MAX;
+use crate::core::wire::envelope::ENVELOPE_MAX_BYTES;
+use crate::disk::{self, DiskError, RecoveredState};
+use crate::http::{self, SharedState};
+use crate::service::{NodeHandle, Router};
+use crate::time::{SystemClock, WallClock};
+use crate::transport::http_udp::HttpUdp;
+
+/// The time that responses in progress get to finish at shutdown.
+const LAST_RESPONSES: Duration = Duration::from_millis(300);
+
+/// The number of connections that may wait to be accepted.
+const ACCEPT_BACKLOG: i32 = 2_048;
+
+/// An allowance for open files other than the connections of client requests.
+const OTHER_FILES: usize = 512;
+
+/// The receive buffer. It exceeds the longest valid datagram, so a truncated one is too long.
+const DATAGRAM_BUFFER_BYTES: usize = DATAGRAM_MAX + ENVELOPE_MAX_BYTES + 1;
+
+/// The reason why a node could not start, or had to stop.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// The port is in use, or the address is not one of this machine's. The node did not start.
+    #[error("cannot listen on {address} ({protocol}): {error}")]
+    Listen {
+        /// The address that could not be bound.
+        address: SocketAddr,
+        /// `"TCP"` or `"UDP"`.
+        protocol: &'static str,
+        /// The operating system's error.
+        error: io::Error,
+    },
+    /// Another node responds at this node's address. This node did not announce itself.
+    #[error(
+        "{0} is held by another replica that is running; give this one its own address (SOCKET_ADDRESS)"
+    )]
+    AddressInUse(Address),
+    /// The HTTP server failed while the node was running.
+    #[error("the HTTP server failed: {0}")]
+    Http(io::Error),
+    /// The data directory is a copy of one that a running node uses. The node did not start.
+    #[error(
+        "{directory} belongs to the replica at {0}, which is running; to move that replica, stop it first; to add a replica, use an empty directory",
+        directory = .1.display()
+    )]
+    DirectoryCopied(Member, PathBuf),
+    /// The data directory could not be opened, or a write to it failed.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+}
+
+/// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
+/// gracefully.
+///
+/// # Errors
+/// [`ServeError`] if the node cannot start, or if its HTTP server or disk fails.
+pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
+    let address = SocketAddr::new(settings.listen, settings.address.port());
+    let cannot_listen = |protocol| {
+        move |error| ServeError::Listen {
+            address,
+            protocol,
+            error,
+        }
+    };
+    let listener =
+        bind_tcp(address, settings.limits.client_timeout_ms).map_err(cannot_listen("TCP"))?;
+    let is_used = own_address::is_used_by_another(&listener, settings.address).await;
+    if is_used.map_err(cannot_listen("TCP"))? {
+        return Err(ServeError::AddressInUse(settings.address));
+    }
+    let (disk_failed, disk_failure) = oneshot::channel();
+    let recovered = open_disk(&settings, disk_failed).await?;
+    raise_open_files_limit(settings.limits.connections_max);
+    let (receiving, sending) = bind_udp(address).map_err(cannot_listen("UDP"))?;
+    let environment = Environment {
+        transport: Rc::new(HttpUdp::new(sending, peer_message_max(&settings))),
+        wall_clock: Arc::new(SystemClock),
+        seed: rand::random(),
+        recovered,
+    };
+    let node = Rc::new(Node::start(&settings, environment));
+    let server =
+        start_http(listener, &settings, node.handle().clone()).map_err(cannot_listen("TCP"))?;
+    log::info!("{} listens on {address}", settings.address);
+    let server_handle = server.handle();
+    let mut server = actix_rt::spawn(server);
+    let receiver = actix_rt::spawn(receive_datagrams(receiving, node.clone()));
+    tokio::select! {
+        biased;
+        result = &mut server => {
+            let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
+            result.map_err(ServeError::Http)?;
+        }
+        Ok(failure) = disk_failure => return Err(failure.into()),
+        () = stop => {}
+    }
+    node.stop().await;
+    receiver.abort();
+    // Without a timeout, idle connections would hold up the graceful stop.
+    let _ = tokio::time::timeout(LAST_RESPONSES, server_handle.stop(true)).await;
+    Ok(())
+}
+
+fn start_http(
+    listener: TcpListener,
+    settings: &Settings,
+    handle: NodeHandle,
+) -> io::Result<Server> {
+    let peer_max = peer_message_max(settings);
+    let connect_timeout = Duration::from_millis(connect_timeout_ms(&settings.replication));
+    let new_router = move || {
+        // Each worker thread has its own connections to the other nodes.
+        let transport = HttpUdp::without_datagrams(peer_max).connecting_within(connect_timeout);
+        Router::new(handle.clone(), handle.seal(Rc::new(transport)))
+    };
+    let shared = SharedState::new(settings.limits, peer_max);
+    http::server::serve(listener, settings, shared, new_router)
+}
+
+/// Opens the data directory, if one is configured. A later write failure is sent to `failed`.
+async fn open_disk(
+    settings: &Settings,
+    failed: oneshot::Sender<DiskError>,
+) -> Result<Option<RecoveredState>, ServeError> {
+    let Some(path) = &settings.storage.data_dir else {
+        return Ok(None);
+    };
+    let cluster = settings.storage.cluster_name.as_deref();
+    let recovered = disk::open(path, cluster, SystemClock.now_ms(), rand::random(), failed)?;
+    if let Some(previous) = recovered.checkpoint.as_ref().map(|it| it.member)
+        && previous.address() != settings.address
+        && own_address::serves_directory(previous.address(), &recovered.directory_id).await
+    {
+        return Err(ServeError::DirectoryCopied(previous, path.clone()));
+    }
+    let keys = recovered.versions.summary().keys;
+    log::info!("loaded {keys} keys from {}", path.display());
+    Ok(Some(recovered))
+}
+
+/// Raises the soft limit on open files to the hard limit. Shells often default to 1,024.
+fn raise_open_files_limit(connections_max: usize) {
+    // A forwarded request needs a second connection, to the key's owner.
+    let needed = (2 * connections_max + OTHER_FILES) as u64;
+    match rlimit::increase_nofile_limit(u64::MAX) {
+        Ok(allowed) if allowed < needed => log::warn!(
+            "the limit on open files is {allowed}, but connections-max needs {needed}; raise the hard limit (ulimit -Hn) or lower connections-max"
+        ),
+        Ok(_) => {}
+        Err(error) => log::warn!("cannot raise the limit on open files: {error}"),
+    }
+}
+
+/// Binds the HTTP listener.
+///
+/// On Linux, accepted connections inherit a TCP user timeout of `stall_timeout_ms`. Without it, a
+/// client that never reads could keep its response in memory forever, because the HTTP server only
+/// times requests.
+fn bind_tcp(address: SocketAddr, stall_timeout_ms: u64) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(address)?;
+    let socket = SockRef::from(&listener);
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(Duration::from_millis(stall_timeout_ms)))?;
+    #[cfg(not(target_os = "linux"))]
+    let _ = stall_timeout_ms;
+    socket.listen(ACCEPT_BACKLOG)?;
+    Ok(listener)
+}
+
+/// Binds the UDP socket, and returns a handle for receiving and one for sending.
+///
+/// The sending handle is a standard socket. Tokio reports a new socket as not writable until it has
+/// been polled, which would drop the node's first announcements.
+fn bind_udp(address: SocketAddr) -> io::Result<(UdpSocket, std::net::UdpSocket)> {
+    let sending = std::net::UdpSocket::bind(address)?;
+    sending.set_nonblocking(true)?;
+    let receiving = UdpSocket::from_std(sending.try_clone()?)?;
+    Ok((receiving, sending))
+}
+
+async fn receive_datagrams(socket: UdpSocket, node: Rc<Node>) {
+    let mut buffer = vec![0; DATAGRAM_BUFFER_BYTES];
+    loop {
+        match socket.recv_from(&mut buffer).await {
+            Ok((length, source)) => {
+                let bytes = Bytes::copy_from_slice(&buffer[..length]);
+                if let Some(rejection) = node.receive_datagram(&bytes)
+                    && let Err(error) = socket.send_to(&rejection, source).await
+                {
+                    log::debug!("cannot send a datagram to {source}: {error}");
+                }
+            }
+            // The kernel reports here that an earlier outgoing datagram was not delivered.
+            Err(error) => log::debug!("a datagram was lost: {error}"),
+        }
+    }
+}

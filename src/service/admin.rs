@@ -1,0 +1,224 @@
+//! Operator commands and status reports: the view (contract §3), shards (§4) and readiness (§5).
+
+use std::sync::Arc;
+
+use super::error::ServiceError;
+use super::handle::NodeHandle;
+use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::id::writer::ShardRange;
+use crate::core::id::{Address, ShardId};
+use crate::core::replication::replica::MemberProgress;
+use crate::core::sharding::map::{MapId, ShardMap};
+use crate::core::store::StoreSummary;
+use crate::core::wire::ServingStatus;
+use crate::messages::causality::ClusterCondition;
+use crate::messages::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
+
+/// The number of rounds after which [`add_to_shard`] gives up. Each round but the last is needed
+/// only if a concurrent map change replaced the new map.
+const ADD_ROUNDS_MAX: u32 = 8;
+
+/// The effect of [`add_to_view`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ViewAddition {
+    /// The node is now in the view.
+    Added,
+    /// The node was already in the view.
+    AlreadyPresent,
+}
+
+/// The effect of [`remove_from_view`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ViewRemoval {
+    /// The node left the view. It is still a member, so tombstones are kept for it.
+    Removed,
+    /// The node left the view, and the cluster no longer waits for it.
+    Forgotten,
+}
+
+/// Adds a node to the view.
+///
+/// # Errors
+/// [`ServiceError::ViewFull`] if the member limit is reached.
+pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddition, ServiceError> {
+    match handle.add_member(node).await? {
+        AddOutcome::Added => Ok(ViewAddition::Added),
+        AddOutcome::AlreadyPresent => Ok(ViewAddition::AlreadyPresent),
+        AddOutcome::TooManyMembers => Err(ServiceError::ViewFull),
+    }
+}
+
+/// Removes a node from the view. With `forget`, the cluster also stops waiting for it.
+///
+/// # Errors
+/// [`ServiceError::NotInView`] or [`ServiceError::SelfForgotten`].
+pub async fn remove_from_view(
+    handle: &NodeHandle,
+    node: Address,
+    forget: bool,
+) -> Result<ViewRemoval, ServiceError> {
+    match handle.remove_member(node, forget).await? {
+        RemoveOutcome::Removed => Ok(ViewRemoval::Removed),
+        RemoveOutcome::Forgotten => Ok(ViewRemoval::Forgotten),
+        RemoveOutcome::NotInView => Err(ServiceError::NotInView),
+        RemoveOutcome::SelfForgotten => Err(ServiceError::SelfForgotten),
+    }
+}
+
+/// Makes `node` an owner of `shard`, and waits until every node in the view uses a map that says
+/// so.
+///
+/// Only one of several concurrent map changes wins. The change is therefore repeated on top of the
+/// winning map, until the active map already contains it.
+///
+/// # Errors
+/// The reason why the map cannot be changed, or [`ServiceError::Overloaded`] if other changes keep
+/// winning.
+pub async fn add_to_shard(
+    handle: &NodeHandle,
+    node: Address,
+    shard: ShardId,
+) -> Result<(), ServiceError> {
+    for _ in 0..ADD_ROUNDS_MAX {
+        let outcome = handle
+            .change_map(MapChange::AddMember { node, shard })
+            .await?;
+        let is_member = matches!(outcome, MapOutcome::AlreadyMember(_));
+        let map = resulting_map(outcome)?;
+        handle
+            .await_condition(ClusterCondition::MapActive(map))
+            .await?;
+        if is_member {
+            return Ok(());
+        }
+    }
+    Err(ServiceError::Overloaded)
+}
+
+/// Reassigns the nodes to `shards` shards, and waits until every node in the view uses the new map
+/// and has its keys. A concurrent reshard to the same count also counts as success.
+///
+/// # Errors
+/// [`ServiceError::TooFewNodes`], [`ServiceError::ReshardSuperseded`], or
+/// [`ServiceError::Stopping`] if this node shuts down first. In the last case the other nodes
+/// finish a reshard that has begun.
+pub async fn reshard(handle: &NodeHandle, shards: usize) -> Result<(), ServiceError> {
+    tokio::select! {
+        // Shutdown is checked first: the actors stop soon after, which would give a vaguer error.
+        biased;
+        () = handle.await_shutdown() => Err(ServiceError::Stopping),
+        result = run_reshard(handle, shards) => result,
+    }
+}
+
+async fn run_reshard(handle: &NodeHandle, shards: usize) -> Result<(), ServiceError> {
+    // A node that has just died is still in the view, and would be assigned to a shard.
+    handle
+        .await_condition(ClusterCondition::AllHeardFrom)
+        .await?;
+    let map = resulting_map(handle.change_map(MapChange::Reshard { shards }).await?)?;
+    handle
+        .await_condition(ClusterCondition::MapActive(map))
+        .await?;
+    if usize::try_from(handle.topology().map.shard_count()) == Ok(shards) {
+        Ok(())
+    } else {
+        Err(ServiceError::ReshardSuperseded)
+    }
+}
+
+/// Returns the map that contains the requested change, or the reason why the change was refused.
+fn resulting_map(outcome: MapOutcome) -> Result<MapId, ServiceError> {
+    match outcome {
+        MapOutcome::Created(map) | MapOutcome::AlreadyMember(map) => Ok(map),
+        MapOutcome::NoSuchShard => Err(ServiceError::NoSuchShard),
+        MapOutcome::NotInView => Err(ServiceError::NotInView),
+        MapOutcome::InAnotherShard => Err(ServiceError::InAnotherShard),
+        MapOutcome::TooFewNodes => Err(ServiceError::TooFewNodes),
+        MapOutcome::SelfRemoved => Err(ServiceError::Removed),
+    }
+}
+
+/// The progress of a reshard, as one node sees it.
+#[derive(Debug, Clone)]
+pub struct ReshardStatus {
+    /// The address of the reporting node.
+    pub own_address: Address,
+    /// The map that is active on the reporting node.
+    pub map: ShardMap,
+    /// True if every member that is up reports this map and has all of its keys.
+    pub is_settled: bool,
+    /// The progress of each member, sorted by address.
+    pub members: Vec<MemberProgress>,
+    /// The number of keys that the reporting node holds only until their new owners have them.
+    pub handoff_keys: i64,
+}
+
+/// Returns the progress of all members towards the active shard map.
+///
+/// # Errors
+/// If the actors are overloaded or have stopped.
+pub async fn reshard_status(handle: &NodeHandle) -> Result<ReshardStatus, ServiceError> {
+    let members = handle.member_progress().await?;
+    let topology = handle.topology();
+    let mut up = members.iter().filter(|member| member.up);
+    let is_settled = up.all(|member| member.ready && member.map == Some(topology.map.id()));
+    Ok(ReshardStatus {
+        own_address: topology.own_address,
+        map: topology.map.clone(),
+        is_settled,
+        members,
+        handoff_keys: handle.metrics().handoff_keys.get(),
+    })
+}
+
+/// Succeeds if this node is serving clients.
+///
+/// # Errors
+/// The error that a client's request would get now.
+pub async fn check_ready(handle: &NodeHandle) -> Result<(), ServiceError> {
+    match handle.status().await? {
+        ServingStatus::Serving => Ok(()),
+        ServingStatus::Starting => Err(ServiceError::Starting),
+        ServingStatus::Removed => Err(ServiceError::Removed),
+        ServingStatus::Stopping => Err(ServiceError::Stopping),
+    }
+}
+
+/// A summary of the data that a node owns. Tools compare these to see whether replicas agree.
+#[derive(Debug, Clone)]
+pub struct ReplicaDigest {
+    /// The shard range that the node writes to. `None` if it owns no shard.
+    pub shard_range: Option<ShardRange>,
+    /// For each writer, the latest applied write that is not yet known to be on all members.
+    pub unstable_writes: Clock,
+    /// The node's watermarks, merged over the slots that it owns.
+    pub watermark: Watermark,
+    /// The sizes and the hash of the stored versions.
+    pub summary: StoreSummary,
+    /// The ID of the node's data directory. `None` if it does not persist.
+    pub directory_id: Option<Arc<str>>,
+}
+
+/// Returns a summary of the data that this node owns. Handoff copies are left out.
+///
+/// # Errors
+/// If the actors are overloaded or have stopped.
+pub async fn replica_digest(handle: &NodeHandle) -> Result<ReplicaDigest, ServiceError> {
+    let report = handle.digest().await?;
+    let (mut unstable_writes, mut watermark) = (Clock::default(), Watermark::default());
+    let states = report.range_states.iter();
+    for state in states.filter(|state| state.slots.intersects(&report.owned_slots)) {
+        watermark.merge(&state.coverage.watermark);
+        for write in state.unstable_writes() {
+            unstable_writes.raise(write.writer, write.timestamp);
+        }
+    }
+    Ok(ReplicaDigest {
+        shard_range: report.writer.map(|writer| writer.range),
+        unstable_writes,
+        watermark,
+        summary: report.summary,
+        directory_id: handle.directory_id(),
+    })
+}

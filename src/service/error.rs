@@ -1,0 +1,142 @@
+//! The errors of the service layer.
+
+use crate::core::causality::write::Dependencies;
+use crate::core::wire::WireError;
+use crate::core::wire::envelope::Rejection;
+use crate::core::wire::forward::{InvalidRequest, OwnerError};
+use crate::messages::causality::ClientRefusal;
+use crate::messages::mailbox::MailboxError;
+
+/// The reason why a client's or operator's request failed.
+///
+/// A failed read or write changed nothing, unless [`ServiceError::may_have_applied`] is true.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ServiceError {
+    /// The client's request is malformed.
+    #[error("invalid request: {0:?}")]
+    Invalid(InvalidRequest),
+    /// The replica has not yet applied all writes that the client's metadata names.
+    #[error("causal dependencies are not met")]
+    UnmetDependencies {
+        /// The dependencies that the replica lacks.
+        missing: Dependencies,
+    },
+    /// The replica has not finished its bootstrap.
+    #[error("the replica is starting")]
+    Starting,
+    /// An operator removed this node from the view.
+    #[error("the node was removed from the view")]
+    Removed,
+    /// This node is shutting down.
+    #[error("the node is shutting down")]
+    Stopping,
+    /// The replica's process was suspended for so long that the client may have given up.
+    #[error("the replica was paused")]
+    Paused,
+    /// The shard map changed while the request was being routed.
+    #[error("the shard map changed")]
+    Moved,
+    /// The timestamp in a write's metadata is too far ahead of the replica's wall clock.
+    #[error("the metadata is {ahead_ms} ms ahead of the wall clock")]
+    ClockSkew {
+        /// The distance from the replica's wall clock, in milliseconds.
+        ahead_ms: u64,
+    },
+    /// The store is over its byte limit and accepts no PUT.
+    #[error("the store is full")]
+    StoreFull,
+    /// A mailbox or waiting list is full.
+    #[error("overloaded")]
+    Overloaded,
+    /// No owner of the shard was reachable and serving.
+    #[error("no owner of the shard is available")]
+    NoOwnerAvailable,
+    /// A write was forwarded to an owner, which did not report a result. The write may have been
+    /// applied.
+    #[error("a forwarded write got no response")]
+    ForwardUnanswered,
+    /// An actor stopped before it responded. The request may have been applied.
+    #[error("an actor has stopped")]
+    ActorStopped,
+    /// The active shard map has no shard with the given ID.
+    #[error("no such shard")]
+    NoSuchShard,
+    /// The named node is not in the view.
+    #[error("the node is not in the view")]
+    NotInView,
+    /// The view already has the maximum number of members.
+    #[error("the view is full")]
+    ViewFull,
+    /// This node was itself forgotten, so it may not forget other members.
+    #[error("this node was forgotten")]
+    SelfForgotten,
+    /// The node to add to a shard already owns a different shard.
+    #[error("the node is in another shard")]
+    InAnotherShard,
+    /// Fewer than two nodes per requested shard are up.
+    #[error("too few nodes for the shard count")]
+    TooFewNodes,
+    /// A concurrent reshard with a different shard count won, and its map is active.
+    #[error("another reshard superseded this one")]
+    ReshardSuperseded,
+}
+
+impl ServiceError {
+    /// True if a write may have been applied despite the error, or may still be applied later.
+    /// Retrying such a write can apply it twice.
+    pub fn may_have_applied(&self) -> bool {
+        matches!(self, Self::ForwardUnanswered | Self::ActorStopped)
+    }
+}
+
+impl From<MailboxError> for ServiceError {
+    fn from(error: MailboxError) -> Self {
+        match error {
+            MailboxError::Full => Self::Overloaded,
+            MailboxError::Stopped => Self::ActorStopped,
+        }
+    }
+}
+
+impl From<ClientRefusal> for ServiceError {
+    fn from(refusal: ClientRefusal) -> Self {
+        match refusal {
+            ClientRefusal::UnmetDependencies { missing } => Self::UnmetDependencies { missing },
+            ClientRefusal::Starting => Self::Starting,
+            ClientRefusal::Removed => Self::Removed,
+            ClientRefusal::Stopping => Self::Stopping,
+            ClientRefusal::Paused => Self::Paused,
+            ClientRefusal::Moved => Self::Moved,
+            ClientRefusal::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
+            ClientRefusal::StoreFull => Self::StoreFull,
+            ClientRefusal::Overloaded => Self::Overloaded,
+        }
+    }
+}
+
+impl From<OwnerError> for ServiceError {
+    fn from(error: OwnerError) -> Self {
+        match error {
+            OwnerError::Invalid(error) => Self::Invalid(error),
+            OwnerError::UnmetDependencies { missing } => Self::UnmetDependencies { missing },
+            OwnerError::Paused => Self::Paused,
+            OwnerError::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
+            OwnerError::StoreFull => Self::StoreFull,
+            OwnerError::Overloaded => Self::Overloaded,
+        }
+    }
+}
+
+/// The reason why an inbound peer call got no response.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PeerError {
+    /// The bytes are not a valid message of this protocol version. Nothing was applied.
+    #[error(transparent)]
+    Malformed(#[from] WireError),
+    /// The message is addressed to another node or cluster. Nothing was applied.
+    #[error("{0}")]
+    Rejected(Box<Rejection>),
+    /// The actor that handles the message is overloaded or has stopped.
+    #[error(transparent)]
+    Unavailable(#[from] ServiceError),
+}

@@ -1,0 +1,319 @@
+//! Forwards a request to the owners of its shard: chooses an owner, and retries on the others.
+//!
+//! - A request is forwarded at most one hop. The receiver executes or refuses it, so it cannot
+//!   loop, even if nodes use different shard maps.
+//! - A write is retried only if the previous attempt is known not to have applied it.
+//! - An owner that fails its heartbeats is skipped until they succeed again, so clients do not wait
+//!   for the same dead node one after another.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+
+use super::error::ServiceError;
+use super::handle::NodeHandle;
+use crate::core::id::Address;
+use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::routing::{OwnerChoice, Topology};
+use crate::core::wire;
+use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation};
+use crate::transport::{Call, CallError, PeerTransport};
+
+/// The number of shard map changes that one request follows before it fails.
+pub(super) const MAP_CHANGES_MAX: u32 = 4;
+
+/// The time that a request in flight still gets for its response after shutdown has begun.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
+
+/// The end of a client's wait for its dependencies. All attempts of one request share it, so
+/// retries do not extend the wait.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Deadline(Instant);
+
+impl Deadline {
+    pub(super) fn after_ms(wait_ms: u64) -> Self {
+        Self(Instant::now() + Duration::from_millis(wait_ms))
+    }
+
+    pub(super) fn remaining_ms(self) -> u64 {
+        let remaining = self.0.saturating_duration_since(Instant::now());
+        u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+/// The result of sending a request to one owner.
+enum Attempt {
+    /// The owner sent this response.
+    Responded(ForwardResponse),
+    /// The request did not reach the owner's service layer. Nothing was applied.
+    NotDelivered,
+    /// The owner was too busy to accept the call. Nothing was applied.
+    Overloaded,
+    /// The owner may or may not have executed the request.
+    Unknown,
+}
+
+/// Sends requests to the owners of other shards. Each thread has its own.
+#[derive(Debug)]
+pub(super) struct Forwarder {
+    handle: NodeHandle,
+    transport: Rc<dyn PeerTransport>,
+    /// Incremented for each round of attempts, so that successive rounds start at different owners.
+    rotation: Cell<usize>,
+}
+
+impl Forwarder {
+    pub(super) fn new(handle: NodeHandle, transport: Rc<dyn PeerTransport>) -> Self {
+        Self {
+            handle,
+            transport,
+            rotation: Cell::new(0),
+        }
+    }
+
+    /// Forwards an operation that any owner may execute.
+    ///
+    /// The first round looks for an owner that can execute it without waiting. If they all refuse,
+    /// the second round lets one owner wait for the dependencies until `deadline`.
+    pub(super) async fn to_any_owner(
+        &self,
+        operation: &ForwardedOperation,
+        deadline: Deadline,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let response = self.to_any_owner_now(operation).await?;
+        if response.is_transient_refusal() && deadline.remaining_ms() > 0 {
+            let wait_ms = || deadline.remaining_ms();
+            return self.run_round(operation, self.rotate(), wait_ms).await;
+        }
+        Ok(response)
+    }
+
+    /// Forwards an operation to any owner that can execute it without waiting.
+    pub(super) async fn to_any_owner_now(
+        &self,
+        operation: &ForwardedOperation,
+    ) -> Result<ForwardResponse, ServiceError> {
+        self.run_round(operation, self.rotate(), || 0).await
+    }
+
+    /// Forwards a conditional write to the first available owner in address order, so that racing
+    /// writes meet at one replica. That owner's refusal is final.
+    pub(super) async fn to_first_owner(
+        &self,
+        operation: &ForwardedOperation,
+        wait_ms: impl Fn() -> u64,
+    ) -> Result<ForwardResponse, ServiceError> {
+        self.run_round(operation, OwnerChoice::First, wait_ms).await
+    }
+
+    fn rotate(&self) -> OwnerChoice {
+        let turn = self.rotation.get();
+        self.rotation.set(turn.wrapping_add(1));
+        OwnerChoice::Rotating(turn)
+    }
+
+    /// Runs [`Forwarder::try_owners`], and aborts it shortly after this node begins to shut down.
+    async fn run_round(
+        &self,
+        operation: &ForwardedOperation,
+        choice: OwnerChoice,
+        wait_ms: impl Fn() -> u64,
+    ) -> Result<ForwardResponse, ServiceError> {
+        if self.handle.is_stopping() {
+            return Err(ServiceError::Stopping);
+        }
+        let grace_ended = async {
+            self.handle.await_shutdown().await;
+            sleep(SHUTDOWN_GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            result = self.try_owners(operation, choice, wait_ms) => result,
+            () = grace_ended => Err(if operation.is_repeatable() {
+                ServiceError::Stopping
+            } else {
+                ServiceError::ForwardUnanswered
+            }),
+        }
+    }
+
+    /// Tries the owners in turn until one returns a result. If they all refuse, returns the first
+    /// refusal. `wait_ms` gives the time that the next owner may wait for dependencies.
+    async fn try_owners(
+        &self,
+        operation: &ForwardedOperation,
+        choice: OwnerChoice,
+        wait_ms: impl Fn() -> u64,
+    ) -> Result<ForwardResponse, ServiceError> {
+        let mut tried = BTreeSet::new();
+        let mut first_refusal = None;
+        let mut map_mismatches = 0;
+        loop {
+            let topology = self.handle.topology();
+            let Some(owner) = next_owner(operation, &topology, choice, &tried)? else {
+                break;
+            };
+            tried.insert(owner);
+            let wait_ms = wait_ms();
+            match self
+                .attempt(owner, operation.with_wait(wait_ms), &topology)
+                .await
+            {
+                Attempt::Responded(response) if response.is_transient_refusal() => {
+                    first_refusal.get_or_insert(response);
+                    // An owner that was allowed to wait has used up the client's time.
+                    if wait_ms > 0 || !choice.fails_over_on_refusal() {
+                        break;
+                    }
+                }
+                Attempt::Responded(ForwardResponse::OtherMap(map)) => {
+                    map_mismatches += 1;
+                    if map_mismatches > MAP_CHANGES_MAX {
+                        break;
+                    }
+                    if map.id() > topology.map.id() {
+                        self.adopt_map(map).await;
+                        tried.clear();
+                    }
+                }
+                Attempt::Overloaded if !choice.fails_over_on_refusal() => {
+                    return Err(ServiceError::Overloaded);
+                }
+                Attempt::Responded(ForwardResponse::NotServing | ForwardResponse::NotOwner)
+                | Attempt::Overloaded
+                | Attempt::NotDelivered => {}
+                Attempt::Responded(response) => return Ok(response),
+                Attempt::Unknown if operation.is_repeatable() => {}
+                Attempt::Unknown => return Err(ServiceError::ForwardUnanswered),
+            }
+        }
+        first_refusal.ok_or(ServiceError::NoOwnerAvailable)
+    }
+
+    /// Passes a newer map to `View`, and waits for at most the forward timeout until it is active.
+    async fn adopt_map(&self, map: ShardMap) {
+        let (id, timeout_ms) = (map.id(), self.handle.forward_timeout_ms());
+        self.handle.learn_map(map);
+        let is_active = |topology: &Topology| topology.map.id() >= id;
+        self.handle
+            .await_topology_within(timeout_ms, is_active)
+            .await;
+    }
+
+    /// Sends the operation to one owner. Gives up before the timeout if the owner becomes
+    /// unreachable.
+    async fn attempt(
+        &self,
+        owner: Address,
+        operation: ForwardedOperation,
+        topology: &Topology,
+    ) -> Attempt {
+        let timeout_ms = self.handle.forward_timeout_ms() + owner_wait_ms(&operation);
+        let timeout = Duration::from_millis(timeout_ms);
+        let unreachable = self.await_unreachable(owner, operation.is_repeatable());
+        let body = wire::encode(&ForwardRequest {
+            from: topology.own_address,
+            map: topology.map.id(),
+            operation,
+        });
+        let call = self
+            .transport
+            .call(owner, Call::Forward, body.into(), timeout);
+        let result = tokio::select! {
+            biased;
+            result = call => result,
+            () = unreachable => Err(CallError::TimedOut(timeout)),
+        };
+        let (label, attempt) = self.classify(owner, result);
+        let forwards = &self.handle.metrics().forwards;
+        forwards.with_label_values(&[label]).inc();
+        attempt
+    }
+
+    async fn await_unreachable(&self, owner: Address, is_repeatable: bool) {
+        let is_unreachable = |topology: &Topology| !topology.is_reachable(owner);
+        self.handle.await_topology(is_unreachable).await;
+        if !is_repeatable {
+            // Let a pending connection attempt fail first. That proves that the write was never
+            // sent, so the next owner can be tried.
+            sleep(Duration::from_millis(self.handle.connect_timeout_ms())).await;
+        }
+    }
+
+    /// Interprets the result of a call. Also returns its `outcome` label for
+    /// `causet_forwards_total`.
+    fn classify(
+        &self,
+        owner: Address,
+        result: Result<Bytes, CallError>,
+    ) -> (&'static str, Attempt) {
+        match result.map(|bytes| wire::decode(&bytes)) {
+            Ok(Ok(response)) => classify_response(response),
+            Ok(Err(error)) => {
+                log::debug!("invalid response from {owner} to a forwarded request: {error}");
+                self.handle.count_malformed(Call::Forward);
+                ("malformed", Attempt::Unknown)
+            }
+            Err(error) if error == CallError::UNAVAILABLE => ("refused", Attempt::Overloaded),
+            Err(CallError::Refused(_)) => ("refused", Attempt::NotDelivered),
+            Err(error) => {
+                log::debug!("forwarding to {owner} failed: {error}");
+                if error.may_have_acted() {
+                    self.transport.disconnect(owner);
+                    ("unanswered", Attempt::Unknown)
+                } else {
+                    ("unreachable", Attempt::NotDelivered)
+                }
+            }
+        }
+    }
+}
+
+fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
+    let label = match &response {
+        ForwardResponse::Abandoned => return ("unanswered", Attempt::Unknown),
+        ForwardResponse::Failed(_) if response.is_transient_refusal() => "refused",
+        ForwardResponse::Kvs(_)
+        | ForwardResponse::KeyCount(_)
+        | ForwardResponse::Listed(_)
+        | ForwardResponse::Failed(_) => "answered",
+        ForwardResponse::NotServing => "not_serving",
+        ForwardResponse::NotOwner | ForwardResponse::OtherMap(_) => "other_map",
+    };
+    (label, Attempt::Responded(response))
+}
+
+/// Returns the next reachable owner that has not been tried, if there is one.
+///
+/// Fails with [`ServiceError::Moved`] if a list was split by a shard count that no longer holds.
+fn next_owner(
+    operation: &ForwardedOperation,
+    topology: &Topology,
+    choice: OwnerChoice,
+    tried: &BTreeSet<Address>,
+) -> Result<Option<Address>, ServiceError> {
+    if let ForwardedOperation::List(list) = operation
+        && list.shard_range.shard_count() != topology.map.shard_count()
+    {
+        return Err(ServiceError::Moved);
+    }
+    let shard = operation.shard(&topology.map).into_iter();
+    let mut owners = shard.flat_map(|shard| topology.candidates(shard, choice));
+    Ok(owners.find(|owner| !tried.contains(owner)))
+}
+
+/// Returns the longest time that the owner may wait for dependencies and then for replicas, in
+/// milliseconds.
+fn owner_wait_ms(operation: &ForwardedOperation) -> u64 {
+    let replication_ms = match operation {
+        ForwardedOperation::Kvs(request) if request.write_concern.waits_for_peers() => {
+            request.write_concern.timeout_ms
+        }
+        _ => 0,
+    };
+    operation.wait_ms() + replication_ms
+}

@@ -1,0 +1,369 @@
+//! [`NodeHandle`]: the way into one node's actors, with one method for each actor message.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{oneshot, watch};
+
+use super::error::ServiceError;
+use super::identity::{IdentityCheck, InboundDatagram};
+use crate::config::Limits;
+use crate::core::causality::metadata::Metadata;
+use crate::core::id::writer::WriteId;
+use crate::core::id::{Address, Key};
+use crate::core::replication::replica::MemberProgress;
+use crate::core::sharding::map::{MapId, ShardMap};
+use crate::core::sharding::routing::Topology;
+use crate::core::store::StoreSnapshot;
+use crate::core::wire::envelope::EnvelopeIdentity;
+use crate::core::wire::forward::WriteConcern;
+use crate::core::wire::{
+    Heartbeat, HeartbeatResponse, PushResponse, RepairRequest, RepairResponse, ServingStatus,
+    WriteBatch,
+};
+use crate::messages::causality::{
+    AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
+    DigestReport, ExportSnapshot, Operation, ReadDigest, ReadMemberProgress, ReadRepair,
+    ReadStatus,
+};
+use crate::messages::mailbox::{Edge, MailboxError, Reply};
+use crate::messages::peers::ReceiveBatch;
+use crate::messages::shown::SharedValue;
+use crate::messages::view::{
+    AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView,
+    ReceiveHeartbeat, RemoveMember, RemoveOutcome, SharedTopology,
+};
+use crate::metrics::Metrics;
+use crate::time::Uptime;
+use crate::transport::sealed::SealedTransport;
+use crate::transport::{Call, PeerTransport};
+
+/// The edges over which a [`NodeHandle`] sends messages to the actors.
+#[derive(Debug, Clone)]
+pub(crate) struct HandleEdges {
+    // To `Causality`.
+    pub(crate) client_request: Edge<ClientRequest>,
+    pub(crate) read_status: Edge<ReadStatus>,
+    pub(crate) read_digest: Edge<ReadDigest>,
+    pub(crate) export_snapshot: Edge<ExportSnapshot>,
+    pub(crate) await_condition: Edge<AwaitCondition>,
+    pub(crate) read_member_progress: Edge<ReadMemberProgress>,
+    pub(crate) await_copies: Edge<AwaitCopies>,
+    pub(crate) read_repair: Edge<ReadRepair>,
+    // To `Broadcaster`.
+    pub(crate) receive_batch: Edge<ReceiveBatch>,
+    // To `View`.
+    pub(crate) receive_heartbeat: Edge<ReceiveHeartbeat>,
+    pub(crate) read_view: Edge<ReadView>,
+    pub(crate) add_member: Edge<AddMember>,
+    pub(crate) remove_member: Edge<RemoveMember>,
+    pub(crate) map_learned: Edge<MapLearned>,
+    pub(crate) change_map: Edge<ChangeMap>,
+}
+
+/// The arguments of [`NodeHandle::new`].
+#[derive(Debug, Clone)]
+pub(crate) struct HandleParts {
+    pub(crate) edges: HandleEdges,
+    /// The cluster name and address that inbound peer messages must be addressed to.
+    pub(crate) identity: EnvelopeIdentity,
+    /// The shard map and view, which `View` keeps up to date.
+    pub(crate) topology: SharedTopology,
+    /// The ID of the node's data directory, which only copies of it share. `None` for a node that
+    /// does not persist.
+    pub(crate) directory_id: Option<Arc<str>>,
+    pub(crate) limits: Limits,
+    /// The timeout of a forwarded request in milliseconds, not counting the time that the owner may
+    /// wait for dependencies or replicas.
+    pub(crate) forward_timeout_ms: u64,
+    /// The timeout for connecting to another node, in milliseconds.
+    pub(crate) connect_timeout_ms: u64,
+    pub(crate) metrics: Metrics,
+    pub(crate) uptime: Uptime,
+}
+
+/// Sends messages to the actors of one node and awaits their replies. Each thread uses its own
+/// clone.
+///
+/// A method that returns a `Result` fails with [`ServiceError::Overloaded`] if the actor's mailbox
+/// is full, and with [`ServiceError::ActorStopped`] if the actor has stopped.
+#[derive(Debug, Clone)]
+pub struct NodeHandle {
+    parts: HandleParts,
+    is_stopping: SharedValue<bool>,
+    identity: IdentityCheck,
+}
+
+/// Messages to the actors.
+#[expect(
+    clippy::missing_errors_doc,
+    reason = "all methods fail in the same two ways, which the type's comment lists"
+)]
+impl NodeHandle {
+    /// Executes a client's operation on this node, waiting up to `wait_ms` for its dependencies.
+    /// `None` selects the default wait.
+    pub async fn execute(
+        &self,
+        operation: Operation,
+        metadata: Metadata,
+        wait_ms: Option<u64>,
+    ) -> Result<ClientResponse, ServiceError> {
+        let message = |reply| ClientRequest {
+            operation,
+            metadata,
+            wait_ms,
+            reply: ClientReply::new(reply),
+        };
+        self.ask(&self.parts.edges.client_request, message).await
+    }
+
+    /// Returns the addresses of the nodes that are believed to be up, sorted.
+    pub async fn view(&self) -> Result<Vec<Address>, ServiceError> {
+        let message = |reply| ReadView { reply };
+        self.ask(&self.parts.edges.read_view, message).await
+    }
+
+    /// Adds a node to the view.
+    pub async fn add_member(&self, address: Address) -> Result<AddOutcome, ServiceError> {
+        let message = |reply| AddMember { address, reply };
+        self.ask(&self.parts.edges.add_member, message).await
+    }
+
+    /// Removes a node from the view. With `forget`, the cluster also stops waiting for it.
+    pub async fn remove_member(
+        &self,
+        address: Address,
+        forget: bool,
+    ) -> Result<RemoveOutcome, ServiceError> {
+        let message = |reply| RemoveMember {
+            address,
+            forget,
+            reply,
+        };
+        self.ask(&self.parts.edges.remove_member, message).await
+    }
+
+    /// Returns this node's range states and a summary of its store, taken at one moment.
+    pub async fn digest(&self) -> Result<DigestReport, ServiceError> {
+        let message = |reply| ReadDigest { reply };
+        self.ask(&self.parts.edges.read_digest, message).await
+    }
+
+    /// Returns each member's progress towards the newest shard map, sorted by address.
+    pub async fn member_progress(&self) -> Result<Vec<MemberProgress>, ServiceError> {
+        let message = |reply| ReadMemberProgress { reply };
+        self.ask(&self.parts.edges.read_member_progress, message)
+            .await
+    }
+
+    pub(super) async fn status(&self) -> Result<ServingStatus, ServiceError> {
+        let message = |reply| ReadStatus { reply };
+        self.ask(&self.parts.edges.read_status, message).await
+    }
+
+    /// Creates the next shard map. Returns before other nodes have learned of it.
+    pub(super) async fn change_map(&self, change: MapChange) -> Result<MapOutcome, ServiceError> {
+        let message = |reply| ChangeMap { change, reply };
+        self.ask(&self.parts.edges.change_map, message).await
+    }
+
+    /// Reports a newer shard map that a peer uses.
+    pub(super) fn learn_map(&self, map: ShardMap) {
+        // If the mailbox is full, the peer's next heartbeat delivers the map instead.
+        let _ = self.parts.edges.map_learned.offer(MapLearned { map });
+    }
+
+    /// Waits until `condition` holds for all nodes in the view.
+    pub(super) async fn await_condition(
+        &self,
+        condition: ClusterCondition,
+    ) -> Result<(), ServiceError> {
+        let message = |reply| AwaitCondition { condition, reply };
+        match self.ask(&self.parts.edges.await_condition, message).await {
+            // The actor also drops the reply when its list of waiters is full.
+            Err(ServiceError::ActorStopped) if !self.is_stopping() => Err(ServiceError::Overloaded),
+            result => result,
+        }
+    }
+
+    /// Waits for a write of this node to be replicated, and returns the number of replicas known to
+    /// have it. Returns as soon as the concern is met, no more replicas can confirm, or the
+    /// concern's timeout ends.
+    pub(super) async fn await_copies(
+        &self,
+        key: Key,
+        write_id: WriteId,
+        concern: WriteConcern,
+    ) -> usize {
+        let (copies, mut confirmed) = watch::channel(1);
+        let message = AwaitCopies {
+            key,
+            write_id,
+            wanted: concern.replicas,
+            copies,
+        };
+        if self.parts.edges.await_copies.offer(message).is_ok() {
+            // The actor drops the sender after its last update.
+            let finished = async { while confirmed.changed().await.is_ok() {} };
+            let timeout = Duration::from_millis(concern.timeout_ms);
+            let _ = tokio::time::timeout(timeout, finished).await;
+        }
+        *confirmed.borrow()
+    }
+
+    /// Returns a snapshot of the keys that this node owns. Fails with [`ServiceError::Starting`]
+    /// while the node is not serving or lacks writes that its peers have.
+    pub async fn export(&self) -> Result<StoreSnapshot, ServiceError> {
+        let message = |reply| ExportSnapshot { reply };
+        match self.ask(&self.parts.edges.export_snapshot, message).await {
+            // The actor declines by dropping the reply.
+            Err(ServiceError::ActorStopped) => Err(ServiceError::Starting),
+            result => result,
+        }
+    }
+
+    pub(super) async fn receive_heartbeat(
+        &self,
+        heartbeat: Heartbeat,
+    ) -> Result<HeartbeatResponse, ServiceError> {
+        let message = |reply| ReceiveHeartbeat { heartbeat, reply };
+        self.ask(&self.parts.edges.receive_heartbeat, message).await
+    }
+
+    pub(super) async fn receive_batch(
+        &self,
+        batch: WriteBatch,
+    ) -> Result<PushResponse, ServiceError> {
+        let message = |reply| ReceiveBatch { batch, reply };
+        self.ask(&self.parts.edges.receive_batch, message).await
+    }
+
+    pub(super) async fn read_repair(
+        &self,
+        request: RepairRequest,
+    ) -> Result<RepairResponse, ServiceError> {
+        let message = |reply| ReadRepair { request, reply };
+        self.ask(&self.parts.edges.read_repair, message).await
+    }
+
+    /// Sends the message that `message` builds around a reply channel, and awaits the reply.
+    async fn ask<M: Send + 'static, T>(
+        &self,
+        edge: &Edge<M>,
+        message: impl FnOnce(Reply<T>) -> M,
+    ) -> Result<T, ServiceError> {
+        let (reply, response) = oneshot::channel();
+        edge.offer(message(reply)).inspect_err(|error| {
+            if *error == MailboxError::Full {
+                let refused = &self.parts.metrics.refused;
+                refused.with_label_values(&["overloaded"]).inc();
+            }
+        })?;
+        response.await.map_err(|_| ServiceError::ActorStopped)
+    }
+}
+
+/// Shared state that is read without a message.
+impl NodeHandle {
+    pub(crate) fn new(parts: HandleParts) -> Self {
+        let (identity, metrics) = (parts.identity.clone(), parts.metrics.clone());
+        Self {
+            is_stopping: SharedValue::new(false),
+            identity: IdentityCheck::new(identity, metrics, parts.uptime),
+            parts,
+        }
+    }
+
+    /// Returns the current shard map and view.
+    pub fn topology(&self) -> Arc<Topology> {
+        self.parts.topology.get()
+    }
+
+    /// Waits, without a time limit, until the topology satisfies `condition`.
+    pub(super) async fn await_topology(&self, condition: impl Fn(&Topology) -> bool) {
+        self.parts.topology.wait_for(condition).await;
+    }
+
+    /// Waits up to `timeout_ms` until the topology satisfies `condition`. Returns false on a
+    /// timeout.
+    pub(super) async fn await_topology_within(
+        &self,
+        timeout_ms: u64,
+        condition: impl Fn(&Topology) -> bool,
+    ) -> bool {
+        let timeout = Duration::from_millis(timeout_ms);
+        let satisfied = self.await_topology(condition);
+        tokio::time::timeout(timeout, satisfied).await.is_ok()
+    }
+
+    /// Waits until a map newer than `id` is active on this node, for at most the forward timeout.
+    pub(super) async fn await_map_after(&self, id: MapId) {
+        let is_newer = |topology: &Topology| topology.map.id() > id;
+        self.await_topology_within(self.forward_timeout_ms(), is_newer)
+            .await;
+    }
+
+    /// Marks the node as stopping. It forwards no more requests, and clients that are waiting for a
+    /// forwarded request or a reshard get an error.
+    pub(crate) fn begin_shutdown(&self) {
+        self.is_stopping.set(true);
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        *self.is_stopping.get()
+    }
+
+    /// Waits until [`NodeHandle::begin_shutdown`] has been called.
+    pub(super) async fn await_shutdown(&self) {
+        self.is_stopping.wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    /// Wraps a transport so that its messages carry this node's envelope.
+    pub(crate) fn seal(&self, transport: Rc<dyn PeerTransport>) -> Rc<dyn PeerTransport> {
+        let sender = Rc::new(self.identity.clone());
+        Rc::new(SealedTransport::new(transport, sender))
+    }
+
+    /// Checks the envelope of an inbound datagram.
+    pub(crate) fn open_datagram(&self, bytes: &Bytes) -> InboundDatagram {
+        self.identity.open_datagram(bytes)
+    }
+
+    /// Returns the node's metrics in the Prometheus text format.
+    pub fn metrics_text(&self) -> String {
+        self.identity.update_gauge();
+        self.parts.metrics.to_text()
+    }
+
+    /// Counts a peer message of kind `call` that could not be decoded or failed validation.
+    pub(super) fn count_malformed(&self, call: Call) {
+        let malformed = &self.parts.metrics.peer_messages_malformed;
+        malformed.with_label_values(&[call.name()]).inc();
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.parts.metrics
+    }
+
+    pub(super) fn identity(&self) -> &IdentityCheck {
+        &self.identity
+    }
+
+    pub(super) fn directory_id(&self) -> Option<Arc<str>> {
+        self.parts.directory_id.clone()
+    }
+
+    pub(super) fn limits(&self) -> &Limits {
+        &self.parts.limits
+    }
+
+    pub(super) fn forward_timeout_ms(&self) -> u64 {
+        self.parts.forward_timeout_ms
+    }
+
+    pub(super) fn connect_timeout_ms(&self) -> u64 {
+        self.parts.connect_timeout_ms
+    }
+}

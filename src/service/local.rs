@@ -1,0 +1,176 @@
+//! Executes client requests on this node, and turns the actors' replies into typed results.
+//!
+//! The same functions serve this node's own clients and requests that other nodes have forwarded.
+
+use super::error::ServiceError;
+use super::handle::NodeHandle;
+use crate::core::causality::metadata::{Metadata, read_token};
+use crate::core::causality::write::Version;
+use crate::core::id::ShardId;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::replication::replica::Admission;
+use crate::core::wire::forward::{
+    KvsOperation, KvsOutcome, KvsRequest, KvsResponse, ListPage, ListRequest, LossReport,
+    StoredValue,
+};
+use crate::messages::causality::{ClientOutcome, ClientResponse, ClientWrite, Operation};
+
+/// Executes a request for one key: [`submit`], then [`complete`].
+pub(super) async fn execute(
+    handle: &NodeHandle,
+    request: KvsRequest,
+) -> Result<KvsResponse, ServiceError> {
+    let response = submit(handle, &request).await?;
+    complete(handle, request, response).await
+}
+
+/// Sends a request to the actors and returns their reply, with refusals as errors. The request is
+/// only borrowed, so the caller can retry it after an error.
+pub(super) async fn submit(
+    handle: &NodeHandle,
+    request: &KvsRequest,
+) -> Result<ClientResponse, ServiceError> {
+    let (operation, metadata) = (actor_operation(request)?, request.metadata.clone());
+    let response = handle.execute(operation, metadata, request.wait_ms).await?;
+    match (response.outcome, &request.operation) {
+        (ClientOutcome::Refused(refusal), _) => Err(refusal.into()),
+        (_, KvsOperation::Invalid { error, .. }) => Err(ServiceError::Invalid(error.clone())),
+        (outcome, _) => Ok(ClientResponse {
+            outcome,
+            ..response
+        }),
+    }
+}
+
+/// Returns the operation to send to the actors. For an invalid request that is only a dependency
+/// check, because the contract reports unmet dependencies before most other errors.
+fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
+    let if_unchanged = request.expected_token;
+    Ok(match &request.operation {
+        KvsOperation::Get { key } => Operation::Get { key: key.clone() },
+        KvsOperation::Put { key, value, ttl_ms } => Operation::Write(ClientWrite {
+            ttl_ms: *ttl_ms,
+            if_unchanged,
+            ..ClientWrite::put(key.clone(), value.clone())
+        }),
+        KvsOperation::Delete { key } => Operation::Write(ClientWrite {
+            if_unchanged,
+            ..ClientWrite::delete(key.clone())
+        }),
+        KvsOperation::Invalid { error, .. } if error.hides_metadata() => {
+            return Err(ServiceError::Invalid(error.clone()));
+        }
+        KvsOperation::Invalid { .. } => Operation::CheckDependencies,
+    })
+}
+
+/// Waits for the write concern of a submitted request, and builds the client's result.
+///
+/// Takes the request by value so that its metadata can be updated in place instead of copied.
+pub(super) async fn complete(
+    handle: &NodeHandle,
+    request: KvsRequest,
+    response: ClientResponse,
+) -> Result<KvsResponse, ServiceError> {
+    let now = response.admitted.now;
+    let outcome = client_outcome(&response.outcome, now);
+    let (Some(key), Some(outcome)) = (request.operation.key(), outcome) else {
+        return Err(UNEXPECTED_REPLY);
+    };
+    let version = response.outcome.observed_version();
+    let concern = request.write_concern;
+    let replicas = match version {
+        Some(version) if concern.waits_for_peers() && outcome.is_write() => {
+            Some(handle.await_copies(key.clone(), version.id, concern).await)
+        }
+        _ => None,
+    };
+    let lost = loss_report(&response.admitted, &request.metadata);
+    let mut metadata = response.updated_metadata(request.metadata);
+    let live_version = version.filter(|version| version.value_at(now).is_some());
+    metadata.read_token = read_token(key, live_version.map(|version| version.id));
+    Ok(KvsResponse {
+        outcome,
+        metadata,
+        shard: response.shard,
+        replicas,
+        lost,
+    })
+}
+
+/// The error for an actor reply that does not fit the request. The actors never send one; if they
+/// did, the effect of the request would be unknown.
+const UNEXPECTED_REPLY: ServiceError = ServiceError::ActorStopped;
+
+/// Converts the actors' outcome for one key. Returns `None` for an outcome of another operation.
+fn client_outcome(outcome: &ClientOutcome, now: Timestamp) -> Option<KvsOutcome> {
+    Some(match outcome {
+        ClientOutcome::Created(_) => KvsOutcome::Created,
+        ClientOutcome::Replaced(_) => KvsOutcome::Replaced,
+        ClientOutcome::Deleted(_) => KvsOutcome::Deleted,
+        ClientOutcome::Found(version) => KvsOutcome::Found(stored_value(version, now)?),
+        ClientOutcome::Absent(_) => KvsOutcome::Absent,
+        ClientOutcome::Conflict(version) => {
+            let live = version.as_ref().filter(|it| it.value_at(now).is_some());
+            KvsOutcome::Conflict(live.and_then(|version| stored_value(version, now)))
+        }
+        ClientOutcome::Listed(_) | ClientOutcome::DependenciesMet | ClientOutcome::Refused(_) => {
+            return None;
+        }
+    })
+}
+
+fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
+    let expiry = version.absent_from();
+    Some(StoredValue {
+        value: version.content.value()?.clone(),
+        ttl_ms: expiry.map(|expiry| expiry.ms().saturating_sub(now.ms())),
+    })
+}
+
+/// Returns the writes in the metadata `sent` that the replica found to be lost.
+fn loss_report(admission: &Admission, sent: &Metadata) -> LossReport {
+    LossReport {
+        writes: admission.lost.clone(),
+        base: admission.base_is_lost.then_some(sent.deps.base),
+    }
+}
+
+/// Lists one page of the shard that this node owns.
+pub(super) async fn list(
+    handle: &NodeHandle,
+    request: ListRequest,
+) -> Result<ListPage, ServiceError> {
+    let operation = Operation::List {
+        query: request.query,
+        shard_range: request.shard_range,
+    };
+    let sent = request.metadata;
+    let response = handle
+        .execute(operation, sent.clone(), request.wait_ms)
+        .await?;
+    let lost = loss_report(&response.admitted, &sent);
+    let metadata = response.updated_metadata(sent);
+    match response.outcome {
+        ClientOutcome::Listed(listed) => Ok(ListPage {
+            keys: listed.keys,
+            values: listed.values,
+            after: listed.after,
+            metadata,
+            lost,
+        }),
+        ClientOutcome::Refused(refusal) => Err(refusal.into()),
+        _ => Err(UNEXPECTED_REPLY),
+    }
+}
+
+/// Returns the number of existing keys in `shard`, or `None` if a reshard has just moved this node
+/// out of that shard.
+pub(super) async fn key_count(
+    handle: &NodeHandle,
+    shard: ShardId,
+) -> Result<Option<u64>, ServiceError> {
+    let report = handle.digest().await?;
+    let counted_shard = report.writer.map(|writer| writer.range.shard());
+    Ok((counted_shard == Some(shard)).then_some(report.summary.keys))
+}

@@ -1,0 +1,39 @@
+//! The operations that a node offers to clients, operators and peers, independent of HTTP.
+//!
+//! This layer sits between the HTTP handlers (or the simulator) and the actors. It decides which
+//! node executes a request, retries on other owners, merges lists across shards, waits for write
+//! concerns and runs multi-step admin operations. Requests, results and errors are typed; status
+//! codes and JSON belong to `http`.
+//!
+//! The code runs on the caller's thread, normally an HTTP worker, and holds no protocol state. It
+//! reaches the actors only by messages. Each module imports only those listed before it:
+//!
+//! | module | job |
+//! |---|---|
+//! | `error` | [`ServiceError`] and [`PeerError`] |
+//! | `log_limit`, `identity` | rate-limited warnings; the envelope check on peer messages |
+//! | `handle` | [`NodeHandle`]: one method for each actor message |
+//! | `local` | get, put, delete, list and count on this node |
+//! | `forward` | chooses an owner of a shard, and retries on the others |
+//! | `router` | [`Router`]: local or remote execution; scatter-gather for lists |
+//! | [`admin`] | view changes, resharding and status reports |
+//! | [`peer`] | inbound calls from other nodes |
+
+pub mod admin;
+mod error;
+mod forward;
+mod handle;
+mod identity;
+mod local;
+mod log_limit;
+pub mod peer;
+mod router;
+#[cfg(test)]
+mod tests;
+
+pub use self::error::{PeerError, ServiceError};
+pub use self::handle::NodeHandle;
+pub(crate) use self::handle::{HandleEdges, HandleParts};
+pub(crate) use self::identity::InboundDatagram;
+pub(crate) use self::log_limit::LogLimiter;
+pub use self::router::Router;

@@ -1,0 +1,176 @@
+//! Handles calls from other nodes: checks the envelope, decodes the message, and encodes the
+//! response.
+//!
+//! Heartbeats, pushes and repair requests go straight to an actor. A forwarded client request is
+//! executed on this node or refused; it is never forwarded again.
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+
+use super::error::{PeerError, ServiceError};
+use super::handle::NodeHandle;
+use super::local;
+use crate::core::id::Address;
+use crate::core::sharding::map::MapId;
+use crate::core::sharding::routing::Topology;
+use crate::core::wire::forward::{
+    ForwardRequest, ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, OwnerError,
+};
+use crate::core::wire::{self, Heartbeat, ServingStatus, WireError, WriteBatch};
+use crate::transport::Call;
+
+/// The longest time that a forwarded request waits for this node to catch up with the sender's view
+/// of the cluster, in milliseconds. A new map is sent to all nodes at once, so the gap is short.
+const CATCH_UP_MS: u64 = 500;
+
+/// Handles one call from a peer and returns the encoded response. `packet` includes the envelope.
+///
+/// # Errors
+/// [`PeerError`] if the packet is malformed or misaddressed, or the actors cannot take it.
+pub async fn handle_call(
+    handle: &NodeHandle,
+    call: Call,
+    packet: &[u8],
+) -> Result<Bytes, PeerError> {
+    let payload = handle.identity().open_call(packet).inspect_err(|error| {
+        if matches!(error, PeerError::Malformed(_)) {
+            handle.count_malformed(call);
+        }
+    })?;
+    let response = match call {
+        Call::Heartbeat => {
+            let heartbeat: Heartbeat = decode(handle, call, payload)?;
+            let own_address = handle.topology().own_address;
+            if heartbeat.from.member.address() == own_address {
+                return Err(WireError::FromOwnAddress(own_address).into());
+            }
+            wire::encode(&handle.receive_heartbeat(heartbeat).await?)
+        }
+        Call::Push => {
+            let batch: WriteBatch = decode(handle, call, payload)?;
+            let batch = batch
+                .validate()
+                .inspect_err(|_| handle.count_malformed(call))?;
+            wire::encode(&handle.receive_batch(batch).await?)
+        }
+        Call::Join => {
+            let request = decode(handle, call, payload)?;
+            let response = wire::encode(&handle.read_repair(request).await?);
+            handle.metrics().repair_bytes.inc_by(response.len() as u64);
+            response
+        }
+        Call::Forward => {
+            let request = decode(handle, call, payload)?;
+            // Boxed so that this large future does not add to the size of every push.
+            wire::encode(&Box::pin(handle_forward(handle, request)).await)
+        }
+    };
+    Ok(response.into())
+}
+
+fn decode<M: DeserializeOwned>(
+    handle: &NodeHandle,
+    call: Call,
+    payload: &[u8],
+) -> Result<M, WireError> {
+    wire::decode(payload).inspect_err(|_| handle.count_malformed(call))
+}
+
+/// Executes a client request that another node has forwarded, unless this node must refuse it.
+async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> ForwardResponse {
+    if let Some(refusal) = find_refusal(handle, &request).await {
+        return refusal;
+    }
+    let result = match request.operation {
+        ForwardedOperation::Kvs(kvs) => execute_for(handle, request.from, kvs)
+            .await
+            .map(ForwardResponse::Kvs),
+        ForwardedOperation::List(list) => {
+            local::list(handle, list).await.map(ForwardResponse::Listed)
+        }
+        ForwardedOperation::KeyCount(shard) => Ok(match local::key_count(handle, shard).await {
+            Ok(Some(count)) => ForwardResponse::KeyCount(count),
+            Ok(None) => ForwardResponse::OtherMap(handle.topology().map.clone()),
+            Err(_) => ForwardResponse::NotServing,
+        }),
+    };
+    match result {
+        Ok(response) => response,
+        Err(error) => error_response(handle, error, request.map).await,
+    }
+}
+
+/// Returns the refusal to send if this node cannot execute the request under the sender's map.
+async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<ForwardResponse> {
+    let operation = &request.operation;
+    // The sender's timeout is already running, so each wait uses at most half of it.
+    let timeout_ms = CATCH_UP_MS.min(handle.forward_timeout_ms() / 2);
+    let has_map = |topology: &Topology| topology.map.id() >= request.map;
+    handle.await_topology_within(timeout_ms, has_map).await;
+    // A write from an unreachable sender may have been held up by a partition. Its client may have
+    // seen it fail and written a newer value since, so it must not be applied late. If the sender
+    // has given up, its connection closes before the link recovers, which cancels this future.
+    let reaches_sender = |topology: &Topology| topology.is_reachable(request.from);
+    if !operation.is_repeatable()
+        && !handle
+            .await_topology_within(timeout_ms, reaches_sender)
+            .await
+    {
+        return Some(ForwardResponse::NotServing);
+    }
+    let topology = handle.topology();
+    if request.map != topology.map.id() {
+        return Some(ForwardResponse::OtherMap(topology.map.clone()));
+    }
+    let shard = operation.shard(&topology.map);
+    if !shard.is_some_and(|shard| topology.owns(shard)) {
+        return Some(ForwardResponse::NotOwner);
+    }
+    match handle.status().await {
+        Ok(ServingStatus::Serving) => None,
+        // `NotServing` would send this write to the next owner while this node still accepts
+        // competing conditional writes.
+        Err(ServiceError::Overloaded) if operation.is_conditional() => {
+            Some(ForwardResponse::Failed(OwnerError::Overloaded))
+        }
+        Ok(_) | Err(_) => Some(ForwardResponse::NotServing),
+    }
+}
+
+/// Executes a request for one key on behalf of `sender`. A waiting write is abandoned when the
+/// sender becomes unreachable, because its client then sees it fail.
+async fn execute_for(
+    handle: &NodeHandle,
+    sender: Address,
+    request: KvsRequest,
+) -> Result<KvsResponse, ServiceError> {
+    let is_write = request.operation.is_write();
+    tokio::select! {
+        biased;
+        result = local::execute(handle, request) => result,
+        () = handle.await_topology(|topology| !topology.is_reachable(sender)), if is_write => {
+            Err(ServiceError::ForwardUnanswered)
+        }
+    }
+}
+
+/// Returns the response for a request that was routed by `map` and failed on this node.
+async fn error_response(handle: &NodeHandle, error: ServiceError, map: MapId) -> ForwardResponse {
+    let error = match error {
+        ServiceError::Invalid(error) => OwnerError::Invalid(error),
+        ServiceError::UnmetDependencies { missing } => OwnerError::UnmetDependencies { missing },
+        ServiceError::Paused => OwnerError::Paused,
+        ServiceError::ClockSkew { ahead_ms } => OwnerError::ClockSkew { ahead_ms },
+        ServiceError::StoreFull => OwnerError::StoreFull,
+        ServiceError::Overloaded => OwnerError::Overloaded,
+        ServiceError::Moved => {
+            handle.await_map_after(map).await;
+            return ForwardResponse::OtherMap(handle.topology().map.clone());
+        }
+        error if error.may_have_applied() => return ForwardResponse::Abandoned,
+        // This node stopped serving while the request was waiting. Another owner may still execute
+        // it.
+        _ => return ForwardResponse::NotServing,
+    };
+    ForwardResponse::Failed(error)
+}

@@ -1,0 +1,296 @@
+//! Decides where a client's request runs: on this node, on another owner, or on every shard.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::try_join_all;
+
+use super::error::ServiceError;
+use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX};
+use super::handle::NodeHandle;
+use super::local;
+use crate::core::causality::metadata::Metadata;
+use crate::core::id::ShardId;
+use crate::core::id::writer::ShardRange;
+use crate::core::store::ListQuery;
+use crate::core::wire::ServingStatus;
+use crate::core::wire::forward::{
+    ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, ListPage, ListRequest,
+    WriteConcern,
+};
+use crate::transport::PeerTransport;
+
+/// How long a conditional write waits at its owner for dependencies if the client stated no wait.
+/// It cannot fail over to an owner that has them, so it waits for a push that is still in flight.
+const CONDITIONAL_WAIT_MS: u64 = 100;
+
+/// How long a write waits for other replicas if the client stated no wait.
+const WRITE_CONCERN_TIMEOUT_MS: u64 = 1_000;
+
+/// The pause before a list tries again a shard that had no serving owner.
+const LIST_RETRY_MS: u64 = 50;
+
+/// Executes client requests for any key, whichever node owns it. Each thread has its own router,
+/// because the connections to peers belong to one thread.
+#[derive(Debug)]
+pub struct Router {
+    handle: NodeHandle,
+    forwarder: Forwarder,
+}
+
+impl Router {
+    /// Returns a router that reaches this node through `handle` and other nodes through
+    /// `transport`.
+    pub fn new(handle: NodeHandle, transport: Rc<dyn PeerTransport>) -> Self {
+        let forwarder = Forwarder::new(handle.clone(), transport);
+        Self { handle, forwarder }
+    }
+
+    /// Returns the handle to this node's actors.
+    pub fn handle(&self) -> &NodeHandle {
+        &self.handle
+    }
+
+    /// Returns the write concern for a client's preferences, with this node's defaults and limits
+    /// applied.
+    pub fn write_concern(&self, replicas: Option<usize>, wait_ms: Option<u64>) -> WriteConcern {
+        let limits = self.handle.limits();
+        let timeout_ms = wait_ms.unwrap_or(WRITE_CONCERN_TIMEOUT_MS);
+        WriteConcern {
+            replicas: replicas.unwrap_or(limits.replicas),
+            timeout_ms: timeout_ms.min(limits.wait_max_ms),
+        }
+    }
+
+    /// Executes a request for one key: on this node if it owns the key, otherwise on another owner.
+    ///
+    /// # Errors
+    /// The owner's refusal, or the reason why no owner returned a result.
+    pub async fn kvs(&self, mut request: KvsRequest) -> Result<KvsResponse, ServiceError> {
+        let deadline = self.deadline(request.wait_ms);
+        let has_stated_wait = request.wait_ms.is_some();
+        let mut is_bootstrapping = false;
+        for _ in 0..MAP_CHANGES_MAX {
+            let topology = self.handle.topology();
+            // A request without a valid key belongs to no shard, so this node rejects it.
+            let shard = request
+                .operation
+                .key()
+                .map(|key| topology.map.shard_of(key));
+            if shard.is_some_and(|shard| !topology.owns(shard)) {
+                break;
+            }
+            match local::submit(&self.handle, &request).await {
+                Ok(response) => return local::complete(&self.handle, request, response).await,
+                Err(error) if shard.is_none() => return Err(error),
+                Err(ServiceError::Moved) => {
+                    self.handle.await_map_after(topology.map.id()).await;
+                    request.wait_ms = Some(deadline.remaining_ms());
+                }
+                // Another owner may already have the data that this node is still copying.
+                Err(ServiceError::Starting) if topology.map.is_sharded() => {
+                    is_bootstrapping = true;
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        // Boxed so that the large forwarding future does not add to the size of every local
+        // request.
+        match Box::pin(self.forward_kvs(request, deadline, has_stated_wait)).await {
+            Err(ServiceError::NoOwnerAvailable) if is_bootstrapping => Err(ServiceError::Starting),
+            result => result,
+        }
+    }
+
+    async fn forward_kvs(
+        &self,
+        request: KvsRequest,
+        deadline: Deadline,
+        has_stated_wait: bool,
+    ) -> Result<KvsResponse, ServiceError> {
+        if self.handle.topology().is_removed() {
+            return Err(ServiceError::Removed);
+        }
+        let operation = ForwardedOperation::Kvs(request);
+        let response = if operation.is_conditional() {
+            let wait_min_ms = if has_stated_wait {
+                0
+            } else {
+                CONDITIONAL_WAIT_MS.min(self.handle.limits().wait_max_ms)
+            };
+            let wait_ms = || deadline.remaining_ms().max(wait_min_ms);
+            self.forwarder.to_first_owner(&operation, wait_ms).await?
+        } else {
+            self.forwarder.to_any_owner(&operation, deadline).await?
+        };
+        match response {
+            ForwardResponse::Kvs(response) => Ok(response),
+            other => Err(into_error(other)),
+        }
+    }
+
+    /// Returns the number of existing keys in a shard, counted by one of its serving owners.
+    ///
+    /// # Errors
+    /// [`ServiceError::NoSuchShard`], or the reason why no owner returned a count.
+    pub async fn key_count(&self, shard: ShardId) -> Result<u64, ServiceError> {
+        let topology = self.handle.topology();
+        if !topology.map.has_shard(shard) {
+            return Err(ServiceError::NoSuchShard);
+        }
+        // An owner that is still bootstrapping would report too few keys.
+        if topology.owns(shard)
+            && self.handle.status().await? == ServingStatus::Serving
+            && let Some(count) = local::key_count(&self.handle, shard).await?
+        {
+            return Ok(count);
+        }
+        let operation = ForwardedOperation::KeyCount(shard);
+        match self.forwarder.to_any_owner_now(&operation).await? {
+            ForwardResponse::KeyCount(count) => Ok(count),
+            _ => Err(ServiceError::NoOwnerAvailable),
+        }
+    }
+
+    /// Lists one page of keys from all shards. Asks one owner of each shard concurrently and merges
+    /// their pages. Starts again if the shard map changes meanwhile.
+    ///
+    /// # Errors
+    /// The error of the first shard that fails; partial results are never returned.
+    pub async fn list(
+        &self,
+        query: &ListQuery,
+        metadata: &Metadata,
+        wait_ms: Option<u64>,
+    ) -> Result<ListPage, ServiceError> {
+        let deadline = self.deadline(wait_ms);
+        for _ in 0..MAP_CHANGES_MAX {
+            let topology = self.handle.topology();
+            let map = &topology.map;
+            let ranges = map
+                .shards()
+                .filter_map(|shard| ShardRange::new(shard, map.shard_count()));
+            let requests = ranges.map(|shard_range| ListRequest {
+                shard_range,
+                query: query.clone(),
+                metadata: metadata.clone(),
+                wait_ms: None,
+            });
+            match try_join_all(requests.map(|request| self.list_shard(request, deadline))).await {
+                Ok(pages) => return Ok(merge_pages(pages, query.limit)),
+                Err(ServiceError::Moved) => self.handle.await_map_after(map.id()).await,
+                Err(error) => return Err(error),
+            }
+        }
+        Err(ServiceError::NoOwnerAvailable)
+    }
+
+    /// Lists one page of one shard. While no owner is serving, tries again until `deadline`.
+    async fn list_shard(
+        &self,
+        request: ListRequest,
+        deadline: Deadline,
+    ) -> Result<ListPage, ServiceError> {
+        loop {
+            let topology = self.handle.topology();
+            let is_owner = topology.owns(request.shard_range.shard());
+            if is_owner {
+                let request = ListRequest {
+                    wait_ms: Some(deadline.remaining_ms()),
+                    ..request.clone()
+                };
+                match local::list(&self.handle, request).await {
+                    Err(ServiceError::Starting) => {}
+                    result => return result,
+                }
+            }
+            if topology.map.is_sharded() || !is_owner {
+                let operation = ForwardedOperation::List(request.clone());
+                match self.forwarder.to_any_owner(&operation, deadline).await {
+                    Ok(ForwardResponse::Listed(page)) => return Ok(page),
+                    Ok(other) => return Err(into_error(other)),
+                    Err(ServiceError::NoOwnerAvailable) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            if deadline.remaining_ms() < LIST_RETRY_MS {
+                return Err(if is_owner {
+                    ServiceError::Starting
+                } else {
+                    ServiceError::NoOwnerAvailable
+                });
+            }
+            tokio::time::sleep(Duration::from_millis(LIST_RETRY_MS)).await;
+        }
+    }
+
+    fn deadline(&self, wait_ms: Option<u64>) -> Deadline {
+        let limits = self.handle.limits();
+        let wait_ms = wait_ms.unwrap_or(limits.wait_default_ms);
+        Deadline::after_ms(wait_ms.min(limits.wait_max_ms))
+    }
+}
+
+/// Returns the client's error for a response that does not hold the expected result.
+fn into_error(response: ForwardResponse) -> ServiceError {
+    match response {
+        ForwardResponse::Failed(error) => error.into(),
+        _ => ServiceError::NoOwnerAvailable,
+    }
+}
+
+/// Merges one page of each shard into one page of at most `limit` keys.
+///
+/// The result ends where the first incomplete page ends, because that shard may have further keys
+/// that sort before the other shards' remaining ones.
+fn merge_pages(pages: Vec<ListPage>, limit: usize) -> ListPage {
+    let mut merged = ListPage {
+        after: pages.iter().filter_map(|page| page.after.clone()).min(),
+        ..ListPage::default()
+    };
+    let mut entries = Vec::new();
+    for page in pages {
+        merged.metadata.merge(&page.metadata);
+        merged.lost.merge(page.lost);
+        let mut values = page.values.into_iter();
+        entries.extend(page.keys.into_iter().map(|key| (key, values.next())));
+    }
+    entries.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+    if let Some(after) = &merged.after {
+        entries.truncate(entries.partition_point(|(key, _)| key <= after));
+    }
+    if entries.len() > limit {
+        entries.truncate(limit);
+        merged.after = entries.last().map(|(key, _)| key.clone());
+    }
+    for (key, value) in entries {
+        merged.keys.push(key);
+        merged.values.extend(value);
+    }
+    merged
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::id::Key;
+
+    fn page(keys: &[&str], after: Option<&str>) -> ListPage {
+        let key = |text: &str| Key::new(text).unwrap();
+        ListPage {
+            keys: keys.iter().copied().map(key).collect(),
+            after: after.map(key),
+            ..ListPage::default()
+        }
+    }
+
+    #[test]
+    fn merged_pages_end_where_the_first_incomplete_page_ends() {
+        let pages = || vec![page(&["a", "d"], Some("d")), page(&["b", "e"], None)];
+        assert_eq!(merge_pages(pages(), 9), page(&["a", "b", "d"], Some("d")));
+        assert_eq!(merge_pages(pages(), 2), page(&["a", "b"], Some("b")));
+        let complete = vec![page(&["b"], None), page(&["a"], None)];
+        assert_eq!(merge_pages(complete, 2), page(&["a", "b"], None));
+    }
+}

@@ -1,0 +1,332 @@
+//! Tests of the service layer alone. Stubs play the actors, and a fake transport plays the peers.
+//!
+//! The node under test is node 1 of six. Nodes 1, 3 and 5 own `s0`; nodes 2, 4 and 6 own `s1`. Time
+//! is virtual.
+
+mod admin;
+mod forwarding;
+mod inbound;
+mod lists;
+mod local;
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+
+use actix::{Actor, Context, Handler};
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use tokio::sync::watch;
+
+use super::{HandleEdges, HandleParts, NodeHandle, Router};
+use crate::config::Settings;
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::{Dependencies, Value};
+use crate::core::id::{Address, Key, ShardId};
+use crate::core::sharding::map::{MapOrigin, ShardMap};
+use crate::core::sharding::routing::Topology;
+use crate::core::testing::member;
+use crate::core::wire::envelope::EnvelopeIdentity;
+use crate::core::wire::forward::{
+    ForwardRequest, ForwardResponse, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, LossReport,
+    OwnerError,
+};
+use crate::core::wire::{self, ServingStatus};
+use crate::messages::causality::{
+    AwaitCondition, AwaitCopies, ClientOutcome, ClientRequest, ClusterCondition, Operation,
+    ReadStatus,
+};
+use crate::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
+use crate::messages::shown::SharedValue;
+use crate::messages::view::{ChangeMap, MapLearned, MapOutcome, SharedTopology};
+use crate::metrics::Metrics;
+use crate::time::Uptime;
+use crate::transport::{Call, CallError, PeerTransport};
+
+const LOCAL: ShardId = ShardId(0);
+const REMOTE: ShardId = ShardId(1);
+const FORWARD_TIMEOUT_MS: u64 = 2_000;
+const CONNECT_TIMEOUT_MS: u64 = 500;
+
+/// An actor that passes every message to a closure.
+struct Stub<M>(Box<dyn FnMut(M)>);
+
+impl<M: 'static> Actor for Stub<M> {
+    type Context = Context<Self>;
+}
+
+impl<M: 'static> Handler<Mail<M>> for Stub<M> {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<M>, _: &mut Context<Self>) {
+        (self.0)(mail.open());
+    }
+}
+
+/// The replies that the stub actors will give, and the messages that they have received.
+struct Actors {
+    topology: SharedTopology,
+    /// `None` drops the reply, as a stopped actor would.
+    status: Option<ServingStatus>,
+    /// The outcomes of the next client requests. If none is left, a request stays parked.
+    outcomes: VecDeque<ClientOutcome>,
+    operations: Vec<Operation>,
+    parked: Vec<ClientRequest>,
+    map_outcomes: VecDeque<MapOutcome>,
+    conditions: Vec<ClusterCondition>,
+    /// If set, the replies to `AwaitCondition` are kept here instead of being sent.
+    held_conditions: Option<Vec<Reply<()>>>,
+    copy_waiters: Vec<watch::Sender<usize>>,
+}
+
+impl Actors {
+    fn set_map(&self, map: ShardMap) {
+        let topology = Topology::clone(&self.topology.get());
+        self.topology.set(Topology { map, ..topology });
+    }
+
+    fn set_unreachable(&self, nodes: &[u16]) {
+        let unreachable = nodes.iter().copied().map(address).collect();
+        let topology = Topology::clone(&self.topology.get());
+        self.topology.set(Topology {
+            unreachable,
+            ..topology
+        });
+    }
+}
+
+fn stub<M: Send + 'static>(actors: &Rc<RefCell<Actors>>, handle: fn(&mut Actors, M)) -> Edge<M> {
+    let actors = actors.clone();
+    let stub = Stub(Box::new(move |message| {
+        handle(&mut actors.borrow_mut(), message);
+    }));
+    Edge::new(&stub.start(), &MailboxDepth::with_limit(100))
+}
+
+fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
+    HandleEdges {
+        client_request: stub(actors, |actors, request: ClientRequest| {
+            actors.operations.push(request.operation.clone());
+            match actors.outcomes.pop_front() {
+                Some(outcome) => request.reply.send(outcome),
+                None => actors.parked.push(request),
+            }
+        }),
+        read_status: stub(actors, |actors, ReadStatus { reply }| {
+            if let Some(status) = actors.status {
+                let _ = reply.send(status);
+            }
+        }),
+        await_condition: stub(actors, |actors, AwaitCondition { condition, reply }| {
+            actors.conditions.push(condition);
+            if let Some(held) = &mut actors.held_conditions {
+                held.push(reply);
+            } else {
+                let _ = reply.send(());
+            }
+        }),
+        await_copies: stub(actors, |actors, message: AwaitCopies| {
+            actors.copy_waiters.push(message.copies);
+        }),
+        map_learned: stub(actors, |actors, MapLearned { map }| actors.set_map(map)),
+        change_map: stub(actors, |actors, message: ChangeMap| {
+            let _ = message.reply.send(actors.map_outcomes.pop_front().unwrap());
+        }),
+        read_digest: stub(actors, |_, _| {}),
+        export_snapshot: stub(actors, |_, _| {}),
+        read_member_progress: stub(actors, |_, _| {}),
+        read_repair: stub(actors, |_, _| {}),
+        receive_batch: stub(actors, |_, _| {}),
+        receive_heartbeat: stub(actors, |_, _| {}),
+        read_view: stub(actors, |_, _| {}),
+        add_member: stub(actors, |_, _| {}),
+        remove_member: stub(actors, |_, _| {}),
+    }
+}
+
+type CallResult = Result<ForwardResponse, CallError>;
+
+/// Answers forwarded requests from a script, in order. A call beyond the script never returns.
+#[derive(Default)]
+struct FakePeers {
+    script: RefCell<VecDeque<CallResult>>,
+    calls: RefCell<Vec<(Address, ForwardRequest)>>,
+}
+
+impl fmt::Debug for FakePeers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("FakePeers")
+    }
+}
+
+impl PeerTransport for FakePeers {
+    fn call(
+        &self,
+        to: Address,
+        call: Call,
+        body: Bytes,
+        _: Duration,
+    ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
+        assert_eq!(call, Call::Forward);
+        self.calls
+            .borrow_mut()
+            .push((to, wire::decode(&body).unwrap()));
+        match self.script.borrow_mut().pop_front() {
+            Some(result) => {
+                let result = result.map(|response| wire::encode(&response).into());
+                std::future::ready(result).boxed_local()
+            }
+            None => std::future::pending().boxed_local(),
+        }
+    }
+
+    fn datagram(&self, _: Address, _: Bytes) {}
+
+    fn disconnect(&self, _: Address) {}
+}
+
+/// The service layer of node 1, with its stubs.
+struct Fixture {
+    router: Router,
+    actors: Rc<RefCell<Actors>>,
+    peers: Rc<FakePeers>,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        tokio::time::pause();
+        let topology = SharedValue::new(Topology {
+            own_address: address(1),
+            map: first_map(),
+            view: (1..=6).map(address).collect(),
+            unreachable: Vec::new(),
+        });
+        let actors = Rc::new(RefCell::new(Actors {
+            topology: topology.clone(),
+            status: Some(ServingStatus::Serving),
+            outcomes: VecDeque::new(),
+            operations: Vec::new(),
+            parked: Vec::new(),
+            map_outcomes: VecDeque::new(),
+            conditions: Vec::new(),
+            held_conditions: None,
+            copy_waiters: Vec::new(),
+        }));
+        let handle = NodeHandle::new(HandleParts {
+            edges: edges(&actors),
+            identity: EnvelopeIdentity::new(None, address(1)),
+            topology,
+            directory_id: None,
+            limits: Settings::new(address(1), Vec::new()).limits,
+            forward_timeout_ms: FORWARD_TIMEOUT_MS,
+            connect_timeout_ms: CONNECT_TIMEOUT_MS,
+            metrics: Metrics::new(),
+            uptime: Uptime::starting(),
+        });
+        let peers = Rc::new(FakePeers::default());
+        let router = Router::new(handle, peers.clone());
+        Self {
+            router,
+            actors,
+            peers,
+        }
+    }
+
+    fn handle(&self) -> &NodeHandle {
+        self.router.handle()
+    }
+
+    fn actors(&self) -> std::cell::RefMut<'_, Actors> {
+        self.actors.borrow_mut()
+    }
+
+    fn peers_will(&self, results: impl IntoIterator<Item = CallResult>) {
+        self.peers.script.borrow_mut().extend(results);
+    }
+
+    /// Returns and clears the calls so far: each receiver's node number, and the wait that it was
+    /// allowed.
+    fn take_calls(&self) -> Vec<(u16, u64)> {
+        let number = |to| (1..=6).find(|n| address(*n) == to).unwrap();
+        let calls = self.peers.calls.take().into_iter();
+        calls
+            .map(|(to, request)| (number(to), request.operation.wait_ms()))
+            .collect()
+    }
+
+    /// Returns and clears the node numbers of the calls so far.
+    fn take_receivers(&self) -> Vec<u16> {
+        self.take_calls().into_iter().map(|(to, _)| to).collect()
+    }
+}
+
+/// Runs `future`, and calls `event` 10 ms after it has started.
+async fn with_event<T>(future: impl Future<Output = T>, event: impl FnOnce()) -> T {
+    let delayed = async {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        event();
+    };
+    futures::join!(future, delayed).0
+}
+
+fn address(n: u16) -> Address {
+    member(n).address()
+}
+
+fn first_map() -> ShardMap {
+    ShardMap::initial((1..=6).map(member), 2).unwrap()
+}
+
+/// Returns the successor of [`first_map`] with this number of shards.
+fn next_map(shards: usize) -> ShardMap {
+    let origin = MapOrigin {
+        author: member(2),
+        wall_ms: 1,
+    };
+    first_map()
+        .resharded((1..=6).map(member), shards, origin)
+        .unwrap()
+}
+
+fn key_in(shard: ShardId) -> Key {
+    let mut keys = (0..100).filter_map(|n| Key::new(&format!("key{n}")));
+    keys.find(|key| first_map().shard_of(key) == shard).unwrap()
+}
+
+fn get(shard: ShardId) -> KvsRequest {
+    KvsRequest::new(
+        KvsOperation::Get { key: key_in(shard) },
+        Metadata::default(),
+    )
+}
+
+fn put(shard: ShardId) -> KvsRequest {
+    let operation = KvsOperation::Put {
+        key: key_in(shard),
+        value: Value::new("1").unwrap(),
+        ttl_ms: None,
+    };
+    KvsRequest::new(operation, Metadata::default())
+}
+
+fn kvs_response(outcome: KvsOutcome) -> KvsResponse {
+    KvsResponse {
+        outcome,
+        metadata: Metadata::default(),
+        shard: Some(REMOTE),
+        replicas: None,
+        lost: LossReport::default(),
+    }
+}
+
+fn executed(outcome: KvsOutcome) -> ForwardResponse {
+    ForwardResponse::Kvs(kvs_response(outcome))
+}
+
+fn unmet() -> ForwardResponse {
+    let missing = Dependencies::default();
+    ForwardResponse::Failed(OwnerError::UnmetDependencies { missing })
+}

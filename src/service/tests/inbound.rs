@@ -1,0 +1,106 @@
+//! Requests that node 2 forwards to the node under test.
+
+use super::*;
+use crate::core::wire::forward::ForwardedOperation;
+use crate::messages::causality::ClientRefusal;
+use crate::service::{PeerError, peer};
+
+async fn receive(node: &Fixture, request: KvsRequest) -> ForwardResponse {
+    let payload = wire::encode(&ForwardRequest {
+        from: address(2),
+        map: first_map().id(),
+        operation: ForwardedOperation::Kvs(request),
+    });
+    let packet = EnvelopeIdentity::new(None, address(2)).seal(address(1), &payload);
+    let response = peer::handle_call(node.handle(), Call::Forward, &packet).await;
+    wire::decode(&response.unwrap()).unwrap()
+}
+
+#[actix_rt::test]
+async fn a_forwarded_request_is_never_forwarded_again() {
+    let node = Fixture::new();
+    assert_eq!(receive(&node, get(REMOTE)).await, ForwardResponse::NotOwner);
+    node.actors().set_map(next_map(2));
+    assert_eq!(
+        receive(&node, get(LOCAL)).await,
+        ForwardResponse::OtherMap(next_map(2))
+    );
+    assert!(node.take_calls().is_empty() && node.actors().operations.is_empty());
+}
+
+#[actix_rt::test]
+async fn a_refusal_by_the_actors_becomes_a_typed_response() {
+    let node = Fixture::new();
+    let missing = Dependencies::default();
+    for (refusal, expected) in [
+        (ClientRefusal::UnmetDependencies { missing }, unmet()),
+        (
+            ClientRefusal::StoreFull,
+            ForwardResponse::Failed(OwnerError::StoreFull),
+        ),
+        (ClientRefusal::Stopping, ForwardResponse::NotServing),
+        (ClientRefusal::Removed, ForwardResponse::NotServing),
+    ] {
+        node.actors()
+            .outcomes
+            .push_back(ClientOutcome::Refused(refusal));
+        assert_eq!(receive(&node, put(LOCAL)).await, expected);
+    }
+}
+
+#[actix_rt::test]
+async fn a_node_that_is_starting_or_has_stopped_executes_nothing() {
+    let node = Fixture::new();
+    for status in [Some(ServingStatus::Starting), None] {
+        node.actors().status = status;
+        assert_eq!(
+            receive(&node, put(LOCAL)).await,
+            ForwardResponse::NotServing
+        );
+    }
+    assert!(node.actors().operations.is_empty());
+}
+
+#[actix_rt::test]
+async fn an_unreachable_sender_gets_its_reads_executed_but_not_its_writes() {
+    let node = Fixture::new();
+    node.actors().set_unreachable(&[2]);
+    node.actors()
+        .outcomes
+        .push_back(ClientOutcome::Absent(None));
+    assert_eq!(
+        receive(&node, put(LOCAL)).await,
+        ForwardResponse::NotServing
+    );
+    assert!(matches!(
+        receive(&node, get(LOCAL)).await,
+        ForwardResponse::Kvs(_)
+    ));
+}
+
+#[actix_rt::test]
+async fn a_parked_write_is_abandoned_when_its_sender_becomes_unreachable() {
+    let node = Fixture::new();
+    let fail_sender = || node.actors().set_unreachable(&[2]);
+    let response = with_event(receive(&node, put(LOCAL)), fail_sender).await;
+    assert_eq!(response, ForwardResponse::Abandoned);
+    assert!(
+        node.actors().parked[0].reply.is_closed(),
+        "the write is cancelled"
+    );
+}
+
+#[actix_rt::test]
+async fn a_write_whose_actor_stops_is_reported_as_abandoned() {
+    let node = Fixture::new();
+    let response = with_event(receive(&node, put(LOCAL)), || node.actors().parked.clear()).await;
+    assert_eq!(response, ForwardResponse::Abandoned);
+}
+
+#[actix_rt::test]
+async fn a_call_addressed_to_another_node_is_rejected_before_it_is_decoded() {
+    let node = Fixture::new();
+    let packet = EnvelopeIdentity::new(None, address(2)).seal(address(3), b"garbage");
+    let result = peer::handle_call(node.handle(), Call::Forward, &packet).await;
+    assert!(matches!(result, Err(PeerError::Rejected(_))), "{result:?}");
+}

@@ -1,0 +1,135 @@
+//! Finds import cycles among sibling modules, at every depth of the module tree.
+//!
+//! A module depends on its sibling if any code in or below it refers to anything in or below the
+//! sibling. A child may use its parent's own items, but an item that the parent only imports or
+//! re-exports counts as belonging to the module that defines it. Test-only code is exempt.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::source::{ItemPath, SOURCES, Source};
+
+/// For each module, the siblings that it depends on, each with one file that causes the dependency.
+type Graph<'a> = BTreeMap<ItemPath, BTreeMap<ItemPath, &'a str>>;
+
+fn sibling_dependencies(sources: &[Source]) -> Graph<'_> {
+    let test_modules: Vec<ItemPath> = sources.iter().flat_map(Source::test_modules).collect();
+    let modules: BTreeSet<ItemPath> = sources.iter().map(Source::module).collect();
+    let (mut references, mut imports) = (Vec::new(), BTreeMap::new());
+    for source in sources {
+        let module = source.module();
+        if test_modules.iter().any(|test| module.starts_with(test)) {
+            continue;
+        }
+        for reference in source
+            .references()
+            .into_iter()
+            .filter(|it| !it.is_test_only)
+        {
+            if let Some(name) = reference.binding {
+                imports.insert(
+                    [module.clone(), vec![name]].concat(),
+                    reference.target.clone(),
+                );
+            }
+            references.push((source, reference.target));
+        }
+    }
+    // A module and an imported function may have the same name.
+    imports.retain(|name, _| !modules.contains(name));
+    let mut graph = Graph::new();
+    for (source, target) in references {
+        let (from, to) = (source.module(), resolve(target, &imports));
+        let depth = from.iter().zip(&to).take_while(|(a, b)| a == b).count();
+        if let (Some(from), Some(to)) = (from.get(..=depth), to.get(..=depth))
+            && modules.contains(to)
+        {
+            let siblings = graph.entry(from.to_vec()).or_default();
+            siblings.entry(to.to_vec()).or_insert(source.path.as_str());
+        }
+    }
+    graph
+}
+
+/// Follows imports and re-exports until `path` names the item where it is defined.
+fn resolve(path: ItemPath, imports: &BTreeMap<ItemPath, ItemPath>) -> ItemPath {
+    match (1..=path.len()).find(|length| imports.contains_key(&path[..*length])) {
+        Some(length) => resolve(
+            [&imports[&path[..length]], &path[length..]].concat(),
+            imports,
+        ),
+        None => path,
+    }
+}
+
+fn reaches(graph: &Graph<'_>, start: &ItemPath, goal: &ItemPath) -> bool {
+    let (mut visited, mut pending) = (BTreeSet::new(), vec![start]);
+    while let Some(module) = pending.pop() {
+        if visited.insert(module) {
+            pending.extend(graph.get(module).into_iter().flat_map(BTreeMap::keys));
+        }
+    }
+    visited.contains(goal)
+}
+
+/// Describes every dependency that is part of a cycle.
+fn cyclic_dependencies(sources: &[Source]) -> Vec<String> {
+    let graph = sibling_dependencies(sources);
+    let mut found = Vec::new();
+    for (from, siblings) in &graph {
+        for (to, file) in siblings.iter().filter(|(to, _)| reaches(&graph, to, from)) {
+            found.push(format!(
+                "{} -> {} in {file}",
+                from.join("::"),
+                to.join("::")
+            ));
+        }
+    }
+    found
+}
+
+#[test]
+fn no_modules_import_each_other_in_a_cycle() {
+    crate::assert_none(&cyclic_dependencies(&SOURCES));
+}
+
+/// Returns the cyclic dependencies of `x`, its children `a` and `b`, and `b`'s child `c`, if these
+/// have the given code.
+fn cycles_in(x: &str, a: &str, b: &str, c: &str) -> Vec<String> {
+    let files = [
+        ("x.rs", x),
+        ("x/a.rs", a),
+        ("x/b/mod.rs", b),
+        ("x/b/c.rs", c),
+    ];
+    cyclic_dependencies(&files.map(|(path, text)| Source::new(path, text)))
+}
+
+#[test]
+fn a_cycle_is_found_through_descendants_and_re_exports() {
+    let expected = ["x::a -> x::b in x/a.rs", "x::b -> x::a in x/b/c.rs"];
+    let a = "use super::b::B;";
+    assert_eq!(
+        cycles_in("", a, "", "fn f() { crate::x::a::g() }"),
+        expected
+    );
+    assert_eq!(
+        cycles_in("mod a; pub use a::A;", a, "", "use super::super::A;"),
+        expected
+    );
+}
+
+#[test]
+fn a_parents_own_items_and_test_code_cause_no_cycle() {
+    let (x, a) = ("mod a; use self::a::A; struct X;", "use super::{X, b::B};");
+    assert_eq!(cycles_in(x, a, "use super::X;", ""), [""; 0]);
+    assert_eq!(
+        cycles_in(x, a, "#[cfg(test)] mod c;", "use crate::x::a::A;"),
+        [""; 0]
+    );
+    let inline_tests = "#[cfg(test)] mod tests { use crate::x::a::A; }";
+    assert_eq!(cycles_in(x, a, inline_tests, ""), [""; 0]);
+    assert_eq!(
+        cycles_in(x, a, &format!("{inline_tests} use super::a;"), "").len(),
+        2
+    );
+}
