@@ -51,7 +51,7 @@ pub enum DiskError {
         "{} belongs to the cluster {found:?}, and this replica to {}; use this replica's own \
          directory or an empty one, or set CAUSET_CLUSTER_NAME to {found:?}",
         path.display(),
-        configured.as_ref().map_or("an unnamed cluster".to_owned(), |name| format!("{name:?}"))
+        configured.as_ref().map_or("one without a name".to_owned(), |name| format!("{name:?}"))
     )]
     WrongCluster {
         /// The data directory.
