@@ -5,6 +5,7 @@
 mod broadcaster;
 mod builders;
 mod causality;
+mod coverage;
 mod fake_transport;
 mod peer_link;
 mod store;

@@ -1,12 +1,5 @@
 //! The harness: probes that stand in for an actor's neighbours, and a runtime with virtual time.
 
-#![allow(
-    dead_code,
-    unused_imports,
-    unused_macros,
-    reason = "the tests that use it follow"
-)]
-
 use std::cell::RefCell;
 use std::future::Future;
 use std::pin::{Pin, pin};
