@@ -42,7 +42,7 @@ use crate::disk::{Disk, RecoveredState};
 use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
-use crate::messages::shown::SharedValue;
+use crate::messages::shared_value::SharedValue;
 use crate::messages::view::{DatagramReceived, Leave};
 use crate::metrics::Metrics;
 use crate::service::{HandleParts, InboundDatagram, NodeHandle, Router};

@@ -23,14 +23,14 @@ use crate::core::store::{ApplyOutcome, PageLimits, Store as VersionStore};
 use crate::core::wire::{Digest, RepairResponse};
 use crate::disk::Disk;
 use crate::messages::causality::{
-    ClientOutcome, ClientRefusal, ConditionConfirmed, DigestComputed, Persisted, StoreLimitCrossed,
+    ClientOutcome, ClientRefusal, DigestComputed, Persisted, StoreLimitCrossed,
     TombstoneLimitCrossed,
 };
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::store::{
     ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage, ComputeDigest,
-    ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
+    ConditionConfirmed, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
 };
 use crate::metrics::{Metrics, as_gauge};
 

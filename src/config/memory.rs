@@ -35,7 +35,8 @@ impl Settings {
         lower(self, "body-max-bytes", memory / 32);
         lower(self, "batch-max-bytes", memory / 256);
         let (body, batch) = (self.bytes("body-max-bytes"), self.bytes("batch-max-bytes"));
-        // Every queue must hold the largest write, which with its metadata may be twice a body.
+        // Every queue must hold the largest write, and the budget for bodies must hold a peer's
+        // message, which may be twice as large.
         let write = body.max(batch);
         lower(self, "buffer-max-bytes", write.max(memory / 32));
         lower(

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::mailbox::Reply;
-use super::store::CheckCondition;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::{Dependencies, Value, Version};
@@ -336,10 +335,6 @@ pub struct ReadStatus {
     /// Receives the status.
     pub reply: Reply<ServingStatus>,
 }
-
-/// `Store` → `Causality`: the condition of a write holds, so `Causality` is to make the write.
-#[derive(Debug)]
-pub struct ConditionConfirmed(pub CheckCondition);
 
 /// `Store` → `Causality`: the store has become full, or has room again.
 #[derive(Debug, Clone, Copy)]

@@ -10,6 +10,6 @@ pub mod causality;
 pub mod lifecycle;
 pub mod mailbox;
 pub mod peers;
-pub mod shown;
+pub mod shared_value;
 pub mod store;
 pub mod view;

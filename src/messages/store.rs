@@ -1,6 +1,6 @@
 //! Messages to `Store`, the actor that holds the current version of each key.
 //!
-//! `Causality` sends all of them, and they arrive in the order in which they were sent. A read
+//! `Causality` sends all requests, and they arrive in the order in which they were sent. A read
 //! therefore sees every write that the replica's vector clock covered when the read was sent.
 
 use std::collections::BTreeSet;
@@ -70,7 +70,7 @@ pub struct ReadKey {
 ///
 /// If the condition fails, or a delete finds no value, `Store` responds to the client and no write
 /// is made. Otherwise it returns the request to `Causality` as
-/// [`ConditionConfirmed`](super::causality::ConditionConfirmed), and `Causality` makes the write.
+/// [`ConditionConfirmed`], and `Causality` makes the write.
 #[derive(Debug)]
 pub struct CheckCondition {
     /// The write that the client requested.
@@ -85,6 +85,11 @@ pub struct CheckCondition {
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
+
+/// `Store` → `Causality`: the response to a [`CheckCondition`] whose condition holds. `Causality`
+/// is to make the write.
+#[derive(Debug)]
+pub struct ConditionConfirmed(pub CheckCondition);
 
 /// Lists one page of keys for a client. The request is refused while `Store` is still building its
 /// first key index.

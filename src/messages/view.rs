@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::mailbox::Reply;
-use super::shown::SharedValue;
+use super::shared_value::SharedValue;
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};

@@ -30,7 +30,7 @@ use crate::messages::causality::{
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::ReceiveBatch;
-use crate::messages::shown::SharedValue;
+use crate::messages::shared_value::SharedValue;
 use crate::messages::view::{
     AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView,
     ReceiveHeartbeat, RemoveMember, RemoveOutcome, SharedTopology,

@@ -40,7 +40,7 @@ use crate::messages::causality::{
     ReadStatus,
 };
 use crate::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
-use crate::messages::shown::SharedValue;
+use crate::messages::shared_value::SharedValue;
 use crate::messages::view::{ChangeMap, MapLearned, MapOutcome, SharedTopology};
 use crate::metrics::Metrics;
 use crate::time::Uptime;

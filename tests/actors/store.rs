@@ -18,10 +18,12 @@ use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{ListQuery, PageLimits, Store as VersionStore};
 use causet::disk::Disk;
 use causet::messages::causality::{
-    ClientOutcome, ClientReply, ClientResponse, ConditionConfirmed, DigestComputed, Persisted,
-    StoreLimitCrossed, TombstoneLimitCrossed,
+    ClientOutcome, ClientReply, ClientResponse, DigestComputed, Persisted, StoreLimitCrossed,
+    TombstoneLimitCrossed,
 };
-use causet::messages::store::{ApplyLocalWrite, ApplyWrites, CollectGarbage, ReadKey, ReadList};
+use causet::messages::store::{
+    ApplyLocalWrite, ApplyWrites, CollectGarbage, ConditionConfirmed, ReadKey, ReadList,
+};
 use causet::metrics::Metrics;
 use tokio::sync::oneshot;
 

@@ -11,12 +11,14 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
 use crate::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientWrite, ConditionConfirmed,
-    Operation, ReadStatus, StoreLimitCrossed,
+    ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientWrite, Operation, ReadStatus,
+    StoreLimitCrossed,
 };
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
-use crate::messages::store::{ApplyLocalWrite, CheckCondition, ReadKey, ReadList};
+use crate::messages::store::{
+    ApplyLocalWrite, CheckCondition, ConditionConfirmed, ReadKey, ReadList,
+};
 
 impl Causality {
     /// Performs, parks or refuses a request. A parked request passes through here again.

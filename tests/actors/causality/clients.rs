@@ -8,8 +8,9 @@ use causet::core::causality::write::Content;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::ShardRange;
 use causet::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientWrite, ConditionConfirmed, Operation, StoreLimitCrossed,
+    ClientOutcome, ClientRefusal, ClientWrite, Operation, StoreLimitCrossed,
 };
+use causet::messages::store::ConditionConfirmed;
 
 use super::fixtures::{
     HOUR_MS, address, at, delete, deps, get, id, key, list, metadata, only, put, refusal, unmet,

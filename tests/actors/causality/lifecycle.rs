@@ -2,8 +2,9 @@
 
 use causet::core::id::writer::ShardRange;
 use causet::core::wire::{PushRefusal, PushResponse, ServingStatus};
-use causet::messages::causality::{ClientRefusal, ConditionConfirmed, Drain, ExportSnapshot};
+use causet::messages::causality::{ClientRefusal, Drain, ExportSnapshot};
 use causet::messages::lifecycle::Halt;
+use causet::messages::store::ConditionConfirmed;
 
 use super::fixtures::{
     START_MS, address, at, delete, generation, get, id, later_generation, list, member, metadata,

@@ -6,8 +6,9 @@ use causet::core::sharding::map::{MapId, MapOrigin, ShardMap};
 use causet::core::sharding::slots::SlotSet;
 use causet::core::wire::{RepairQuery, ServingStatus};
 use causet::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientWrite, ClusterCondition, ConditionConfirmed, Operation,
+    ClientOutcome, ClientRefusal, ClientWrite, ClusterCondition, Operation,
 };
+use causet::messages::store::ConditionConfirmed;
 
 use super::fixtures::{
     START_MS, address, at, cluster, get, id, key, list, member, metadata, only, refusal, value,
