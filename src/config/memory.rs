@@ -3,21 +3,23 @@
 
 use super::error::SettingSource;
 use super::validate::{find, number_setting};
-use super::{RawSetting, SETTINGS, SettingKind, Settings, Unit};
+use super::{RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 
 /// The memory that an empty node with a thousand connections uses.
 const BASELINE_BYTES: u64 = 24 << 20;
 
-/// Returns the help text for the share of memory that caps a setting's default, if it has one.
-pub(super) fn memory_share(flag: &str) -> Option<&'static str> {
-    Some(match flag {
-        "body-max-bytes" | "buffer-max-bytes" => "at most 1/32 of memory",
-        "batch-max-bytes" => "at most 1/256 of memory",
-        "outbox-max-bytes" => "at most 1/16 of memory for all peers",
-        "bodies-max-bytes" => "at most 1/16 of memory",
-        "store-max-bytes" => "at most 3/8 of the memory left by the other limits",
-        _ => return None,
-    })
+impl Setting {
+    /// Returns the help text for the share of memory that caps the default, if there is one.
+    pub fn share_of_memory(&self) -> Option<&'static str> {
+        Some(match self.flag {
+            "body-max-bytes" | "buffer-max-bytes" => "at most 1/32 of memory",
+            "batch-max-bytes" => "at most 1/256 of memory",
+            "outbox-max-bytes" => "at most 1/16 of memory for all peers",
+            "bodies-max-bytes" => "at most 1/16 of memory",
+            "store-max-bytes" => "at most 3/8 of the memory left by the other limits",
+            _ => return None,
+        })
+    }
 }
 
 impl Settings {

@@ -3,7 +3,6 @@
 use std::ops::RangeInclusive;
 
 use super::Settings;
-use super::memory::memory_share;
 
 /// The description of one setting. Its variable is its flag in capitals, with underscores and the
 /// prefix `CAUSET_`. `SOCKET_ADDRESS`, `VIEW` and `SHARD_COUNT` have no prefix.
@@ -122,11 +121,6 @@ impl Setting {
             SettingKind::Log => format!("RUST_LOG if set, else {}", defaults().log),
             SettingKind::Number(number) => number.get(&defaults()).to_string(),
         }
-    }
-
-    /// Returns the help text for the share of memory that caps the default, if there is one.
-    pub fn share_of_memory(&self) -> Option<&'static str> {
-        memory_share(self.flag)
     }
 }
 
