@@ -160,6 +160,6 @@ fn replicas_with_the_same_address_keep_their_data_when_they_meet() {
     for (container, address) in [first, second].iter().zip(addresses) {
         send(address, &Request::new("GET", "/kvs/k")).expect_status(200);
         let log = docker::logs(&container.0);
-        assert!(!log.contains("going on as"), "{log}");
+        assert!(!log.contains("rejoining with a new generation"), "{log}");
     }
 }
