@@ -1,7 +1,7 @@
 //! Reads the export of one replica as a stream.
 //!
-//! A replica sends one JSON line for each key, and then a trailer line `{"end": COUNT}`. The trailer
-//! distinguishes a complete export from one that was cut off.
+//! A replica sends one JSON line for each key, and then a trailer line `{"end": COUNT}`. The
+//! trailer distinguishes a complete export from one that was cut off.
 
 use std::fmt::Display;
 

@@ -1,4 +1,4 @@
-//! `causet demo`: it shows what it promises, and leaves nothing behind however it ends.
+//! `causet demo` prints the expected exchange, and leaves no process behind however it ends.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use crate::support::{Process, Signal, causet};
 fn demo(ports: &Range<u16>) -> Process {
     let port = ports.start.to_string();
     let mut command = causet(&["demo", "--base-port", &port]);
-    // What is meant for other clusters.
+    // The demo must ignore these settings, which are meant for other clusters.
     command
         .env("SHARD_COUNT", "7")
         .env("CAUSET_SYNC", "nonsense");
@@ -16,12 +16,12 @@ fn demo(ports: &Range<u16>) -> Process {
 }
 
 #[test]
-fn who_has_read_the_reply_is_never_told_that_there_is_no_question() {
+fn a_client_that_has_read_the_reply_never_gets_404_for_the_question() {
     let ports = ports::take_range(3);
-    let ended = demo(&ports).finish();
-    assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
-    let mut rest = ended.stdout.as_str();
-    for shown in [
+    let output = demo(&ports).finish();
+    assert_eq!((output.code, output.stderr.as_str()), (Some(0), ""));
+    let mut rest = output.stdout.as_str();
+    for expected in [
         "PUT http://",
         r#"/kvs/question  {"value":"Where do we eat?","causal-metadata":null}"#,
         r#"201 {"result":"created","causal-metadata":V1}"#,
@@ -36,18 +36,18 @@ fn who_has_read_the_reply_is_never_told_that_there_is_no_question() {
         r#"200 {"result":"found","value":"Where do we eat?""#,
         "All three agree again",
     ] {
-        let at = rest.find(shown);
-        rest = &rest[at.unwrap_or_else(|| panic!("{shown} is missing in {rest}"))..];
+        let at = rest.find(expected);
+        rest = &rest[at.unwrap_or_else(|| panic!("{expected} is missing in {rest}"))..];
     }
     assert!(are_free(ports));
 }
 
 #[test]
-fn nothing_is_left_of_it_when_it_is_ended_while_a_replica_is_frozen() {
+fn no_replica_is_left_if_the_demo_ends_while_one_is_paused() {
     for (signal, code) in [(Signal::INT, Some(0)), (Signal::KILL, None)] {
         let ports = ports::take_range(3);
         let demo = demo(&ports);
-        // Replica C is frozen before this line is printed.
+        // Replica C is paused before this line is printed.
         demo.await_stdout_line("Ann asks a question");
         demo.signal(signal);
         assert_eq!(demo.finish().code, code);

@@ -1,5 +1,4 @@
-//! `causet export` and `causet import`: keys as lines of JSON; and `causet cluster --data-dir`,
-//! which keeps them itself.
+//! `causet export` and `causet import`, and restarts of `causet cluster --data-dir`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -17,8 +16,8 @@ use crate::support::{
     until,
 };
 
-/// Keys that do not go into a path, a line or a quoted text as they are.
-const AWKWARD: [&str; 12] = [
+/// Keys that need escaping in a URL path, a line of text or a JSON string.
+const AWKWARD_KEYS: [&str; 12] = [
     "two words",
     " ",
     "say \"hello\"",
@@ -33,8 +32,8 @@ const AWKWARD: [&str; 12] = [
     "🦀",
 ];
 
-/// What they have, one after the other.
-fn values() -> Vec<Value> {
+/// Returns values that are easy to damage in transit. The awkward keys take them in turn.
+fn awkward_values() -> Vec<Value> {
     vec![
         json!(null),
         json!({"nested": [{"deep": [[], {}]}, null, true], "": "empty"}),
@@ -43,18 +42,18 @@ fn values() -> Vec<Value> {
     ]
 }
 
-/// The lines of an export.
+/// Formats entries as the lines of an export.
 fn lines(entries: impl IntoIterator<Item = (String, Value)>) -> String {
     let line = |(key, value)| json!({"key": key, "value": value}).to_string() + "\n";
     entries.into_iter().map(line).collect()
 }
 
 fn awkward() -> BTreeMap<String, Value> {
-    let keys = AWKWARD.map(str::to_owned).into_iter();
-    keys.zip(values().into_iter().cycle()).collect()
+    let keys = AWKWARD_KEYS.map(str::to_owned).into_iter();
+    keys.zip(awkward_values().into_iter().cycle()).collect()
 }
 
-/// Keys that are many enough to be in every shard.
+/// Returns enough entries that every shard gets some.
 fn many() -> BTreeMap<String, Value> {
     (0..60).map(|n| (format!("key{n}"), json!(n))).collect()
 }
@@ -83,7 +82,7 @@ fn export(port: u16) -> Finished {
     run(causet(&["export", "--node", &node]))
 }
 
-/// The keys and values of an export that says that it has all.
+/// Asserts that an export succeeded and reported the right count, and returns its entries.
 #[track_caller]
 fn entries(export: &Finished) -> BTreeMap<String, Value> {
     assert_eq!(export.code, Some(0), "{}", export.stderr);
@@ -99,27 +98,27 @@ fn entries(export: &Finished) -> BTreeMap<String, Value> {
     assert_eq!(
         export.stdout.lines().count(),
         entries.len(),
-        "none is there twice"
+        "a key was exported twice"
     );
-    let said = format!("{} keys written", entries.len());
-    assert_eq!(export.last_stderr_line(), said);
+    let expected = format!("{} keys written", entries.len());
+    assert_eq!(export.last_stderr_line(), expected);
     entries
 }
 
-/// Not by `assert_eq`, which would print values of some MiB.
+/// Like `assert_eq!`, but does not print the values, which may be several MiB long.
 #[track_caller]
 fn assert_same(found: &BTreeMap<String, Value>, expected: &BTreeMap<String, Value>) {
     for (key, value) in expected {
         assert!(
             found.get(key) == Some(value),
-            "{key:?} is another one, or not there"
+            "{key:?} is missing or has a different value"
         );
     }
     assert_eq!(found.len(), expected.len(), "{:?}", found.keys());
 }
 
 #[test]
-fn what_is_exported_and_imported_elsewhere_is_the_same_there_whatever_is_in_it() {
+fn awkward_keys_and_values_survive_an_export_and_an_import() {
     let ports = ports::take_range(2);
     let (from, to) = (ports.start, ports.start + 1);
     let (_source, target) = (replica(from), replica(to));
@@ -134,13 +133,13 @@ fn what_is_exported_and_imported_elsewhere_is_the_same_there_whatever_is_in_it()
         "12 keys created, 0 replaced, 0 lines refused"
     );
     assert_same(&entries(&export(to)), &awkward());
-    // As a client finds it.
+    // An ordinary GET finds the key too.
     let found = target.fetch("/kvs/Gr%C3%BC%C3%9Fe").member("value");
     assert_eq!(found, Some(awkward()["Grüße"].to_string()));
 }
 
 #[test]
-fn what_will_expire_does_so_after_an_import_too() {
+fn expiry_times_survive_an_export_and_an_import() {
     let ports = ports::take_range(2);
     let (from, to) = (ports.start, ports.start + 1);
     let (_source, target) = (replica(from), replica(to));
@@ -157,12 +156,12 @@ fn what_will_expire_does_so_after_an_import_too() {
     let exported = export(from);
     assert_eq!(import(to, &exported.stdout).code, Some(0));
     let found = target.fetch("/kvs/later").json();
-    let left = found["ttl"].as_f64().unwrap();
-    assert!(left > 1.0 && left < 366.0 * 86_400.0, "{left}");
+    let ttl = found["ttl"].as_f64().unwrap();
+    assert!(ttl > 1.0 && ttl < 366.0 * 86_400.0, "{ttl}");
 }
 
 #[test]
-fn large_values_are_exported_as_others_are() {
+fn large_values_are_exported_intact() {
     slots::HEAVY.take_slot();
     let port = ports::take();
     let _replica = replica(port);
@@ -190,23 +189,26 @@ fn an_export_of_a_replica_without_keys_has_no_lines() {
 }
 
 #[test]
-fn an_import_that_is_repeated_changes_nothing_and_says_so() {
+fn a_repeated_import_changes_nothing_and_counts_the_keys_as_replaced() {
     let port = ports::take();
     let _replica = replica(port);
-    for said in ["60 keys created, 0 replaced", "0 keys created, 60 replaced"] {
-        let ended = import(port, &lines(many()));
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-        assert_eq!(ended.last_stderr_line(), format!("{said}, 0 lines refused"));
+    for expected in ["60 keys created, 0 replaced", "0 keys created, 60 replaced"] {
+        let output = import(port, &lines(many()));
+        assert_eq!(output.code, Some(0), "{output:?}");
+        assert_eq!(
+            output.last_stderr_line(),
+            format!("{expected}, 0 lines refused")
+        );
         assert_same(&entries(&export(port)), &many());
     }
 }
 
 #[test]
-fn bad_lines_are_named_by_their_numbers_and_the_others_are_written() {
+fn bad_lines_are_reported_by_number_and_the_others_are_written() {
     let port = ports::take();
     let _replica = replica(port);
     let too_long = format!(r#"{{"key":"{}","value":1}}"#, "x".repeat(51));
-    let given = [
+    let input = [
         r#"{"key":"first","value":1}"#,
         "no JSON",
         r#"{"key":"without a value"}"#,
@@ -216,20 +218,20 @@ fn bad_lines_are_named_by_their_numbers_and_the_others_are_written() {
         r#"{"key":"more","value":2,"comment":"is fine"}"#,
         r#"{"key":"cut","val"#,
     ];
-    let ended = import(port, &given.join("\n"));
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    for number in 1..=given.len() {
-        let is_named = ended.stderr.contains(&format!("line {number}: "));
+    let output = import(port, &input.join("\n"));
+    assert_eq!(output.code, Some(1), "{output:?}");
+    for number in 1..=input.len() {
+        let is_reported = output.stderr.contains(&format!("line {number}: "));
         assert_eq!(
-            is_named,
+            is_reported,
             [2, 3, 5, 6, 8].contains(&number),
-            "{number}: {ended:?}"
+            "{number}: {output:?}"
         );
     }
     let all = "2 keys created, 0 replaced, 5 lines refused";
-    assert!(ended.stderr.contains(all), "{ended:?}");
+    assert!(output.stderr.contains(all), "{output:?}");
     assert_eq!(
-        ended.last_stderr_line(),
+        output.last_stderr_line(),
         "causet: not all lines were written"
     );
     let written = [("first", json!(1)), ("more", json!(2))];
@@ -238,13 +240,13 @@ fn bad_lines_are_named_by_their_numbers_and_the_others_are_written() {
 }
 
 #[test]
-fn an_export_from_where_nobody_answers_says_so_and_writes_nothing() {
+fn an_export_from_an_unreachable_node_fails_and_writes_nothing() {
     let port = ports::take();
-    let ended = export(port);
-    assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), ""));
-    let start = format!("causet: no answer from 127.0.0.1:{port}: ");
-    assert!(ended.stderr.starts_with(&start), "{ended:?}");
-    assert_eq!(ended.stderr.lines().count(), 1, "{ended:?}");
+    let output = export(port);
+    assert_eq!((output.code, output.stdout.as_str()), (Some(1), ""));
+    let start = format!("causet: no response from 127.0.0.1:{port}: ");
+    assert!(output.stderr.starts_with(&start), "{output:?}");
+    assert_eq!(output.stderr.lines().count(), 1, "{output:?}");
 }
 
 fn cluster(ports: &Range<u16>, arguments: &[&str]) -> Command {
@@ -255,13 +257,13 @@ fn cluster(ports: &Range<u16>, arguments: &[&str]) -> Command {
 }
 
 #[test]
-fn an_export_has_the_keys_of_all_shards_whichever_node_is_asked() {
+fn an_export_from_any_node_has_the_keys_of_all_shards() {
     let ports = ports::take_range(4);
     let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone());
     let written = import(ports.start, &lines(many()));
     assert_eq!(written.code, Some(0), "{written:?}");
     for port in ports {
-        until(TIMEOUT, "both members of each shard have all of it", || {
+        until(TIMEOUT, "the export has all keys", || {
             let exported = export(port);
             exported.stdout.lines().count() == many().len()
         });
@@ -270,7 +272,7 @@ fn an_export_has_the_keys_of_all_shards_whichever_node_is_asked() {
 }
 
 #[test]
-fn an_export_that_a_reshard_overtakes_does_not_pass_for_whole() {
+fn an_export_fails_if_a_reshard_happens_during_it() {
     let ports = ports::take_range(6);
     let _cluster = start(cluster(&ports, &["--shards", "2"]), ports.clone());
     let large = many()
@@ -279,37 +281,41 @@ fn an_export_that_a_reshard_overtakes_does_not_pass_for_whole() {
     assert_eq!(import(ports.start, &lines(large)).code, Some(0));
     let node = format!("http://127.0.0.1:{}", ports.start);
     let (export, mut output) = Process::spawn_piped(causet(&["export", "--node", &node]));
-    // The first shard is more than a pipe holds: the export stands still in it.
+    // The first shard is larger than the pipe's buffer, so the export blocks in the middle of it.
     output.read_exact(&mut [0]).unwrap();
-    let dealt = run(causet(&["reshard", "3", "--node", &node]));
-    assert_eq!(dealt.code, Some(0), "{dealt:?}");
+    let resharded = run(causet(&["reshard", "3", "--node", &node]));
+    assert_eq!(resharded.code, Some(0), "{resharded:?}");
     io::copy(&mut output, &mut io::sink()).unwrap();
-    let ended = export.finish();
-    assert_eq!(ended.code, Some(1), "{}", ended.stderr);
-    assert!(ended.stderr.contains("export again"), "{}", ended.stderr);
+    let finished = export.finish();
+    assert_eq!(finished.code, Some(1), "{}", finished.stderr);
+    assert!(
+        finished.stderr.contains("export again"),
+        "{}",
+        finished.stderr
+    );
 }
 
 #[test]
-fn an_export_after_a_reshard_has_no_old_copies() {
+fn an_export_after_a_reshard_has_no_handoff_copies() {
     let ports = ports::take_range(6);
     let mut command = cluster(&ports, &["--shards", "2"]);
-    // For so long a replica keeps the copies that it has handed to another one.
+    // Replicas keep their handoff copies for this long.
     command.env("CAUSET_CALL_TIMEOUT_MS", "20000");
     let _cluster = start(command, ports.clone());
     assert_eq!(import(ports.start, &lines(many())).code, Some(0));
     let node = format!("http://127.0.0.1:{}", ports.start);
-    let dealt = run(causet(&["reshard", "3", "--node", &node]));
-    assert_eq!(dealt.code, Some(0), "{dealt:?}");
+    let resharded = run(causet(&["reshard", "3", "--node", &node]));
+    assert_eq!(resharded.code, Some(0), "{resharded:?}");
     for port in ports {
         assert_same(&entries(&export(port)), &many());
     }
 }
 
 #[test]
-fn a_local_cluster_with_a_data_directory_has_all_when_it_runs_again() {
-    let folder = temp_dir();
+fn a_local_cluster_with_a_data_directory_keeps_its_keys_across_restarts() {
+    let dir = temp_dir();
     let ports = ports::take_range(3);
-    let arguments = ["--data-dir", &path_in(&folder, "data")];
+    let arguments = ["--data-dir", &path_in(&dir, "data")];
     for signal in [Signal::TERM, Signal::KILL, Signal::INT] {
         let running = start(cluster(&ports, &arguments), ports.clone());
         if signal == Signal::TERM {
@@ -318,7 +324,7 @@ fn a_local_cluster_with_a_data_directory_has_all_when_it_runs_again() {
         } else {
             for port in ports.clone() {
                 // The signal may have come before a write had reached the others.
-                until(TIMEOUT, "all have all keys", || {
+                until(TIMEOUT, "the replica has all keys", || {
                     entries(&export(port)) == many()
                 });
             }
@@ -331,9 +337,9 @@ fn a_local_cluster_with_a_data_directory_has_all_when_it_runs_again() {
 }
 
 #[test]
-fn a_local_cluster_runs_again_with_the_replicas_and_shards_that_it_had() {
-    let (folder, ports) = (temp_dir(), ports::take_range(4));
-    let (data, base) = (path_in(&folder, "data"), ports.start.to_string());
+fn a_restarted_local_cluster_keeps_its_replica_count_and_shards() {
+    let (dir, ports) = (temp_dir(), ports::take_range(4));
+    let (data, base) = (path_in(&dir, "data"), ports.start.to_string());
     let first = cluster(&ports, &["--data-dir", &data, "--shards", "2"]);
     let running = start(first, ports.clone());
     assert_eq!(import(ports.start, &lines(many())).code, Some(0));
@@ -343,6 +349,6 @@ fn a_local_cluster_runs_again_with_the_replicas_and_shards_that_it_had() {
     let running = Process::spawn(again);
     running.await_stdout_line("");
     running.signal(Signal::INT);
-    let shown = running.finish().stdout;
-    assert_eq!(shown.matches("shard s1").count(), 2, "{shown}");
+    let stdout = running.finish().stdout;
+    assert_eq!(stdout.matches("shard s1").count(), 2, "{stdout}");
 }

@@ -1,4 +1,5 @@
-//! A new cluster reuses the address of a retired node: the two stay apart, and both say why.
+//! A new cluster reuses the address of a retired node. The clusters stay separate, and both report
+//! the conflict.
 
 use super::await_output;
 use crate::support::ports::{self, loopback};
@@ -18,7 +19,7 @@ fn create(node: &Replica, key: &str, text: &str) {
 }
 
 #[test]
-fn a_cluster_at_a_reused_address_is_refused_and_both_sides_say_why() {
+fn a_cluster_at_a_reused_address_is_refused_and_both_sides_report_it() {
     let ports: Vec<u16> = ports::take_range(2).collect();
     let prod = spawn("prod", ports[0], &ports);
     let mut retired = spawn("prod", ports[1], &ports);
@@ -30,23 +31,23 @@ fn a_cluster_at_a_reused_address_is_refused_and_both_sides_say_why() {
     let staging = spawn("staging", ports[1], &ports[1..]);
     create(&staging, "shared", "of staging");
     let (old, reused) = (loopback(ports[0]), loopback(ports[1]));
-    let why = format!(r#"{old} belongs to cluster "prod", but {reused} to cluster "staging""#);
+    let reason = format!(r#"{old} belongs to cluster "prod", but {reused} to cluster "staging""#);
     for node in [&prod, &staging] {
-        until(TIMEOUT, &why, || node.log().contains(&why));
+        until(TIMEOUT, &reason, || node.log().contains(&reason));
     }
 
-    let says = format!(r#"{old} are refused: another cluster, "prod", is there"#);
-    await_output(&staging, &["status"], 1, &says);
+    let expected = format!(r#"{old} are refused: another cluster, "prod", is there"#);
+    await_output(&staging, &["status"], 1, &expected);
     // The node that responds at the reused address does not count as prod's member.
     let down = format!("1 of 2 replicas is down: {reused}");
-    let ended = await_output(&prod, &["status"], 1, &down);
-    let says = format!(r#"{reused} are refused: another cluster, "staging", is there"#);
-    assert!(ended.stdout.contains(&says), "{ended:?}");
+    let output = await_output(&prod, &["status"], 1, &down);
+    let expected = format!(r#"{reused} are refused: another cluster, "staging", is there"#);
+    assert!(output.stdout.contains(&expected), "{output:?}");
 
     for (node, value) in [(&prod, "of prod"), (&staging, "of staging")] {
         assert_eq!(node.fetch("/kvs/shared").json()["value"], value);
         let log = node.log();
-        assert_eq!(log.matches(&why).count(), 1, "{log}");
+        assert_eq!(log.matches(&reason).count(), 1, "{log}");
         assert!(!log.contains("has no effect"), "{log}");
     }
     staging.fetch("/kvs/secret").expect_status(404);

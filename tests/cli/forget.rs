@@ -1,4 +1,4 @@
-//! `causet forget`: what it says, what it asks, and what it does.
+//! `causet forget`: its explanation, its confirmation prompt, and its effect.
 
 use std::net::TcpListener;
 
@@ -20,20 +20,20 @@ fn forget(address: u16, node: u16) -> Finished {
 }
 
 #[test]
-fn a_replica_that_is_down_is_forgotten_after_it_was_said_what_that_means() {
+fn a_replica_that_is_down_is_forgotten_after_an_explanation() {
     let (mut cluster, [live, dead]) = pair();
     cluster[1].kill();
-    let mut said = None;
-    until(TIMEOUT, "it is missed", || {
-        let ended = forget(dead, live);
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-        let first = said.is_none();
-        said.get_or_insert(ended.clone());
-        first || ended.stderr.contains("is not in the view of")
+    let mut first_output = None;
+    until(TIMEOUT, "the replica is reported as down", || {
+        let output = forget(dead, live);
+        assert_eq!(output.code, Some(0), "{output:?}");
+        let is_first = first_output.is_none();
+        first_output.get_or_insert(output.clone());
+        is_first || output.stderr.contains("is not in the view of")
     });
-    let ended = said.unwrap();
+    let output = first_output.unwrap();
     let address = loopback(dead);
-    assert_eq!(ended.stdout, format!("{address} is forgotten\n"));
+    assert_eq!(output.stdout, format!("{address} is forgotten\n"));
     for words in [
         "No member waits for it",
         "not called again until it calls",
@@ -42,87 +42,87 @@ fn a_replica_that_is_down_is_forgotten_after_it_was_said_what_that_means() {
         "undo a later delete or expiry",
         "start it empty",
     ] {
-        assert!(ended.stderr.contains(words), "{words}: {}", ended.stderr);
+        assert!(output.stderr.contains(words), "{words}: {}", output.stderr);
     }
 }
 
 #[test]
-fn a_replica_that_is_up_is_said_to_be_so() {
-    let (_cluster, [asked, other]) = pair();
-    let ended = forget(other, asked);
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    let start = format!("127.0.0.1:{other} is up, as 127.0.0.1:{asked} sees it.");
-    assert!(ended.stderr.starts_with(&start), "{ended:?}");
-    until(TIMEOUT, "it knows that it is out", || {
+fn forgetting_a_running_replica_warns_that_it_is_up() {
+    let (_cluster, [selected, other]) = pair();
+    let output = forget(other, selected);
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let start = format!("127.0.0.1:{other} is up, as 127.0.0.1:{selected} sees it.");
+    assert!(output.stderr.starts_with(&start), "{output:?}");
+    until(TIMEOUT, "the forgotten replica refuses clients", || {
         status(loopback(other), "/ready") == Some(503)
     });
 }
 
 #[test]
 fn without_a_terminal_and_without_yes_nothing_is_done() {
-    let (_cluster, [asked, other]) = pair();
-    let node = format!("http://127.0.0.1:{asked}");
-    let ended = run(causet(&[
+    let (_cluster, [selected, other]) = pair();
+    let node = format!("http://127.0.0.1:{selected}");
+    let output = run(causet(&[
         "forget",
         &loopback(other).to_string(),
         "--node",
         &node,
     ]));
-    assert_eq!(ended.code, Some(2));
+    assert_eq!(output.code, Some(2));
     assert_eq!(
-        ended.stderr,
-        "causet: standard input is no terminal to ask at: say --yes if it is meant\n"
+        output.stderr,
+        "causet: cannot ask for confirmation without a terminal; pass --yes to proceed\n"
     );
-    // Had it been forgotten, it would be removed, and not in this view any more.
-    let ended = forget(other, asked);
-    assert!(ended.stderr.contains("is up"), "{ended:?}");
+    // If the first command had forgotten the replica, it would no longer be in the view.
+    let output = forget(other, selected);
+    assert!(output.stderr.contains("is up"), "{output:?}");
 }
 
 #[test]
-fn what_the_node_does_not_know_cannot_be_forgotten() {
+fn an_unknown_address_cannot_be_forgotten() {
     let cluster = Cluster::start(1);
     let (port, unknown) = (cluster[0].address().port(), ports::take());
-    let ended = forget(unknown, port);
-    assert_eq!((ended.code, ended.stdout.as_str()), (Some(1), ""));
+    let output = forget(unknown, port);
+    assert_eq!((output.code, output.stdout.as_str()), (Some(1), ""));
     let expected = format!("causet: 127.0.0.1:{port} knows no replica 127.0.0.1:{unknown}");
-    assert_eq!(ended.last_stderr_line(), expected);
+    assert_eq!(output.last_stderr_line(), expected);
 }
 
 #[test]
-fn where_no_replica_answers_one_line_says_so() {
+fn a_node_that_does_not_respond_is_reported_in_one_line() {
     let port = ports::take();
-    let ended = forget(9, port);
-    assert_eq!(ended.code, Some(1));
-    let start = format!("causet: no answer from 127.0.0.1:{port}: ");
-    assert!(ended.stderr.starts_with(&start), "{ended:?}");
-    assert_eq!(ended.stderr.lines().count(), 1);
+    let output = forget(9, port);
+    assert_eq!(output.code, Some(1));
+    let start = format!("causet: no response from 127.0.0.1:{port}: ");
+    assert!(output.stderr.starts_with(&start), "{output:?}");
+    assert_eq!(output.stderr.lines().count(), 1);
 
     let silent = TcpListener::bind(loopback(port)).unwrap();
-    let ended = forget(9, port);
-    assert_eq!(ended.code, Some(1));
-    assert!(ended.stderr.ends_with("within 5s\n"), "{ended:?}");
+    let output = forget(9, port);
+    assert_eq!(output.code, Some(1));
+    assert!(output.stderr.ends_with("within 5s\n"), "{output:?}");
     drop(silent);
 }
 
 #[test]
-fn bad_arguments_are_one_line_and_exit_code_2() {
+fn bad_arguments_give_one_line_and_exit_code_2() {
     for arguments in [
         &["forget"][..],
         &["forget", "nowhere", "--yes"],
         &["forget", "127.0.0.1:9", "--node", "nowhere", "--yes"],
     ] {
-        let ended = run(causet(arguments));
-        assert_eq!(ended.code, Some(2), "{ended:?}");
-        assert!(ended.stderr.starts_with("causet: "), "{ended:?}");
-        assert_eq!(ended.stderr.lines().count(), 1, "{ended:?}");
+        let output = run(causet(arguments));
+        assert_eq!(output.code, Some(2), "{output:?}");
+        assert!(output.stderr.starts_with("causet: "), "{output:?}");
+        assert_eq!(output.stderr.lines().count(), 1, "{output:?}");
     }
 }
 
 #[test]
-fn its_help_has_an_example_and_the_exit_codes() {
+fn the_help_has_an_example_and_the_exit_codes() {
     let help = run(causet(&["forget", "--help"]));
     assert_eq!(help.code, Some(0));
-    for said in [
+    for expected in [
         "<IP:PORT>",
         "--node <http://HOST:PORT>",
         "[default: http://127.0.0.1:8090]",
@@ -131,6 +131,10 @@ fn its_help_has_an_example_and_the_exit_codes() {
         "Forgetting destroys no data",
         "Exit codes: 0",
     ] {
-        assert!(help.stdout.contains(said), "{said}: {}", help.stdout);
+        assert!(
+            help.stdout.contains(expected),
+            "{expected}: {}",
+            help.stdout
+        );
     }
 }

@@ -14,7 +14,7 @@ fn help_shows_flag_variable_default_and_unit_of_every_setting() {
             _ => String::new(),
         };
         let (variable, default) = (setting.variable, setting.default_text());
-        let said = format!("[env: {variable}] [default: {default}{unit}]");
+        let expected = format!("[env: {variable}] [default: {default}{unit}]");
         let share = setting.share_of_memory().unwrap_or_default();
         assert!(
             help.stdout.contains(&format!("--{} <", setting.flag)),
@@ -22,8 +22,8 @@ fn help_shows_flag_variable_default_and_unit_of_every_setting() {
             setting.flag
         );
         assert!(
-            help.stdout.contains(&said) && help.stdout.contains(share),
-            "{said} is missing in\n{}",
+            help.stdout.contains(&expected) && help.stdout.contains(share),
+            "{expected} is missing in\n{}",
             help.stdout
         );
     }
@@ -40,7 +40,7 @@ fn help_never_shows_the_values_of_the_environment() {
 }
 
 #[test]
-fn help_names_the_commands_and_what_no_command_means() {
+fn help_lists_the_commands_and_the_defaults_of_cluster() {
     for arguments in [["--help"], ["-h"]] {
         let help = run(causet(&arguments));
         assert_eq!(help.code, Some(0));
@@ -53,7 +53,7 @@ fn help_names_the_commands_and_what_no_command_means() {
         }
     }
     let cluster = run(causet(&["cluster", "--help"])).stdout;
-    for said in [
+    for expected in [
         "--nodes",
         "[env: CAUSET_NODES",
         "else 3]",
@@ -61,7 +61,10 @@ fn help_names_the_commands_and_what_no_command_means() {
         "[env: CAUSET_BASE_PORT",
         "[default: 8090]",
     ] {
-        assert!(cluster.contains(said), "{said} is missing in\n{cluster}");
+        assert!(
+            cluster.contains(expected),
+            "{expected} is missing in\n{cluster}"
+        );
     }
 }
 
@@ -76,15 +79,16 @@ fn the_version_is_that_of_the_package() {
 }
 
 #[test]
-fn the_page_of_settings_says_of_each_what_the_help_says() {
+fn the_settings_page_matches_the_help_for_every_setting() {
     let page = include_str!("../../docs/reference/settings.md").replace('`', "");
     for setting in SETTINGS {
         let (flag, variable) = (setting.flag, setting.variable);
         let row = format!("| --{flag} | {variable} | {}", setting.default_text());
-        let about = format!(" | {} |", setting.help.replace('`', ""));
+        let description = format!(" | {} |", setting.help.replace('`', ""));
         let share = setting.share_of_memory().unwrap_or_default();
-        let is_it =
-            |line: &str| line.starts_with(&row) && line.contains(share) && line.ends_with(&about);
-        assert!(page.lines().any(is_it), "{row} … {about}");
+        let is_its_row = |line: &str| {
+            line.starts_with(&row) && line.contains(share) && line.ends_with(&description)
+        };
+        assert!(page.lines().any(is_its_row), "{row} … {description}");
     }
 }

@@ -1,4 +1,4 @@
-//! A replica as a process: how it starts, how it cannot, how it stops.
+//! The replica process: starting, failing to start, and stopping.
 
 use std::net::{TcpListener, UdpSocket};
 use std::process::{Command, Stdio};
@@ -8,47 +8,48 @@ use causet::config::SETTINGS;
 use crate::support::ports::{self, are_free, loopback};
 use crate::support::{Process, Signal, causet, http, run};
 
-/// A replica alone at `port`, configured as in a container: by its environment, without a command.
+/// Returns the command for a single replica at `port`, configured as in a container: through the
+/// environment, with no subcommand.
 fn replica(port: u16) -> Command {
     let mut command = causet(&["--listen", "127.0.0.1"]);
     command.env("SOCKET_ADDRESS", loopback(port).to_string());
     command
 }
 
-fn ready(command: Command, port: u16) -> Process {
+fn start_ready(command: Command, port: u16) -> Process {
     let child = Process::spawn(command);
     http::await_status(loopback(port), "/ready", 200);
     child
 }
 
 #[test]
-fn either_signal_stops_it_gracefully_and_frees_its_port() {
+fn sigterm_and_sigint_stop_the_replica_gracefully_and_free_its_port() {
     for (signal, name) in [(Signal::TERM, "SIGTERM"), (Signal::INT, "SIGINT")] {
         let ports = ports::take_range(1);
-        let child = ready(replica(ports.start), ports.start);
+        let child = start_ready(replica(ports.start), ports.start);
         child.signal(signal);
-        let ended = child.finish();
-        assert_eq!(ended.code, Some(0), "{ended:?}");
+        let output = child.finish();
+        assert_eq!(output.code, Some(0), "{output:?}");
         assert!(
-            ended.stderr.contains(&format!("{name}: stopping")),
-            "{ended:?}"
+            output.stderr.contains(&format!("{name}: stopping")),
+            "{output:?}"
         );
         assert!(are_free(ports));
     }
 }
 
 #[test]
-fn the_end_of_standard_input_stops_it_where_that_is_asked_for() {
+fn the_end_of_standard_input_stops_the_replica_if_requested() {
     let port = ports::take();
     let mut command = replica(port);
     command.arg("--stop-on-stdin-eof").stdin(Stdio::piped());
-    let mut child = ready(command, port);
+    let mut child = start_ready(command, port);
     child.close_stdin();
     assert_eq!(child.finish().code, Some(0));
 }
 
 #[test]
-fn a_flag_wins_over_its_variable() {
+fn a_flag_takes_precedence_over_its_variable() {
     let port = ports::take();
     let mut command = causet(&[
         "--listen",
@@ -57,27 +58,27 @@ fn a_flag_wins_over_its_variable() {
         &loopback(port).to_string(),
     ]);
     command.env("SOCKET_ADDRESS", "not an address");
-    ready(command, port);
+    start_ready(command, port);
 }
 
 #[test]
-fn the_log_is_as_loud_as_asked_for() {
+fn causet_log_takes_precedence_over_rust_log() {
     let port = ports::take();
     let mut command = replica(port);
     command.env("RUST_LOG", "trace").env("CAUSET_LOG", "off");
-    let child = ready(command, port);
+    let child = start_ready(command, port);
     child.signal(Signal::TERM);
     assert_eq!(child.finish().stderr, "");
 }
 
 #[test]
-fn variables_that_are_empty_are_not_set() {
+fn empty_variables_count_as_unset() {
     let port = ports::take();
     let address = loopback(port).to_string();
     let mut command = causet(&["replica", "--socket-address", &address]);
     let variables = SETTINGS.iter().map(|setting| setting.variable);
     command.envs(variables.chain(["RUST_LOG"]).map(|name| (name, "")));
-    let child = ready(command, port);
+    let child = start_ready(command, port);
     child.signal(Signal::TERM);
     let log = child.finish().stderr;
     assert!(
@@ -87,11 +88,11 @@ fn variables_that_are_empty_are_not_set() {
 }
 
 #[test]
-fn alone_it_needs_no_address_of_its_own_and_says_how_to_make_a_cluster() {
+fn alone_at_applies_only_without_an_address_or_a_view() {
     let port = ports::take();
     let alone = loopback(port).to_string();
     let arguments = ["replica", "--alone-at", &alone, "--listen", "127.0.0.1"];
-    let child = ready(causet(&arguments), port);
+    let child = start_ready(causet(&arguments), port);
     child.signal(Signal::TERM);
     let log = child.finish().stderr;
     assert!(
@@ -103,7 +104,7 @@ fn alone_it_needs_no_address_of_its_own_and_says_how_to_make_a_cluster() {
     let mut named = causet(&arguments);
     named.env("SOCKET_ADDRESS", loopback(other).to_string());
     named.env("VIEW", &alone);
-    let child = ready(named, other);
+    let child = start_ready(named, other);
     child.signal(Signal::TERM);
     assert!(!child.finish().stderr.contains("alone"));
 
@@ -114,11 +115,11 @@ fn alone_it_needs_no_address_of_its_own_and_says_how_to_make_a_cluster() {
 }
 
 #[test]
-fn limits_beyond_the_memory_are_told_at_the_start() {
+fn a_limit_that_exceeds_the_memory_is_warned_about_at_startup() {
     let port = ports::take();
     let mut command = replica(port);
     command.env("CAUSET_STORE_MAX_BYTES", (1_u64 << 50).to_string());
-    let child = ready(command, port);
+    let child = start_ready(command, port);
     child.signal(Signal::TERM);
     let log = child.finish().stderr;
     let warning = log.lines().find(|line| line.contains("WARN"));
@@ -129,25 +130,25 @@ fn limits_beyond_the_memory_are_told_at_the_start() {
 }
 
 #[test]
-fn a_port_in_use_is_told_in_one_line() {
+fn a_port_in_use_is_reported_in_one_line() {
     let port = ports::take();
     let tcp = TcpListener::bind(loopback(port)).unwrap();
-    let ended = run(replica(port));
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    let line = ended.last_stderr_line();
+    let output = run(replica(port));
+    assert_eq!(output.code, Some(1), "{output:?}");
+    let line = output.last_stderr_line();
     assert!(
         line.starts_with("causet: ") && line.contains(&port.to_string()),
-        "{ended:?}"
+        "{output:?}"
     );
 
     drop(tcp);
     ports::await_free(&(port..port + 1));
     let _udp = UdpSocket::bind(loopback(port)).unwrap();
-    let ended = run(replica(port));
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    let line = ended.last_stderr_line();
+    let output = run(replica(port));
+    assert_eq!(output.code, Some(1), "{output:?}");
+    let line = output.last_stderr_line();
     assert!(
         line.starts_with("causet: ") && line.contains(&port.to_string()),
-        "{ended:?}"
+        "{output:?}"
     );
 }

@@ -1,26 +1,26 @@
-//! Bad settings end the process at once with one line (contract §1).
+//! An invalid setting makes the process exit at once, with a one-line error (contract §1).
 
 use crate::support::{causet, run};
 
 type Variables = &'static [(&'static str, &'static str)];
 
-fn refusal(arguments: &[&str], variables: Variables) -> String {
+fn error_line(arguments: &[&str], variables: Variables) -> String {
     let mut command = causet(arguments);
     command.envs(variables.iter().copied());
-    let ended = run(command);
-    let shown = format!("{arguments:?} {variables:?}: {ended:?}");
+    let output = run(command);
+    let context = format!("{arguments:?} {variables:?}: {output:?}");
     assert_eq!(
-        (ended.code, ended.stdout.as_str()),
+        (output.code, output.stdout.as_str()),
         (Some(2), ""),
-        "{shown}"
+        "{context}"
     );
-    assert_eq!(ended.stderr.lines().count(), 1, "{shown}");
-    ended.stderr
+    assert_eq!(output.stderr.lines().count(), 1, "{context}");
+    output.stderr
 }
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
+fn an_invalid_setting_is_reported_with_its_name_its_value_and_what_is_expected() {
     const GOOD: (&str, &str) = ("SOCKET_ADDRESS", "127.0.0.1:9");
     let table: &[(&[&str], Variables, &str)] = &[
         (
@@ -53,7 +53,7 @@ fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
             &[("SOCKET_ADDRESS", ""), ("VIEW", "10.10.0.2:8090")],
             "causet: SOCKET_ADDRESS is not set, but VIEW is; expected ",
         ),
-        // Variables that are empty mean no replica.
+        // Empty variables do not select the `replica` command.
         (
             &["--nodes", "0"],
             &[("SOCKET_ADDRESS", ""), ("VIEW", ""), ("SHARD_COUNT", "")],
@@ -62,7 +62,7 @@ fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
         (
             &["cluster", "--data-dir", "/proc/self"],
             &[],
-            "causet: --data-dir: \"/proc/self\" has \"",
+            "causet: --data-dir: \"/proc/self\" contains \"",
         ),
         (
             &["replica", "--data-dir", ""],
@@ -184,24 +184,27 @@ fn bad_values_are_told_by_name_value_and_expectation_in_one_line() {
             "causet: a value is required for '--view ",
         ),
     ];
-    for (arguments, variables, said) in table {
-        let line = refusal(arguments, variables);
-        assert!(line.starts_with(said), "{line}should start with\n{said}");
+    for (arguments, variables, expected) in table {
+        let line = error_line(arguments, variables);
+        assert!(
+            line.starts_with(expected),
+            "{line}should start with\n{expected}"
+        );
     }
 }
 
 #[test]
-fn bytes_that_are_no_text_are_refused_by_name() {
+fn a_value_with_invalid_utf8_is_reported_by_name() {
     use std::ffi::OsStr;
     use std::os::unix::ffi::OsStrExt;
     let mut command = causet(&[]);
     command.env("SOCKET_ADDRESS", OsStr::from_bytes(b"\xff\xfe:1"));
-    let ended = run(command);
-    assert_eq!(ended.code, Some(2));
+    let output = run(command);
+    assert_eq!(output.code, Some(2));
     assert!(
-        ended
+        output
             .stderr
             .starts_with("causet: SOCKET_ADDRESS: \"\u{fffd}\u{fffd}:1\" is not an address"),
-        "{ended:?}"
+        "{output:?}"
     );
 }

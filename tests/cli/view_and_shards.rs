@@ -1,115 +1,120 @@
-//! The view and the shards by commands, and which replica is asked.
+//! `causet view`, `shards`, `reshard` and `add-member`, the selection of a node, and the generated
+//! completions and manual pages.
 
 use super::await_output;
 use crate::support::ports::{self, loopback};
 use crate::support::{Cluster, Metadata, causet, run};
 
 #[test]
-fn the_first_node_that_answers_is_asked_of_those_that_the_variable_names() {
+fn the_first_responding_node_in_causet_node_is_used() {
     let cluster = Cluster::start(1);
-    let (nobody, node) = (loopback(ports::take()), cluster[0].name());
+    let (closed, node) = (loopback(ports::take()), cluster[0].name());
     let mut command = causet(&["view"]);
-    command.env("CAUSET_NODE", format!("{nobody}, http://{node}/"));
-    let ended = run(command);
+    command.env("CAUSET_NODE", format!("{closed}, http://{node}/"));
+    let output = run(command);
     assert_eq!(
-        (ended.code, ended.stdout),
+        (output.code, output.stdout),
         (Some(0), format!("{node}\n")),
         "{}",
-        ended.stderr
+        output.stderr
     );
-    // The flag wins.
-    let ended = cluster[0].cli(&["view", "--node", &nobody.to_string()]);
-    assert_eq!(ended.code, Some(1), "{ended:?}");
+    // The flag takes precedence over the variable.
+    let output = cluster[0].cli(&["view", "--node", &closed.to_string()]);
+    assert_eq!(output.code, Some(1), "{output:?}");
 }
 
 #[test]
-fn a_variable_that_names_no_node_is_refused_by_name() {
+fn an_invalid_causet_node_is_reported_by_name() {
     for arguments in [&["status"][..], &["export"], &["forget", "a:1", "--yes"]] {
         let mut command = causet(arguments);
         command.env("CAUSET_NODE", "http://a:1/path");
-        let ended = run(command);
-        assert_eq!(ended.code, Some(2), "{ended:?}");
-        let said =
-            "causet: CAUSET_NODE: \"http://a:1/path\" is no node; expected http://HOST:PORT\n";
-        assert_eq!(ended.stderr, said);
+        let output = run(command);
+        assert_eq!(output.code, Some(2), "{output:?}");
+        let expected =
+            "causet: CAUSET_NODE: \"http://a:1/path\" is not a node; expected http://HOST:PORT\n";
+        assert_eq!(output.stderr, expected);
     }
 }
 
 #[test]
-fn a_replica_is_removed_from_the_view_and_taken_back() {
+fn a_replica_can_be_removed_from_the_view_and_added_again() {
     let cluster = Cluster::start(2);
     let other = cluster[1].name();
-    let ended = cluster[0].cli(&["view", "remove", &other]);
-    assert_eq!(ended.code, Some(0), "{ended:?}");
-    let ended = cluster[0].cli(&["view"]);
-    assert_eq!(ended.stdout, format!("{}\n", cluster[0].name()));
+    let output = cluster[0].cli(&["view", "remove", &other]);
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let output = cluster[0].cli(&["view"]);
+    assert_eq!(output.stdout, format!("{}\n", cluster[0].name()));
     let next = format!("causet view add {other} takes it back");
     await_output(&cluster[0], &["status"], 1, &next);
 
-    let ended = cluster[0].cli(&["view", "add", &other]);
-    assert!(ended.stdout.starts_with(&format!("{other} is added")));
+    let output = cluster[0].cli(&["view", "add", &other]);
+    assert!(output.stdout.starts_with(&format!("{other} is added")));
     await_output(&cluster[0], &["view"], 0, &other);
-    let ended = cluster[0].cli(&["view", "remove", "127.0.0.1:9"]);
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains("127.0.0.1:9 is not in the view"));
+    let output = cluster[0].cli(&["view", "remove", "127.0.0.1:9"]);
+    assert_eq!(output.code, Some(1), "{output:?}");
+    assert!(output.stderr.contains("127.0.0.1:9 is not in the view"));
 }
 
 #[test]
-fn keys_are_dealt_to_as_many_shards_as_are_asked_for() {
+fn a_reshard_spreads_keys_and_replicas_over_the_requested_shards() {
     let cluster = Cluster::start(4);
     for key in 0..20 {
         cluster[0]
             .put(&format!("key{key}"), "1", &Metadata::none())
             .expect_status(201);
     }
-    let ended = cluster[0].cli(&["reshard", "2"]);
-    let said = "resharded: 2 shards, and all replicas have what they keep\n";
+    let output = cluster[0].cli(&["reshard", "2"]);
+    let expected = "resharded: 2 shards, and all replicas have their keys\n";
     assert_eq!(
-        (ended.code, ended.stdout.as_str()),
-        (Some(0), said),
-        "{ended:?}"
+        (output.code, output.stdout.as_str()),
+        (Some(0), expected),
+        "{output:?}"
     );
 
-    let ended = cluster[0].cli(&["shards"]);
-    let rows: Vec<Vec<&str>> = ended
+    let output = cluster[0].cli(&["shards"]);
+    let rows: Vec<Vec<&str>> = output
         .stdout
         .lines()
         .skip(1)
         .map(|line| line.split_whitespace().collect())
         .collect();
-    assert_eq!((rows[0][0], rows[1][0]), ("s0", "s1"), "{ended:?}");
+    assert_eq!((rows[0][0], rows[1][0]), ("s0", "s1"), "{output:?}");
     let keys: u32 = rows.iter().map(|row| row[1].parse::<u32>().unwrap()).sum();
-    assert_eq!(keys, 20, "{ended:?}");
+    assert_eq!(keys, 20, "{output:?}");
     let mut members: Vec<&str> = rows.iter().flat_map(|row| &row[2..]).copied().collect();
     members.sort_unstable();
-    let all: Vec<String> = (0..4).map(|place| cluster[place].name()).collect();
+    let all: Vec<String> = (0..4).map(|index| cluster[index].name()).collect();
     assert_eq!(members, all);
 
     let member = rows[1][2];
-    let ended = cluster[0].cli(&["add-member", "s1", member]);
-    assert_eq!(ended.stdout, format!("{member} keeps s1\n"), "{ended:?}");
-    let ended = cluster[0].cli(&["add-member", "s0", member]);
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains("Node is in another shard; "));
-    let ended = cluster[0].cli(&["reshard", "3"]);
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains("each shard needs two"), "{ended:?}");
+    let output = cluster[0].cli(&["add-member", "s1", member]);
+    assert_eq!(
+        output.stdout,
+        format!("{member} is a replica of s1\n"),
+        "{output:?}"
+    );
+    let output = cluster[0].cli(&["add-member", "s0", member]);
+    assert_eq!(output.code, Some(1), "{output:?}");
+    assert!(output.stderr.contains("Node is in another shard; "));
+    let output = cluster[0].cli(&["reshard", "3"]);
+    assert_eq!(output.code, Some(1), "{output:?}");
+    assert!(output.stderr.contains("each shard needs two"), "{output:?}");
 }
 
 #[test]
-fn a_shard_that_loses_its_replicas_is_told_and_not_dealt_away() {
+fn a_shard_that_loses_its_replicas_is_reported_and_blocks_a_reshard() {
     let mut cluster = Cluster::with_settings(4, &[("shard-count", "2")]);
     cluster[1].kill();
     await_output(&cluster[0], &["status"], 1, "is down");
-    let ended = cluster[0].cli(&["export"]);
+    let output = cluster[0].cli(&["export"]);
     assert!(
-        ended
+        output
             .stderr
-            .contains("what only it has is not in this export"),
-        "{ended:?}"
+            .contains("writes that only it has are not in this export"),
+        "{output:?}"
     );
-    let ended = cluster[0].cli(&["forget", &cluster[1].name(), "--yes"]);
-    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let output = cluster[0].cli(&["forget", &cluster[1].name(), "--yes"]);
+    assert_eq!(output.code, Some(0), "{output:?}");
     await_output(
         &cluster[0],
         &["status"],
@@ -118,12 +123,15 @@ fn a_shard_that_loses_its_replicas_is_told_and_not_dealt_away() {
     );
     cluster[3].kill();
     await_output(&cluster[0], &["status"], 1, "is down");
-    let ended = cluster[0].cli(&["reshard", "1"]);
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains("no replica of s1 is up"), "{ended:?}");
+    let output = cluster[0].cli(&["reshard", "1"]);
+    assert_eq!(output.code, Some(1), "{output:?}");
+    assert!(
+        output.stderr.contains("no replica of s1 is up"),
+        "{output:?}"
+    );
 }
 
-/// Those that `causet --help` names.
+/// Returns the commands that `causet --help` lists.
 fn commands() -> Vec<String> {
     let help = run(causet(&["--help"])).stdout;
     let list = help.split("Commands:\n").nth(1).unwrap();
@@ -136,24 +144,24 @@ fn commands() -> Vec<String> {
 }
 
 #[test]
-fn shells_and_man_learn_of_every_command() {
+fn completions_and_manual_pages_cover_every_command() {
     let commands = commands();
     assert!(commands.len() > 10, "{commands:?}");
-    for asked in [
+    for arguments in [
         &["completions", "bash"][..],
         &["completions", "zsh"],
         &["completions", "fish"],
         &["man"],
     ] {
-        let ended = run(causet(asked));
-        assert_eq!(ended.code, Some(0), "{ended:?}");
-        let text = ended.stdout.replace("\\-", "-");
+        let output = run(causet(arguments));
+        assert_eq!(output.code, Some(0), "{output:?}");
+        let text = output.stdout.replace("\\-", "-");
         for command in &commands {
-            assert!(text.contains(command.as_str()), "{asked:?}: {command}");
+            assert!(text.contains(command.as_str()), "{arguments:?}: {command}");
         }
     }
     let page = run(causet(&["man", "status"]));
     assert!(page.stdout.contains("--watch") || page.stdout.contains("\\-\\-watch"));
-    let none = run(causet(&["man", "nothing"]));
-    assert_eq!(none.code, Some(2), "{none:?}");
+    let unknown = run(causet(&["man", "nothing"]));
+    assert_eq!(unknown.code, Some(2), "{unknown:?}");
 }

@@ -1,4 +1,4 @@
-//! Clusters of real replicas pass, also while they are disturbed.
+//! Clusters of real replicas pass, even while a replica is paused.
 
 use causet::checker::{check, text};
 
@@ -18,18 +18,18 @@ const CLAIMS: [&str; 10] = [
     "monotonic writes",
     "writes follow reads",
     "no resurrection",
-    "nothing from thin air",
-    "replicas agree at quiet",
+    "no thin-air reads",
+    "replicas converged",
     "every node caught up",
     "no write lost",
 ];
 
 #[test]
-fn a_cluster_passes_and_its_history_can_be_read_by_others() {
+fn a_cluster_passes_and_the_history_file_can_be_checked_again() {
     slots::HEAVY.take_slot();
     let (dir, cluster) = (temp_dir(), Cluster::start(3));
     let path = path_in(&dir, "history");
-    let ended = verify(&[
+    let output = verify(&[
         "--nodes",
         &nodes(&cluster),
         "--seconds=3",
@@ -39,11 +39,11 @@ fn a_cluster_passes_and_its_history_can_be_read_by_others() {
     ])
     .expect_code(0);
     for claim in CLAIMS {
-        assert_eq!(verdict(&ended, claim), "held", "{claim}");
+        assert_eq!(verdict(&output, claim), "held", "{claim}");
     }
-    assert!(ended.stderr.ends_with("checking\n"), "{}", ended.stderr);
-    let read = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();
-    let report = check(&read);
+    assert!(output.stderr.ends_with("checking\n"), "{}", output.stderr);
+    let history = text::read(&std::fs::read_to_string(&path).unwrap()).unwrap();
+    let report = check(&history);
     assert!(report.holds(), "{report}");
     assert!(
         report.counts.puts > 0 && report.counts.reads_from > 0,
@@ -52,7 +52,7 @@ fn a_cluster_passes_and_its_history_can_be_read_by_others() {
 }
 
 #[test]
-fn it_leaves_no_keys_behind_and_runs_beside_others() {
+fn concurrent_runs_both_pass_and_leave_no_keys_behind() {
     let cluster = Cluster::start(2);
     let (first, second) = std::thread::scope(|scope| {
         let [first, second] = [1, 2].map(|seed| {
@@ -71,7 +71,7 @@ fn it_leaves_no_keys_behind_and_runs_beside_others() {
 fn a_cluster_passes_while_a_replica_is_frozen_and_comes_back() {
     slots::HEAVY.take_slot();
     let cluster = Cluster::start(3);
-    // Few enough requests for one history, which then has some of each kind.
+    // These requests fit in one history, which therefore has operations of every kind.
     let run = spawn_verify(&["--nodes", &nodes(&cluster), "--seconds=60", "--rate=300"]);
     let first_line = run.await_stderr_line("");
     assert!(
@@ -84,12 +84,16 @@ fn a_cluster_passes_while_a_replica_is_frozen_and_comes_back() {
     cluster.await_views(TIMEOUT, &[0, 1, 2], &[0, 1, 2]);
     let late = cluster[0].put("late", "1", &Metadata::none()).metadata();
     cluster[1].get_waiting("late", &late).expect_status(200);
-    // That was all: the clients need not go on for a minute.
+    // The fault is over, so the run can end early.
     run.signal(Signal::INT);
-    let ended = run.finish_within(RUN_TIMEOUT).expect_code(0);
-    let said = &ended.stderr;
-    assert!(said.contains("stopping the clients\n"), "{said}");
+    let output = run.finish_within(RUN_TIMEOUT).expect_code(0);
+    let stderr = &output.stderr;
+    assert!(stderr.contains("stopping the clients\n"), "{stderr}");
     for count in ["PUTs", "DELETEs", "reads of a value", "refused"] {
-        assert!(ended.number_before(count) > 0, "{count}: {}", ended.stdout);
+        assert!(
+            output.number_before(count) > 0,
+            "{count}: {}",
+            output.stdout
+        );
     }
 }

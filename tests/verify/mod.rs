@@ -1,10 +1,10 @@
-//! `causet verify` as an operator meets it: against clusters of real replicas, and against servers
-//! that only pretend to be one.
+//! `causet verify`, run against clusters of real replicas and against mock stores with known
+//! faults.
 
 mod clusters;
-mod pretender;
-mod pretenders;
-mod refusals;
+mod errors;
+mod faulty_stores;
+mod mock_store;
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A server that speaks the interface, and is no causal store.
+//! A mock server that implements the key API with a chosen fault.
 
 use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -7,33 +7,33 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
-/// What is wrong with it.
+/// The way in which a mock store misbehaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It answers every GET with the first value that the key ever had.
-    Stale,
-    /// Nothing, but that it loses all its memory at this request. Metadata from before it refuses.
-    Forgets(u64),
-    /// It answers 500 to everything.
-    Broken,
-    /// Nothing, but that it refuses all metadata.
-    Refuses,
+    /// Every GET returns the first value that the key ever had.
+    StaleReads,
+    /// The store loses all data at the request with this number, and then refuses older metadata.
+    LosesDataAt(u64),
+    /// Every request gets status 500.
+    AlwaysFails,
+    /// Every request that carries metadata gets status 503.
+    RefusesMetadata,
 }
 
 #[derive(Debug)]
 struct State {
     requests: u64,
-    /// Lives of its memory so far; its metadata names the one it is from, if any write does.
+    /// Increases each time the store loses its data. The store returns this number as its metadata.
     generation: u64,
     values: HashMap<String, Vec<Value>>,
 }
 
-/// Starts it; it runs until the test process ends.
+/// Starts a mock store, which runs until the test process exits.
 pub(crate) fn start(fault: Fault) -> SocketAddr {
     start_all([fault])[0]
 }
 
-/// Starts several that share one memory.
+/// Starts one server for each fault. All of them share the same data.
 pub(crate) fn start_all<const COUNT: usize>(faults: [Fault; COUNT]) -> [SocketAddr; COUNT] {
     let state = State {
         requests: 0,
@@ -56,7 +56,7 @@ fn listen(fault: Fault, state: Arc<Mutex<State>>) -> SocketAddr {
     address
 }
 
-/// One connection, until it ends.
+/// Serves one connection until the client closes it.
 fn serve(stream: TcpStream, fault: Fault, state: &Mutex<State>) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     loop {
@@ -79,33 +79,34 @@ fn serve(stream: TcpStream, fault: Fault, state: &Mutex<State>) -> io::Result<()
         }
         let mut body = vec![0; length];
         stream.read_exact(&mut body)?;
-        let (status, answer) =
+        let (status, response) =
             state
                 .lock()
                 .unwrap()
-                .answer(fault, &line, &serde_json::from_slice(&body)?, &header);
-        let answer = answer.to_string();
+                .respond(fault, &line, &serde_json::from_slice(&body)?, &header);
+        let response = response.to_string();
         write!(
             stream.get_mut(),
-            "HTTP/1.1 {status} So\r\nContent-Length: {}\r\n\r\n{answer}",
-            answer.len()
+            "HTTP/1.1 {status} Mock\r\nContent-Length: {}\r\n\r\n{response}",
+            response.len()
         )?;
     }
 }
 
 impl State {
-    fn answer(&mut self, fault: Fault, line: &str, body: &Value, header: &Value) -> (u16, Value) {
+    fn respond(&mut self, fault: Fault, line: &str, body: &Value, header: &Value) -> (u16, Value) {
         self.requests += 1;
-        if fault == Fault::Forgets(self.requests) {
+        if fault == Fault::LosesDataAt(self.requests) {
             self.values.clear();
             self.generation += 1;
         }
-        let seen = [&body["causal-metadata"], header];
-        let refused =
-            |generation: &&Value| fault == Fault::Refuses || **generation != self.generation;
-        if seen
+        let metadata = [&body["causal-metadata"], header];
+        let is_refused = |generation: &&Value| {
+            fault == Fault::RefusesMetadata || **generation != self.generation
+        };
+        if metadata
             .iter()
-            .any(|generation| !generation.is_null() && refused(generation))
+            .any(|generation| !generation.is_null() && is_refused(generation))
         {
             return (
                 503,
@@ -115,9 +116,9 @@ impl State {
         let (method, key) = line.split_once(' ').unwrap();
         let versions = self.values.entry(key.to_owned()).or_default();
         let current = match fault {
-            Fault::Stale => versions.first(),
-            Fault::Forgets(_) | Fault::Refuses => versions.last(),
-            Fault::Broken => return (500, json!({})),
+            Fault::StaleReads => versions.first(),
+            Fault::LosesDataAt(_) | Fault::RefusesMetadata => versions.last(),
+            Fault::AlwaysFails => return (500, json!({})),
         };
         let current = current.filter(|value| !value.is_null()).cloned();
         match (method, current) {

@@ -1,10 +1,10 @@
-//! What cannot be done is told in one line.
+//! The help of `causet verify`, and its one-line errors when a run cannot start.
 
 use super::verify;
 use crate::support::ports;
 
 #[test]
-fn bad_arguments_are_told_by_name_in_one_line() {
+fn a_bad_argument_is_reported_by_name_in_one_line() {
     let table: &[(&[&str], &str)] = &[
         (
             &[],
@@ -31,49 +31,49 @@ fn bad_arguments_are_told_by_name_in_one_line() {
             "causet: --history: cannot write /nowhere/at/all: ",
         ),
     ];
-    for (arguments, said) in table {
-        let ended = verify(arguments).expect_code(2);
+    for (arguments, expected) in table {
+        let output = verify(arguments).expect_code(2);
         assert!(
-            ended.stderr.starts_with(said),
-            "{}should start with\n{said}",
-            ended.stderr
+            output.stderr.starts_with(expected),
+            "{}should start with\n{expected}",
+            output.stderr
         );
         assert_eq!(
-            (ended.stdout.as_str(), ended.stderr.lines().count()),
+            (output.stdout.as_str(), output.stderr.lines().count()),
             ("", 1),
             "{}",
-            ended.stderr
+            output.stderr
         );
     }
 }
 
 #[test]
-fn where_nobody_answers_it_says_what_came_of_asking() {
+fn an_unreachable_node_is_reported_with_the_reason() {
     let node = format!("127.0.0.1:{}", ports::take());
-    let ended = verify(&["--nodes", &node]).expect_code(1);
+    let output = verify(&["--nodes", &node]).expect_code(1);
     assert!(
-        ended
+        output
             .stderr
-            .starts_with(&format!("causet: no node answers: {node} (")),
+            .starts_with(&format!("causet: no node responds: {node} (")),
         "{}",
-        ended.stderr
+        output.stderr
     );
-    assert_eq!(ended.stdout, "");
+    assert_eq!(output.stdout, "");
 }
 
 #[test]
-fn help_teaches_by_an_example() {
-    let ended = verify(&["--help"]).expect_code(0);
-    for said in [
+fn the_help_has_an_example_and_the_exit_codes() {
+    let output = verify(&["--help"]).expect_code(0);
+    for expected in [
         "  causet verify --nodes http://127.0.0.1:8082,",
         "Exit codes: 0 ",
         "--allow-lost",
         "--history",
     ] {
         assert!(
-            ended.stdout.contains(said),
-            "{said} is missing in\n{}",
-            ended.stdout
+            output.stdout.contains(expected),
+            "{expected} is missing in\n{}",
+            output.stdout
         );
     }
 }
