@@ -2,7 +2,7 @@
 //! partitions, message loss and reshards.
 //!
 //! Each run has its own seed, which a failure reports. To replay one run with a trace, use
-//! `CAUSET_MODEL_SEED=17 cargo nextest run --test model`. `CAUSET_MODEL_FIRST` and
+//! `CAUSET_MODEL_SEED=17 cargo test --test model`. `CAUSET_MODEL_FIRST` and
 //! `CAUSET_MODEL_RUNS` select another range of seeds.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the run")]
