@@ -1,7 +1,8 @@
-//! Any request of a client gets an answer of the contract, and a value comes back as it was sent.
+//! Any client request gets a response that the contract allows, and a value reads back unchanged.
 //!
-//! Each line is a request: method, path, `Causal-Metadata` and `Prefer` header (empty: none) and body,
-//! separated by tabs. `$V` stands for the newest metadata answered.
+//! Each input line is one request, with tab-separated fields: method, path, `Causal-Metadata`
+//! header, `Prefer` header, and body. An empty header is omitted. `$V` stands for the metadata of
+//! the latest response.
 
 #![no_main]
 
@@ -14,10 +15,13 @@ use actix_web::test::{TestRequest, call_service, init_service, read_body};
 use actix_web::{App, dev::Service, dev::ServiceResponse};
 use bytes::Bytes;
 use causet::core::causality::metadata::Metadata;
-use causet::http;
-use causet_fuzz::world::{Peers, end, run, start};
+use causet::http::{self, SharedState};
+use causet_fuzz::harness::{ScriptedPeers, end, run, settings, start};
 use libfuzzer_sys::fuzz_target;
 use serde_json::value::RawValue;
+
+/// The size limit for the body of a peer call, far above the length of any input.
+const PEER_BODY_MAX: usize = 1 << 20;
 
 const ERRORS: &[&str] = &[
     "Another reshard has taken the place of this one",
@@ -63,7 +67,7 @@ struct Request {
 }
 
 impl Request {
-    /// The request of a line; `None` where a server would not have got this far.
+    /// Parses an input line. Returns `None` if an HTTP server would reject the request's head.
     fn parse(line: &[u8], newest: &str) -> Option<Self> {
         let mut fields = line.splitn(5, |byte| *byte == b'\t');
         let mut field = || fields.next().unwrap_or_default();
@@ -77,9 +81,9 @@ impl Request {
         Some(Self {
             method,
             path: uri.path().starts_with('/').then(|| path.to_owned())?,
-            metadata: header(filled(field(), newest)),
+            metadata: header(substitute(field(), newest)),
             prefer: header(field().to_vec()),
-            body: filled(field(), newest),
+            body: substitute(field(), newest),
         })
     }
 
@@ -94,7 +98,7 @@ impl Request {
         request.set_payload(self.body.clone())
     }
 
-    /// The members of its body by another reader; `None` if that takes it for no object.
+    /// Parses the body independently of the node. Returns `None` if it is not a JSON object.
     fn members(&self) -> Option<Members> {
         serde_json::from_slice(&self.body).ok()
     }
@@ -104,24 +108,24 @@ impl Request {
     }
 }
 
-/// `text` with every `$V` replaced.
-fn filled(text: &[u8], newest: &str) -> Vec<u8> {
-    let mut filled = Vec::new();
+/// Returns `text` with every `$V` replaced by `newest`.
+fn substitute(text: &[u8], newest: &str) -> Vec<u8> {
+    let mut result = Vec::new();
     let mut rest = text;
     while let Some((byte, after)) = rest.split_first() {
         if let Some(after) = rest.strip_prefix(b"$V") {
-            filled.extend(newest.as_bytes());
+            result.extend(newest.as_bytes());
             rest = after;
         } else {
-            filled.push(*byte);
+            result.push(*byte);
             rest = after;
         }
     }
-    filled
+    result
 }
 
-/// The members of an answer, checked as far as that goes without its request.
-fn check_answer(path: &str, status: StatusCode, body: &Bytes) -> Members {
+/// Checks a response's status and error text, and returns the members of its body.
+fn check_response(path: &str, status: StatusCode, body: &Bytes) -> Members {
     let text = matches!(path, "/metrics") || path.starts_with("/internal/v1/");
     if status.is_success() && text {
         return Members::new();
@@ -140,8 +144,9 @@ fn check_answer(path: &str, status: StatusCode, body: &Bytes) -> Members {
     members
 }
 
-/// What the request named as observed; `None` where the two readers might differ.
-fn named(request: &Request) -> Option<Metadata> {
+/// Returns the metadata that the request carried, or `None` if this parser might read it
+/// differently from the node's.
+fn sent_metadata(request: &Request) -> Option<Metadata> {
     let members = request.members()?;
     let in_body = members.get("causal-metadata");
     let mut metadata = Metadata::from_json(in_body.map_or("", |raw| raw.get())).ok()?;
@@ -151,19 +156,19 @@ fn named(request: &Request) -> Option<Metadata> {
     Some(metadata)
 }
 
-/// V' covers V, by its entries or its base.
-fn check_metadata(request: &Request, answered: &str) {
-    let answered = Metadata::from_json(answered).expect("metadata is taken back");
-    if let Some(named) = named(request) {
-        let past = &answered.past;
-        assert!(answered.timestamp >= named.timestamp && past.base >= named.past.base);
-        for (stream, timestamp) in named.past.clock.iter() {
-            assert!(past.clock.get(&stream).max(past.base) >= timestamp);
+/// Checks that the returned metadata covers the metadata sent, by its entries or its base.
+fn check_metadata(request: &Request, returned: &str) {
+    let returned = Metadata::from_json(returned).expect("returned metadata parses");
+    if let Some(sent) = sent_metadata(request) {
+        let deps = &returned.deps;
+        assert!(returned.timestamp >= sent.timestamp && deps.base >= sent.deps.base);
+        for (writer, timestamp) in sent.deps.clock.iter() {
+            assert!(deps.clock.get(&writer).max(deps.base) >= timestamp);
         }
     }
 }
 
-/// What the node has answered, and the service that asks it.
+/// A client of the node's HTTP service, with the latest metadata that it has received.
 struct Client<S> {
     service: S,
     newest: String,
@@ -174,11 +179,11 @@ where
     S: Service<actix_http::Request, Response = ServiceResponse<B>, Error = actix_web::Error>,
     B: actix_web::body::MessageBody,
 {
-    async fn ask(&mut self, request: &Request) -> (StatusCode, Members) {
+    async fn send(&mut self, request: &Request) -> (StatusCode, Members) {
         let response = call_service(&self.service, request.to_test().to_request()).await;
         let status = response.status();
         let uri: Uri = request.path.parse().expect("parsed before");
-        let members = check_answer(uri.path(), status, &read_body(response).await);
+        let members = check_response(uri.path(), status, &read_body(response).await);
         if let Some(metadata) = members.get("causal-metadata") {
             check_metadata(request, metadata.get());
             metadata.get().clone_into(&mut self.newest);
@@ -186,16 +191,16 @@ where
         (status, members)
     }
 
-    /// Asks, and reads back what was written.
-    async fn ask_and_check(&mut self, request: &Request) {
-        let (status, answer) = self.ask(request).await;
+    /// Sends a request. After a successful write, checks the result by reading the key.
+    async fn send_and_read_back(&mut self, request: &Request) {
+        let (status, response) = self.send(request).await;
         if !request.is_for_a_key() || !status.is_success() {
             return;
         }
         match request.method {
             Method::PUT => self.expect(request, StatusCode::OK).await,
             Method::DELETE => self.expect(request, StatusCode::NOT_FOUND).await,
-            _ => assert!(answer.contains_key("value")),
+            _ => assert!(response.contains_key("value")),
         }
     }
 
@@ -210,35 +215,36 @@ where
         if read.body.len() > 2_048 {
             return;
         }
-        let (got, answer) = self.ask(&read).await;
+        let (got, response) = self.send(&read).await;
         assert_eq!(got, status, "after {written:?}");
         let Some(sent) = written.members().filter(|_| got == StatusCode::OK) else {
             return;
         };
-        assert_eq!(sent["value"].get(), answer["value"].get());
+        assert_eq!(sent["value"].get(), response["value"].get());
     }
 }
 
-async fn story(input: Vec<u8>) {
-    let node = start(&[], Rc::new(Peers::default()));
-    let forwarder = node.forwarder();
-    let app = App::new().configure(move |config| http::configure(config, forwarder));
+async fn scenario(input: Vec<u8>) {
+    let settings = settings(&[]);
+    let node = start(&settings, Rc::new(ScriptedPeers::default()));
+    let shared = SharedState::new(settings.limits, PEER_BODY_MAX);
+    let app = App::new().configure(|config| http::configure(config, node.router(), shared));
     let mut client = Client {
         service: init_service(app).await,
         newest: "null".to_owned(),
     };
-    // It serves once nobody has answered for a while.
+    // The node starts serving once its bootstrap has timed out.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     for line in input.split(|byte| *byte == b'\n').take(8) {
         if let Some(request) = Request::parse(line, &client.newest) {
-            client.ask_and_check(&request).await;
+            client.send_and_read_back(&request).await;
         }
     }
-    assert!(node.gateway().digest().await.is_ok(), "it lives");
+    assert!(node.handle().digest().await.is_ok(), "the actors still run");
     drop(client);
     end(node).await;
 }
 
 fuzz_target!(|input: &[u8]| {
-    run(story(input.to_vec()));
+    run(scenario(input.to_vec()));
 });

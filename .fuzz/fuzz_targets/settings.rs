@@ -1,30 +1,31 @@
-//! Any texts are settings or refused in one line that names the setting; names have one spelling.
+//! Any texts either give valid settings, or a one-line error that names the setting. Each ID has
+//! exactly one spelling.
 //!
-//! Each line is `flag=text`, of which the first for a flag counts, or a name.
+//! Each input line is an ID or `flag=text`. Only the first line for a flag counts.
 
 #![no_main]
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use causet::config::{Given, Kind, SETTINGS, Settings, SettingsError, Source};
+use causet::config::{RawSetting, SETTINGS, SettingKind, SettingSource, Settings, SettingsError};
+use causet::core::id::writer::{Generation, ShardRange};
 use causet::core::id::{Address, ShardId};
-use causet::core::id::writer::{Group, Generation};
 use libfuzzer_sys::fuzz_target;
 
-/// Little enough for every default limit in bytes to be lower.
+/// A memory limit so small that it lowers every default byte limit.
 const MEMORY: u64 = 256 << 20;
 
-fn is_strict<T: FromStr + Display>(text: &str) {
+fn check_single_spelling<T: FromStr + Display>(text: &str) {
     if let Ok(name) = text.parse::<T>() {
         assert_eq!(name.to_string(), text);
     }
 }
 
 fn check_names(text: &str) {
-    is_strict::<Generation>(text);
-    is_strict::<Group>(text);
-    is_strict::<ShardId>(text);
+    check_single_spelling::<Generation>(text);
+    check_single_spelling::<ShardRange>(text);
+    check_single_spelling::<ShardId>(text);
     if let Ok(address) = text.parse::<Address>() {
         check_address(address);
     }
@@ -39,7 +40,7 @@ fn check_address(address: Address) {
     assert!(!ip.is_unspecified() && !ip.is_multicast());
 }
 
-fn given(line: &str) -> Option<Given> {
+fn given(line: &str) -> Option<RawSetting> {
     let (flag, text) = line.split_once('=')?;
     let (variable, flag) = match flag.strip_prefix('$') {
         Some(flag) => (true, flag),
@@ -47,46 +48,49 @@ fn given(line: &str) -> Option<Given> {
     };
     let setting = SETTINGS.iter().find(|setting| setting.flag == flag)?;
     let from = if variable {
-        Source::Variable(setting.variable)
+        SettingSource::Variable(setting.variable)
     } else {
-        Source::Flag(setting.flag)
+        SettingSource::Flag(setting.flag)
     };
-    Some(Given::new(setting.flag, from, text))
+    Some(RawSetting::new(setting.flag, from, text))
 }
 
 fn check_settings(settings: &Settings) {
     let view = &settings.view;
     assert!(view.contains(&settings.address));
-    assert!(view.is_sorted_by(|a, b| a < b), "sorted, without doubles");
+    assert!(
+        view.is_sorted_by(|a, b| a < b),
+        "the view is sorted and has no duplicates"
+    );
     view.iter().copied().for_each(check_address);
     assert!(view.len() <= settings.membership.members_max);
     for setting in SETTINGS {
-        if let Kind::Number(number) = &setting.kind {
+        if let SettingKind::Number(number) = &setting.kind {
             assert!(number.range.contains(&number.get(settings)));
         }
     }
-    // What is taken for a filter must be one for the logger too.
+    // The logger must accept every filter that the settings accept.
     let filter = env_filter::Builder::new()
         .try_parse(&settings.log)
         .map(drop);
     assert!(filter.is_ok(), "{:?}", settings.log);
 }
 
-fn check_error<E: Debug + Display>(error: &E, given: &[Given]) {
+fn check_error<E: Debug + Display>(error: &E, given: &[RawSetting]) {
     let text = error.to_string();
     assert!(!text.chars().any(char::is_control), "one line: {text:?}");
     assert!(text.len() < 1_500, "short: {text}");
     let named = given
         .iter()
-        .any(|given| text.contains(&given.from.to_string()));
+        .any(|given| text.contains(&given.source.to_string()));
     assert!(
         named || text.contains("SOCKET_ADDRESS"),
-        "names what is wrong: {text}"
+        "the error names no setting: {text}"
     );
 }
 
 fuzz_target!(|text: &str| {
-    let mut all: Vec<Given> = Vec::new();
+    let mut all: Vec<RawSetting> = Vec::new();
     for line in text.lines() {
         check_names(line);
         all.extend(given(line).filter(|new| all.iter().all(|old| old.flag != new.flag)));
@@ -95,7 +99,7 @@ fuzz_target!(|text: &str| {
     match result {
         Ok(mut settings) => {
             check_settings(&settings);
-            settings.fit_into(MEMORY, &all);
+            settings.fit_to_memory(MEMORY, &all);
             check_settings(&settings);
         }
         Err(error) => check_error(&error, &all),

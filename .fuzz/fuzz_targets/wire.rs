@@ -1,25 +1,25 @@
-//! Any bytes are a message between replicas or refused; what is taken survives being passed on.
+//! Any bytes either decode as a peer message or are rejected. A decoded message survives encoding.
 //!
-//! The first byte says as what the rest is read.
+//! The first byte of the input selects the message type.
 
 #![no_main]
 
 use std::fmt::Debug;
 
-use causet::core::wire::envelope::{NodeIdentity, Opened, Rejection};
 use causet::core::causality::metadata::Metadata;
+use causet::core::causality::write::Write;
 use causet::core::id::writer::Generation;
 use causet::core::membership::swim::Datagram;
+use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket, Rejection};
 use causet::core::wire::{
-    self, Batch, Forward, ForwardAnswer, Heartbeat, HeartbeatAnswer, JoinAnswer, JoinRequest,
-    PushAnswer,
+    self, ForwardRequest, ForwardResponse, Heartbeat, HeartbeatResponse, PushResponse,
+    RepairRequest, RepairResponse, WriteBatch,
 };
-use causet::core::causality::write::Write;
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-fn passes_on<M>(bytes: &[u8]) -> Option<M>
+fn round_trip<M>(bytes: &[u8]) -> Option<M>
 where
     M: Serialize + DeserializeOwned + PartialEq + Debug,
 {
@@ -30,21 +30,23 @@ where
 }
 
 fn check_batch(bytes: &[u8]) {
-    let Some(batch) = passes_on::<Batch>(bytes) else {
+    let Some(batch) = round_trip::<WriteBatch>(bytes) else {
         return;
     };
     batch.writes.iter().cloned().for_each(check_write);
-    let _ = batch.check();
+    let _ = batch.validate();
 }
 
-/// A client that reads it gets metadata that is taken back.
+/// Checks that a client that reads this write gets metadata that parses again.
 fn check_write(write: Write) {
     let mut metadata = Metadata::default();
     metadata.observe(&write.version);
-    // Peers are trusted to write in a life that has begun, and to stamp a write above its causes.
-    let clock = &metadata.past.clock;
-    let has_generations = clock.iter().all(|it| it.0.since != Generation::UNKNOWN);
-    if has_generations && write.name().timestamp > write.version.past.clock.highest() {
+    // Peers are trusted to use a known generation, and a timestamp above the write's dependencies.
+    let clock = &metadata.deps.clock;
+    let has_generations = clock
+        .iter()
+        .all(|it| it.0.generation != Generation::UNKNOWN);
+    if has_generations && write.id().timestamp > write.version.deps.clock.highest() {
         assert_eq!(Metadata::from_json(&metadata.to_json()), Ok(metadata));
     }
 }
@@ -52,7 +54,9 @@ fn check_write(write: Write) {
 /// The sender of a rejected message can read the rejection.
 fn check_envelope(bytes: &[u8]) {
     let address = "10.0.0.1:8090".parse().expect("an address");
-    if let Ok(Opened::Rejected(rejection)) = NodeIdentity::new(Some("prod"), address).open(bytes) {
+    if let Ok(OpenedPacket::Rejected(rejection)) =
+        EnvelopeIdentity::new(Some("prod"), address).open(bytes)
+    {
         assert_eq!(Rejection::decode(&rejection.encode()), Ok(rejection));
     }
 }
@@ -62,15 +66,15 @@ fuzz_target!(|input: &[u8]| {
         return;
     };
     match kind % 11 {
-        0 => drop(passes_on::<Heartbeat>(bytes)),
-        1 => drop(passes_on::<HeartbeatAnswer>(bytes)),
+        0 => drop(round_trip::<Heartbeat>(bytes)),
+        1 => drop(round_trip::<HeartbeatResponse>(bytes)),
         2 => check_batch(bytes),
-        3 => drop(passes_on::<PushAnswer>(bytes)),
-        4 => drop(passes_on::<JoinRequest>(bytes)),
-        5 => drop(passes_on::<JoinAnswer>(bytes)),
-        6 => drop(passes_on::<Write>(bytes).map(check_write)),
-        7 => drop(passes_on::<Forward>(bytes)),
-        8 => drop(passes_on::<ForwardAnswer>(bytes)),
+        3 => drop(round_trip::<PushResponse>(bytes)),
+        4 => drop(round_trip::<RepairRequest>(bytes)),
+        5 => drop(round_trip::<RepairResponse>(bytes)),
+        6 => drop(round_trip::<Write>(bytes).map(check_write)),
+        7 => drop(round_trip::<ForwardRequest>(bytes)),
+        8 => drop(round_trip::<ForwardResponse>(bytes)),
         9 => drop(Datagram::parse(bytes)),
         _ => check_envelope(bytes),
     }

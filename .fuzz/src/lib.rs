@@ -1,3 +1,3 @@
-//! What the fuzz targets share: one node of the real actors under virtual time.
+//! Shared code of the fuzz targets: one node with the real actors, in virtual time.
 
-pub mod world;
+pub mod harness;

@@ -1,4 +1,4 @@
-//! One node of the real actors, in this thread, under a clock that moves when nothing else can.
+//! Runs one node with the real actors on the current thread, in virtual time.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,70 +10,70 @@ use std::time::Duration;
 use actix_rt::{System, SystemRunner};
 use bytes::Bytes;
 use causet::config::Settings;
-use causet::core::wire::envelope::{NodeIdentity, Opened};
 use causet::core::id::Address;
 use causet::core::membership::swim::Datagram;
-use causet::core::wire;
-use causet::core::wire::{Batch, Forward, Heartbeat, JoinRequest};
-use causet::node::{Node, World};
+use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket};
+use causet::core::wire::{self, ForwardRequest, Heartbeat, RepairRequest, WriteBatch};
+use causet::node::{Environment, Node};
 use causet::time::WallClock;
 use causet::transport::{Call, CallError, PeerTransport};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
-/// What the wall clock shows.
+/// The constant reading of the wall clock.
 const WALL_MS: u64 = 1_800_000_000_000;
 
-/// The `n`-th address.
+/// Returns the address of node `n`, counting from 0.
 pub fn address(n: u8) -> Address {
     format!("10.0.0.{}:8090", n + 1)
         .parse()
         .expect("an address")
 }
 
-/// Wall time that stands still.
+/// A wall clock that never advances.
 #[derive(Debug)]
-struct Stopped;
+struct FrozenClock;
 
-impl WallClock for Stopped {
+impl WallClock for FrozenClock {
     fn now_ms(&self) -> u64 {
         WALL_MS
     }
 }
 
-/// Answers each call with the next that is held ready for its kind; nobody is reached where none is.
+/// A transport that answers each call with the next scripted response of its kind. Without one, the
+/// peer is unreachable.
 #[derive(Debug, Default)]
-pub struct Peers(RefCell<[VecDeque<Bytes>; Call::ALL.len()]>);
+pub struct ScriptedPeers(RefCell<[VecDeque<Bytes>; Call::ALL.len()]>);
 
-impl Peers {
-    /// Holds an answer ready.
-    pub fn will_answer(&self, call: Call, answer: Vec<u8>) {
-        self.0.borrow_mut()[call as usize].push_back(answer.into());
+impl ScriptedPeers {
+    /// Adds a response to the script for `call`.
+    pub fn push_response(&self, call: Call, response: Vec<u8>) {
+        self.0.borrow_mut()[call as usize].push_back(response.into());
     }
 }
 
-/// The payload of a message, as its receiver opens it.
+/// Opens a packet's envelope as its receiver would, and returns the payload.
 fn payload(to: Address, bytes: &[u8]) -> &[u8] {
-    match NodeIdentity::new(None, to).open(bytes) {
-        Ok(Opened::Accepted(payload)) => payload,
+    match EnvelopeIdentity::new(None, to).open(bytes) {
+        Ok(OpenedPacket::Accepted(payload)) => payload,
         other => panic!("not accepted by its receiver: {other:?}"),
     }
 }
 
-/// What a node sends is understood by every other.
+/// Asserts that a receiver can decode a message that the node sends.
 fn check_sent(call: Call, body: &[u8]) {
     match call {
         Call::Heartbeat => drop(wire::decode::<Heartbeat>(body).expect("a heartbeat")),
         Call::Push => {
-            let batch = wire::decode::<Batch>(body).expect("a batch");
-            drop(batch.check().expect("a consistent batch"));
+            let batch = wire::decode::<WriteBatch>(body).expect("a batch");
+            drop(batch.validate().expect("a consistent batch"));
         }
-        Call::Join => drop(wire::decode::<JoinRequest>(body).expect("a join request")),
-        Call::Forward => drop(wire::decode::<Forward>(body).expect("a request")),
+        Call::Join => drop(wire::decode::<RepairRequest>(body).expect("a repair request")),
+        Call::Forward => drop(wire::decode::<ForwardRequest>(body).expect("a forwarded request")),
     }
 }
 
-impl PeerTransport for Peers {
+impl PeerTransport for ScriptedPeers {
     fn call(
         &self,
         to: Address,
@@ -82,10 +82,10 @@ impl PeerTransport for Peers {
         _: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         check_sent(call, payload(to, &body));
-        let answer = self.0.borrow_mut()[call as usize].pop_front();
+        let response = self.0.borrow_mut()[call as usize].pop_front();
         async move {
             tokio::time::sleep(Duration::from_millis(1)).await;
-            answer.ok_or_else(|| CallError::Unreachable("nobody there".to_owned()))
+            response.ok_or_else(|| CallError::Unreachable("no scripted response".to_owned()))
         }
         .boxed_local()
     }
@@ -97,8 +97,8 @@ impl PeerTransport for Peers {
     fn disconnect(&self, _: Address) {}
 }
 
-/// A node at the first address, with the limits set low so that they are met.
-pub fn start(view: &[Address], peers: Rc<Peers>) -> Node {
+/// Returns the settings of node 0, with limits low enough for short inputs to reach them.
+pub fn settings(view: &[Address]) -> Settings {
     let mut settings = Settings::new(address(0), view.to_vec());
     settings.limits.body_max_bytes = 2_048;
     settings.limits.parked_max = 2;
@@ -108,17 +108,23 @@ pub fn start(view: &[Address], peers: Rc<Peers>) -> Node {
     settings.replication.batch_max_writes = 2;
     settings.replication.batch_max_bytes = 1_024;
     settings.membership.members_max = 3;
-    let world = World {
-        transport: peers,
-        wall: Arc::new(Stopped),
-        seed: 7,
-        kept: None,
-    };
-    Node::start(&settings, world)
+    settings
 }
 
-/// Runs a story with a system of its own thread, made once; each story starts and [ends](end) its nodes.
-pub fn run(story: impl Future<Output = ()> + 'static) {
+/// Starts a node that does not persist and whose wall clock stands still.
+pub fn start(settings: &Settings, peers: Rc<ScriptedPeers>) -> Node {
+    let environment = Environment {
+        transport: peers,
+        wall_clock: Arc::new(FrozenClock),
+        seed: 7,
+        recovered: None,
+    };
+    Node::start(settings, environment)
+}
+
+/// Runs a scenario in this thread's actix system, which is created once. Each scenario must [`end`]
+/// the nodes that it starts.
+pub fn run(scenario: impl Future<Output = ()> + 'static) {
     thread_local! {
         static SYSTEM: SystemRunner = System::with_tokio_rt(|| {
             tokio::runtime::Builder::new_current_thread()
@@ -128,10 +134,10 @@ pub fn run(story: impl Future<Output = ()> + 'static) {
                 .expect("a runtime")
         });
     }
-    SYSTEM.with(|system| system.block_on(story));
+    SYSTEM.with(|system| system.block_on(scenario));
 }
 
-/// Stops a node and lets its actors go.
+/// Halts a node, and advances time until its timers and actors are gone.
 pub async fn end(node: Node) {
     node.halt();
     drop(node);
