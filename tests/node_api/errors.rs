@@ -59,6 +59,15 @@ fn a_404_for_a_key_that_never_existed_returns_the_metadata_unchanged() {
 }
 
 #[test]
+fn a_percent_encoded_spelling_of_a_route_is_not_that_route() {
+    let replica = Replica::start();
+    for path in ["/%6Bvs/a", "/%6Bvs", "/%76iew", "/shard/%6Dembers/s0"] {
+        let request = Request::new("GET", path);
+        replica.request(&request).expect_error(404, "No such route");
+    }
+}
+
+#[test]
 fn paths_that_are_not_keys_have_no_route() {
     let replica = Replica::start();
     for path in [
