@@ -136,7 +136,7 @@ impl Node {
             },
             bytes_max: limits.store_max_bytes,
             tombstones_max: limits.tombstones_max,
-            condition_met: graph.to_causality(),
+            condition_confirmed: graph.to_causality(),
             store_full: graph.to_causality(),
             tombstones_full: graph.to_causality(),
             digest_computed: graph.to_causality(),
@@ -151,7 +151,7 @@ impl Node {
         };
         broadcaster.run(Broadcaster::new(BroadcasterParts {
             start_link: link_starter(links, graph.mailboxes.links.clone()),
-            repair_ended: graph.to_causality(),
+            repair_fetched: graph.to_causality(),
             metrics: metrics.clone(),
         }));
         view.run(View::new(ViewParts {
@@ -165,7 +165,7 @@ impl Node {
             ),
             topology,
             uptime,
-            wall: environment.wall_clock.clone(),
+            wall_clock: environment.wall_clock.clone(),
             transport: transport.clone(),
             links_changed: graph.to_broadcaster(),
             heartbeat_received: graph.to_broadcaster(),

@@ -43,7 +43,7 @@ pub struct BroadcasterParts {
     /// ended.
     pub start_link: Rc<dyn Fn(Address) -> LinkEdges>,
     /// To `Causality`: a repair request failed because its peer has no link.
-    pub repair_ended: Edge<RepairFetched>,
+    pub repair_fetched: Edge<RepairFetched>,
     /// The node's metrics. A peer's series are removed together with its link.
     pub metrics: Metrics,
 }
@@ -140,7 +140,7 @@ impl Handler<Mail<FetchRepair>> for Broadcaster {
         let fetch = mail.open();
         match self.links.get(&fetch.peer) {
             Some(link) => link.fetch_repair.tell(fetch),
-            None => self.parts.repair_ended.tell(RepairFetched {
+            None => self.parts.repair_fetched.tell(RepairFetched {
                 from: fetch.peer,
                 request_id: (fetch.request.from.generation, fetch.request.number),
                 result: Err("the peer is no longer a member".to_owned()),

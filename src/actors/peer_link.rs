@@ -53,11 +53,11 @@ pub struct PeerLinkConfig {
 #[derive(Debug, Clone)]
 pub struct PeerLinkEdges {
     /// To `Causality`: a batch from the peer that the link has admitted.
-    pub deliver: Edge<DeliverBatch>,
+    pub deliver_batch: Edge<DeliverBatch>,
     /// To `Causality`: the peer has acknowledged a push.
     pub push_acknowledged: Edge<PushAcknowledged>,
     /// To `Causality`: the response to a repair request, or the reason why there is none.
-    pub repair_ended: Edge<RepairFetched>,
+    pub repair_fetched: Edge<RepairFetched>,
     /// To `View`: the peer's cluster state, if it differs from this node's.
     pub cluster_reported: Edge<ClusterReported>,
     /// To `View`: the peer has stopped responding, or responds again.
@@ -321,7 +321,7 @@ impl PeerLink {
         let request_id = (fetch.request.from.generation, fetch.request.number);
         if !self.peer.may_repair(sent_at) {
             let result = Ok(None);
-            return self.parts.edges.repair_ended.tell(RepairFetched {
+            return self.parts.edges.repair_fetched.tell(RepairFetched {
                 from,
                 request_id,
                 result,
@@ -337,7 +337,7 @@ impl PeerLink {
                 Ok(response) => Ok(Some(response)),
                 Err(error) => Err(error),
             };
-            link.parts.edges.repair_ended.tell(RepairFetched {
+            link.parts.edges.repair_fetched.tell(RepairFetched {
                 from,
                 request_id,
                 result,
@@ -405,7 +405,11 @@ impl Handler<Mail<ReceiveBatch>> for PeerLink {
     fn handle(&mut self, mail: Mail<ReceiveBatch>, _: &mut Context<Self>) {
         let ReceiveBatch { batch, reply } = mail.open();
         match self.peer.batch_refusal(self.now()) {
-            None => self.parts.edges.deliver.tell(DeliverBatch { batch, reply }),
+            None => self
+                .parts
+                .edges
+                .deliver_batch
+                .tell(DeliverBatch { batch, reply }),
             Some(refusal) => drop(reply.send(PushResponse::Refused(refusal))),
         }
     }

@@ -53,7 +53,7 @@ pub struct StoreParts {
     /// that are down may then be forgotten.
     pub tombstones_max: u64,
     /// To `Causality`: the condition of a delete or conditional write holds.
-    pub condition_met: Edge<ConditionConfirmed>,
+    pub condition_confirmed: Edge<ConditionConfirmed>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
     /// To `Causality`: the tombstone count has reached its limit, or has fallen below it.
@@ -214,7 +214,7 @@ impl Handler<Mail<CheckCondition>> for Store {
 
     fn handle(&mut self, mail: Mail<CheckCondition>, _: &mut Context<Self>) {
         let check = mail.open();
-        let write = &check.change;
+        let write = &check.write;
         let current = self.versions.get(&write.key);
         let live = current.filter(|version| version.value_at(check.now).is_some());
         let token = || read_token(&write.key, live.map(|version| version.id));
@@ -223,7 +223,9 @@ impl Handler<Mail<CheckCondition>> for Store {
         } else if write.value.is_none() && live.is_none() {
             check.reply.send(ClientOutcome::Absent(current.cloned()));
         } else {
-            self.parts.condition_met.tell(ConditionConfirmed(check));
+            self.parts
+                .condition_confirmed
+                .tell(ConditionConfirmed(check));
         }
     }
 }

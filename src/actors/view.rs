@@ -54,7 +54,7 @@ pub struct ViewParts {
     /// The node's monotonic clock.
     pub uptime: Uptime,
     /// The wall clock, which dates removals, decisions to forget, new generations and shard maps.
-    pub wall: Arc<dyn WallClock>,
+    pub wall_clock: Arc<dyn WallClock>,
     /// Sends SWIM datagrams.
     pub transport: Rc<dyn PeerTransport>,
     /// To `Broadcaster`: the peers that need a link.
@@ -101,7 +101,7 @@ impl View {
 
     /// Returns the uptime and the wall time, both in milliseconds.
     fn times(&self) -> (Millis, u64) {
-        (self.parts.uptime.now(), self.parts.wall.now_ms())
+        (self.parts.uptime.now(), self.parts.wall_clock.now_ms())
     }
 
     fn tick(&mut self, ctx: &mut Context<Self>) {

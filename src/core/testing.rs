@@ -112,7 +112,7 @@ pub(crate) fn heartbeat(replica: &Replica, wall_ms: u64) -> Arc<Heartbeat> {
 pub(crate) fn batch(after_ms: u64, writes: Vec<Write>) -> WriteBatch {
     WriteBatch {
         writer: writes[0].id().writer,
-        after: Timestamp::from_ms(after_ms),
+        previous_timestamp: Timestamp::from_ms(after_ms),
         writes,
     }
 }

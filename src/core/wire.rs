@@ -164,7 +164,7 @@ pub struct WriteBatch {
     pub writer: Writer,
     /// The timestamp of the writer's write before the first one in the batch; zero if there is
     /// none.
-    pub after: Timestamp,
+    pub previous_timestamp: Timestamp,
     /// The writes in timestamp order; never empty.
     pub writes: Vec<Write>,
 }
@@ -178,7 +178,7 @@ impl WriteBatch {
     pub fn validate(self) -> Result<Self, WireError> {
         let same_writer = self.writes.iter().all(|w| w.id().writer == self.writer);
         let timestamps = self.writes.iter().map(|w| w.id().timestamp);
-        let ascending = [self.after]
+        let ascending = [self.previous_timestamp]
             .into_iter()
             .chain(timestamps)
             .is_sorted_by(|a, b| a < b);
@@ -324,7 +324,7 @@ mod tests {
     fn a_valid_batch_has_ascending_writes_of_one_writer() {
         let batch = |after: u64, writes: &[(u16, u64)]| WriteBatch {
             writer: writer(1),
-            after: Timestamp::from_ms(after),
+            previous_timestamp: Timestamp::from_ms(after),
             writes: writes
                 .iter()
                 .map(|(n, ms)| write_after(*n, *ms, &[]))

@@ -74,14 +74,14 @@ pub struct ReadKey {
 #[derive(Debug)]
 pub struct CheckCondition {
     /// The write that the client requested.
-    pub change: ClientWrite,
+    pub write: ClientWrite,
     /// The client's causal metadata. `Causality` has already checked that its dependencies are met.
     pub metadata: Metadata,
     /// The time of the request. A value whose deadline is at or before it counts as absent.
     pub now: Timestamp,
     /// The write counter of the key's slot when this message was sent. If the counter has changed
     /// by the time of the confirmation, `Causality` repeats the check.
-    pub change_counter: (u32, u32),
+    pub write_counter: (u32, u32),
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }

@@ -124,9 +124,9 @@ impl Graph {
 
     pub(super) fn peer_link_edges(&self) -> PeerLinkEdges {
         PeerLinkEdges {
-            deliver: self.to_causality(),
+            deliver_batch: self.to_causality(),
             push_acknowledged: self.to_causality(),
-            repair_ended: self.to_causality(),
+            repair_fetched: self.to_causality(),
             cluster_reported: self.to_view(),
             reachability_changed: self.to_view(),
         }

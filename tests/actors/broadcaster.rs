@@ -46,7 +46,7 @@ impl Fixture {
         let started = links.clone();
         let parts = BroadcasterParts {
             start_link: Rc::new(move |peer| start_link_probe(peer, &started)),
-            repair_ended,
+            repair_fetched: repair_ended,
             metrics: metrics.clone(),
         };
         let fixture = Self {

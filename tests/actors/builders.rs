@@ -107,7 +107,7 @@ pub(crate) fn times_of(writes: &[Write]) -> Vec<u64> {
 pub(crate) fn batch_from(node: u8) -> WriteBatch {
     WriteBatch {
         writer: writer(node),
-        after: Timestamp::ZERO,
+        previous_timestamp: Timestamp::ZERO,
         writes: vec![write_by(node, "k", 1, Content::Value(value()))],
     }
 }

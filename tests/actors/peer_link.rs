@@ -73,9 +73,9 @@ impl Fixture {
         let parts = PeerLinkParts {
             config: CONFIG,
             edges: PeerLinkEdges {
-                deliver,
+                deliver_batch: deliver,
                 push_acknowledged,
-                repair_ended,
+                repair_fetched: repair_ended,
                 cluster_reported,
                 reachability_changed,
             },

@@ -83,7 +83,7 @@ impl Fixture {
             },
             bytes_max: setup.bytes_max,
             tombstones_max: setup.tombstones_max,
-            condition_met,
+            condition_confirmed: condition_met,
             store_full,
             tombstones_full,
             persisted: persisted_edge,

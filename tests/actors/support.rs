@@ -12,6 +12,9 @@ use causet::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
 use causet::time::WallClock;
 use tokio::sync::oneshot;
 
+/// A test that runs for longer than this in virtual time fails.
+const VIRTUAL_TIME_MAX: Duration = Duration::from_secs(3 * 3_600);
+
 /// Runs `test` on an actix system whose clock advances only while every task is idle.
 pub(crate) fn in_virtual_time(test: impl Future<Output = ()>) {
     let system = System::with_tokio_rt(|| {
@@ -23,7 +26,9 @@ pub(crate) fn in_virtual_time(test: impl Future<Output = ()>) {
     });
     // Erasing the future's type keeps the runtime from being compiled again for every test.
     let test: Pin<&mut dyn Future<Output = ()>> = pin!(test);
-    system.block_on(test);
+    // Heartbeats keep virtual time running, so a test that awaits a missing reply would never end.
+    let finished = system.block_on(async { tokio::time::timeout(VIRTUAL_TIME_MAX, test).await });
+    finished.expect("the test ends within its virtual time");
 }
 
 /// Advances virtual time by `ms` milliseconds. If `ms` is at least 1, every message sent before the

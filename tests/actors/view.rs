@@ -122,7 +122,7 @@ impl Fixture {
             membership: setup.membership(),
             topology: topology.clone(),
             uptime,
-            wall: Arc::new(wall),
+            wall_clock: Arc::new(wall),
             transport: transport.clone(),
             links_changed,
             heartbeat_received,

@@ -186,7 +186,7 @@ impl World {
             admission.response_metadata(client.metadata.clone(), Some(&write.version));
         let batch = WriteBatch {
             writer: write.id().writer,
-            after,
+            previous_timestamp: after,
             writes: vec![write.clone()],
         };
         let sent = peers

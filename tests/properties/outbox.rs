@@ -69,7 +69,7 @@ proptest! {
                     let batch = outbox.next_batch();
                     prop_assert_eq!(batch.is_some(), in_flight == 0 && !queued.is_empty());
                     if let Some(batch) = batch {
-                        prop_assert_eq!(batch.after.next(), batch.writes[0].id().timestamp);
+                        prop_assert_eq!(batch.previous_timestamp.next(), batch.writes[0].id().timestamp);
                         let writes = batch.validate().unwrap().writes;
                         in_flight = writes.len();
                         prop_assert!(in_flight <= LIMITS.batch_writes);

@@ -67,7 +67,7 @@ fn messages() -> Vec<Vec<u8>> {
     });
     let batch = WriteBatch {
         writer: first.id().writer,
-        after,
+        previous_timestamp: after,
         writes: vec![first, second],
     };
     let request = RepairRequest {
@@ -260,7 +260,7 @@ fn extreme_batch() -> impl Strategy<Value = Vec<u8>> {
         Arc::make_mut(&mut write.version).id.timestamp = timestamp;
         wire::encode(&WriteBatch {
             writer: write.id().writer,
-            after: Timestamp::ZERO,
+            previous_timestamp: Timestamp::ZERO,
             writes: vec![write],
         })
     })

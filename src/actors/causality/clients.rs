@@ -113,10 +113,10 @@ impl Causality {
         let now = self.replica.time_for(&metadata, wall);
         let change_counter = self.replica.write_counter(&change.key);
         self.parts.edges.check_condition.tell(CheckCondition {
-            change,
+            write: change,
             metadata,
             now,
-            change_counter,
+            write_counter: change_counter,
             reply,
         });
     }
@@ -165,9 +165,9 @@ impl Causality {
     /// since the check, the condition is checked again instead.
     fn write_confirmed(&mut self, check: CheckCondition) {
         let CheckCondition {
-            change,
+            write: change,
             metadata,
-            change_counter,
+            write_counter: change_counter,
             reply,
             ..
         } = check;

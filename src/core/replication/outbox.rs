@@ -73,7 +73,7 @@ impl Outbox {
         let first = self.waiting.front()?;
         let mut batch = WriteBatch {
             writer: first.write.id().writer,
-            after: first.previous_timestamp,
+            previous_timestamp: first.previous_timestamp,
             writes: Vec::new(),
         };
         let (mut bytes, mut last) = (0, first.previous_timestamp);

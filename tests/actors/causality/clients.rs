@@ -156,7 +156,7 @@ fn a_condition_is_checked_again_if_the_key_was_written_during_the_check() {
         assert_eq!(node.applied(), [id(2, 1)]);
 
         let current = only(take!(node.store, ToStore::CheckCondition));
-        assert_eq!(current.change.if_unchanged, Some(7));
+        assert_eq!(current.write.if_unchanged, Some(7));
         node.send(ConditionConfirmed(current)).await;
         assert_eq!(node.applied(), [id(2, 1), id(1, 504)]);
     });

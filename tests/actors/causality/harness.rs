@@ -292,7 +292,7 @@ impl Harness {
     ) -> oneshot::Receiver<PushResponse> {
         let batch = WriteBatch {
             writer: writes[0].id().writer,
-            after,
+            previous_timestamp: after,
             writes,
         };
         let response = self.actor.request(|reply| DeliverBatch { batch, reply });

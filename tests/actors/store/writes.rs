@@ -20,13 +20,13 @@ const NOW_MS: u64 = 100;
 impl Fixture {
     fn begin_check(&self, change: ClientWrite) -> oneshot::Receiver<ClientResponse> {
         self.actor.request(|sender| CheckCondition {
-            change,
+            write: change,
             metadata: Metadata {
                 timestamp: at(42),
                 ..Metadata::default()
             },
             now: at(NOW_MS),
-            change_counter: (3, 4),
+            write_counter: (3, 4),
             reply: ClientReply::new(sender),
         })
     }
@@ -103,9 +103,9 @@ fn a_delete_of_an_existing_key_is_returned_to_causality_unchanged() {
         pass(1).await;
         assert!(answered(&mut response).is_none());
         let check = store.confirmed.take().pop().unwrap().0;
-        assert_eq!(check.change.key, key("k"));
+        assert_eq!(check.write.key, key("k"));
         assert_eq!(check.metadata.timestamp, at(42));
-        assert_eq!(check.change_counter, (3, 4));
+        assert_eq!(check.write_counter, (3, 4));
         check.reply.send(ClientOutcome::Absent(None));
         assert!(answered(&mut response).is_some(), "it carries the reply");
     });

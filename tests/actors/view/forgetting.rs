@@ -66,7 +66,7 @@ fn an_operator_can_forget_a_member_that_is_down() {
             by_operator: true,
         };
         assert_eq!(
-            view.cluster().decisions().collect::<Vec<_>>(),
+            view.cluster().forget_decisions().collect::<Vec<_>>(),
             [(member(3), decision)]
         );
         assert_eq!(view.forget(3).await, RemoveOutcome::Forgotten);

@@ -130,7 +130,7 @@ impl Node {
         let previous = self.log[..range.start].last();
         WriteBatch {
             writer: self.log[0].id().writer,
-            after: previous.map_or(Timestamp::ZERO, |write| write.id().timestamp),
+            previous_timestamp: previous.map_or(Timestamp::ZERO, |write| write.id().timestamp),
             writes: self.log[range].to_vec(),
         }
     }

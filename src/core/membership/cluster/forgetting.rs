@@ -45,7 +45,7 @@ impl ClusterState {
     }
 
     /// Returns the last decision about each member that was ever forgotten.
-    pub fn decisions(&self) -> impl Iterator<Item = (Member, ForgetDecision)> + '_ {
+    pub fn forget_decisions(&self) -> impl Iterator<Item = (Member, ForgetDecision)> + '_ {
         let decisions = self.forget_decisions.iter();
         decisions.map(|(member, decision)| (*member, *decision))
     }

@@ -155,7 +155,7 @@ fn beyond_the_limit_the_earliest_forgotten_members_are_dropped() {
     }
     let kept = (0..count).filter(|n| cluster.is_forgotten(numbered(*n), generation(1)));
     assert!(kept.eq(2..count));
-    assert_eq!(cluster.decisions().count(), FORGOTTEN_MAX);
+    assert_eq!(cluster.forget_decisions().count(), FORGOTTEN_MAX);
     assert_eq!(cluster.members().count(), 4);
 }
 

@@ -59,7 +59,7 @@ impl Membership {
     }
 
     fn log_newly_forgotten(&mut self, members_before: &BTreeSet<Member>) {
-        for (member, decision) in self.cluster.decisions() {
+        for (member, decision) in self.cluster.forget_decisions() {
             if members_before.contains(&member) && !self.cluster.is_member(member) {
                 let (address, decided_by) = (member.address(), decision.decided_by);
                 self.events.push(MembershipEvent::ForgottenByPeer {

@@ -25,7 +25,7 @@ impl Replica {
     /// that the batch unblocks.
     pub fn deliver(&mut self, batch: WriteBatch) -> Delivery {
         let mut delivery = Delivery::default();
-        let mut previous_timestamp = batch.after;
+        let mut previous_timestamp = batch.previous_timestamp;
         for write in batch.writes {
             let timestamp = write.id().timestamp;
             self.hlc = self.hlc.max(timestamp);
@@ -111,7 +111,7 @@ mod tests {
             replica.tick(0, wall(100));
             let delivery = replica.deliver(WriteBatch {
                 writer: writer(2),
-                after: Timestamp::ZERO,
+                previous_timestamp: Timestamp::ZERO,
                 writes: vec![write_after(2, ms, &[])],
             });
             assert_eq!(delivery.ready.len(), applied, "written at {ms}");
