@@ -229,7 +229,9 @@ impl PeerLink {
         let (peer, now) = (self.address(), self.now());
         let transition = self.peer.poll_transition(now);
         let state = self.peer.link_state(now);
-        self.report_reachability(self.peer.is_reachable(now));
+        if let Some(reachable) = self.peer.reachability(now) {
+            self.report_reachability(reachable);
+        }
         let level = match state {
             LinkState::Broken => 0,
             LinkState::Settling => 1,

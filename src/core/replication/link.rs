@@ -175,6 +175,14 @@ impl Link {
         last.is_some_and(|last| now - last < self.rules.break_ms)
     }
 
+    /// Returns whether the peer is reachable, or `None` if this node has only just started and the
+    /// peer has not had `break_ms` to respond. The node may already serve clients in that time, and
+    /// must not refuse to forward their requests.
+    pub fn reachability(&self, now: Millis) -> Option<bool> {
+        let is_known = self.last_response_of_any_generation.is_some() || now >= self.rules.break_ms;
+        is_known.then(|| self.is_reachable(now))
+    }
+
     /// Returns the latest known generation of the peer.
     pub fn peer_generation(&self) -> Generation {
         self.peer_generation

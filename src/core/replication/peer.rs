@@ -96,6 +96,11 @@ impl PeerChannel {
         self.link.is_reachable(now)
     }
 
+    /// Returns whether the peer is reachable, if that is known; see [`Link::reachability`].
+    pub fn reachability(&self, now: Millis) -> Option<bool> {
+        self.link.reachability(now)
+    }
+
     /// Returns the state of the link at `now`.
     pub fn link_state(&self, now: Millis) -> LinkState {
         self.link.state(now)

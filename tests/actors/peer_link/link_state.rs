@@ -84,11 +84,21 @@ fn half_a_second_without_a_response_breaks_the_link_and_drops_its_backlog() {
 }
 
 #[test]
-fn view_learns_of_each_change_in_reachability_without_waiting_for_the_link_to_settle() {
+fn a_starting_node_does_not_report_a_peer_as_unreachable_before_it_could_respond() {
     in_virtual_time(async {
         let link = Fixture::new();
         link.partition();
         link.run(250).await;
+        assert_eq!(link.reachability_reports(), [false; 0]);
+    });
+}
+
+#[test]
+fn view_learns_of_each_change_in_reachability_without_waiting_for_the_link_to_settle() {
+    in_virtual_time(async {
+        let link = Fixture::new();
+        link.partition();
+        link.run(750).await;
         assert_eq!(link.reachability_reports(), [false]);
         link.heal();
         link.run(500).await;
