@@ -1,7 +1,7 @@
 //! Range states: for a set of slots, the writes that a replica has applied and those it awaits.
 //!
-//! Slots in the same state form one [`RangeState`]. At rest a node has one, unless some of its slots
-//! have lost writes that the others have kept.
+//! Slots in the same state form one [`RangeState`]. At rest a node has one, unless some of its
+//! slots have lost writes that the others have kept.
 
 use serde::{Deserialize, Serialize};
 
