@@ -1,5 +1,5 @@
-//! `causet cluster` starts replicas, prints a walkthrough, and leaves no process behind however it
-//! ends.
+//! `causet cluster` starts replicas, prints a walkthrough of example commands, and leaves no
+//! process behind however it ends.
 
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
@@ -16,10 +16,10 @@ fn cluster(ports: &Range<u16>) -> Command {
     command
 }
 
-/// A running `causet cluster` that has printed its walkthrough.
+/// A running `causet cluster` that has printed its walkthrough (example commands to try).
 struct LocalCluster {
     process: Process,
-    /// The standard output up to the end of the walkthrough.
+    /// The standard output up to the end of the example commands.
     stdout: String,
     /// The process IDs of the replicas, as printed.
     pids: Vec<u32>,
@@ -189,7 +189,7 @@ fn no_replica_is_started_if_a_port_is_in_use() {
     );
 }
 
-/// Returns the commands of the walkthrough: all indented lines except the list of addresses.
+/// Returns the example commands in the output: all indented lines except the list of addresses.
 fn walkthrough_script(stdout: &str) -> String {
     let indented = stdout.lines().filter_map(|line| line.strip_prefix("  "));
     let commands: Vec<&str> = indented.filter(|line| !line.starts_with("http")).collect();

@@ -32,7 +32,8 @@ const AWKWARD_KEYS: [&str; 12] = [
     "🦀",
 ];
 
-/// Returns values that are easy to damage in transit. The awkward keys take them in turn.
+/// Returns values that an export or import could easily corrupt. They are assigned to
+/// `AWKWARD_KEYS` in rotation.
 fn awkward_values() -> Vec<Value> {
     vec![
         json!(null),

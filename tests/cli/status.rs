@@ -1,4 +1,4 @@
-//! `causet status` reports whether a cluster is well, and names the problem if it is not.
+//! `causet status` reports whether a cluster is healthy, and names the problem if it is not.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -109,7 +109,7 @@ fn an_unreachable_node_is_reported_with_advice() {
     );
 }
 
-/// Responds to every request as the first of three replicas, with steady links to both `peers`.
+/// Responds to every request as the first of three replicas, reporting healthy links to `peers`.
 fn serve_mock_replica(listener: &TcpListener, peers: [String; 2]) {
     let own = listener.local_addr().unwrap().to_string();
     let node = |address: &String| json!({"socket-address": address, "up": true, "shard-id": "s0", "ready": true});
@@ -136,7 +136,7 @@ fn serve_mock_replica(listener: &TcpListener, peers: [String; 2]) {
     }
 }
 
-/// This is the situation with containers behind published ports.
+/// With containers, the command can often reach one published port but not the peers' addresses.
 #[test]
 fn unreachable_peers_are_shown_as_the_selected_node_sees_them() {
     let ports = ports::take_range(3);

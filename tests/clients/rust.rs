@@ -21,7 +21,8 @@ const DEADLINE: Duration = Duration::from_secs(120);
 /// The state that a test shares with its tasks.
 #[derive(Debug, Default)]
 struct Progress {
-    /// The node that receives no writes because it is about to fail, which could lose them.
+    /// The index of the node that is about to fail. Tasks do not write to it, as the writes could
+    /// be lost.
     excluded: AtomicUsize,
     stop: AtomicBool,
     /// The number of rounds that each task has finished.

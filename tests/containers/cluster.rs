@@ -20,7 +20,8 @@ pub(super) const C: usize = 2;
 pub(super) const D: usize = 3;
 pub(super) const E: usize = 4;
 
-/// Contract §3: the time for views to fill after a start, and to catch up after a restart.
+/// Contract §3: the time for views to list all replicas after a start, and for a restarted replica
+/// to catch up.
 pub(super) const START_BOUND: Duration = Duration::from_secs(3);
 /// Contract §3: the time for an unreachable replica to leave the views, and for replicas to
 /// converge after a partition heals.
@@ -36,7 +37,7 @@ pub(super) const UNSATISFIED: &str = "Causal dependencies not satisfied; try aga
 /// Every constructor takes a short name for the test, and returns `None` if it must be skipped.
 #[derive(Debug)]
 pub(super) struct ContainerCluster {
-    /// The network's name. A container's name adds the replica's index.
+    /// The network's name. Each container is named after it, plus the replica's index.
     name: String,
     size: usize,
     image: &'static str,
@@ -238,7 +239,7 @@ impl ContainerCluster {
         self.request(replica, &requests::delete(key, metadata))
     }
 
-    /// Sends a PUT or DELETE of the address of `member` to `/view` of `replica`.
+    /// Asks `replica` to add (PUT) or remove (DELETE) the node `member`, through `/view`.
     #[track_caller]
     pub(super) fn change_view(&self, replica: usize, method: &str, member: usize) -> Response {
         let address = self.address(member);
@@ -301,7 +302,7 @@ impl ContainerCluster {
         })
     }
 
-    /// Waits until the digests of all replicas have the same hash. Returns the time since `start`.
+    /// Waits until all replicas report the same hash of their data. Returns the time since `start`.
     #[track_caller]
     pub(super) fn await_convergence(&self, start: Instant, bound: Duration) -> Duration {
         within(start, bound, || {

@@ -10,11 +10,11 @@ const VARIABLE: &str = "CAUSET_CONTAINER_IMAGE";
 const DEFAULT: &str = "causet";
 const DOCKERFILE: &str = include_str!("../../Dockerfile");
 
-/// Waits for a slot among the container tests and returns the image's name, or returns `None` if
-/// the test must be skipped.
+/// Waits until one more container test may run, and returns the image's name. Returns `None` if the
+/// test must be skipped.
 ///
 /// # Panics
-/// If the variable names an image but Docker is unavailable, or if the build fails.
+/// If `CAUSET_CONTAINER_IMAGE` names an image but Docker is unavailable, or if the build fails.
 pub(super) fn acquire() -> Option<&'static str> {
     static IMAGE: OnceLock<Result<Option<String>, String>> = OnceLock::new();
     let image = IMAGE.get_or_init(prepare).as_ref();

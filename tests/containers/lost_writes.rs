@@ -14,7 +14,8 @@ use crate::support::requests::{delete, get, put};
 use crate::support::waiting::now;
 use crate::support::{Connection, Metadata, Response, eventually};
 
-/// The deadline for the watermarks to pass an ended generation, which takes a few heartbeats.
+/// The deadline for the replicas to stop awaiting writes from a node's previous run (generation),
+/// which takes a few heartbeats.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
@@ -50,7 +51,8 @@ fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then
     assert!(rounds.iter().all(|rounds| *rounds > 0), "{rounds:?}");
 }
 
-/// Writes at a partitioned replica, kills it, and checks the responses to the client of the writes.
+/// Writes at a partitioned replica and kills it. Then checks the responses that the client which
+/// made those writes gets.
 fn lose_writes(cluster: &ContainerCluster, shared: &Metadata) {
     cluster.disconnect(A);
     cluster.await_views(&[B, C], now(), PARTITION_BOUND);
@@ -98,8 +100,8 @@ fn lose_writes(cluster: &ContainerCluster, shared: &Metadata) {
     }
 }
 
-/// Asserts that B and C refuse every request with this metadata, and that they name the same single
-/// writer as missing. Returns that writer.
+/// Asserts that replicas B and C refuse every request with this metadata, and that both report
+/// missing writes from the same single writer (run of a node). Returns that writer's ID.
 fn assert_refused(cluster: &ContainerCluster, doomed: &Metadata) -> String {
     let refusals = [B, C].into_iter().flat_map(|replica| {
         [

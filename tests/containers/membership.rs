@@ -9,9 +9,10 @@ use super::docker;
 use crate::support::Metadata;
 use crate::support::waiting::{now, sleep, within};
 
-/// The bound for the contract's "at once". A replica announces its departure before it exits, so
-/// only one hop and the polling remain. Failure detection would take at least 1.25 s: a probe
-/// period plus the suspicion timeout.
+/// The time limit for a stopped replica to leave the views, which the contract says happens "at
+/// once". The replica announces its departure before it exits, so only one message and the test's
+/// polling take time. Failure detection would take at least 1.25 s: a probe period plus the
+/// suspicion timeout.
 const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]

@@ -8,9 +8,10 @@ use crate::support::waiting::{now, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The bound for the contract's "at once" when a replica returns to the views. A probe that was
-/// sent during the partition must time out, the next one must succeed, and the news must spread.
-/// That takes a few probe periods of 250 ms, and less than [`SETTLE_TIME`].
+/// The time limit for a reconnected replica to return to the views, which the contract says happens
+/// "at once". A probe that was sent during the partition must time out, the next one must succeed,
+/// and the result must reach all replicas. That takes a few probe periods of 250 ms, and less than
+/// [`SETTLE_TIME`].
 const REJOIN_BOUND: Duration = Duration::from_millis(1_500);
 
 /// Contract §3: no data flows for this long after a partition heals.

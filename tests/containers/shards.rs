@@ -173,8 +173,8 @@ fn members(cluster: &ContainerCluster, at: usize, shard: &str) -> Vec<String> {
         .unwrap_or_else(|_| panic!("{response:?}"))
 }
 
-/// Reads each key once, without retries. Given all replicas, it reads each key at the replica after
-/// the one that wrote it.
+/// Reads each key once, without retries. If `connections` has one connection per replica, a key
+/// that was written at replica `i` is read at the next replica.
 fn read_all(connections: &mut [Connection], metadata: &Metadata) {
     for n in 0..KEYS {
         let at = (n + 1) % connections.len();

@@ -14,7 +14,7 @@ const KEYS_VARIABLE: &str = "CAUSET_CONTAINER_DELETES";
 
 const CONNECTIONS_PER_REPLICA: usize = 16;
 
-/// Each phase takes seconds on an idle machine.
+/// The deadline for one phase of the test, which takes seconds on an idle machine.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Twice the time for which a tombstone is kept after all members have it.
 const PAST_COLLECTION: Duration = Duration::from_secs(4);
@@ -84,7 +84,7 @@ fn await_metric(cluster: &ContainerCluster, replicas: &[usize], series: &str, ex
     });
 }
 
-/// Checks the value of a series. An absent series counts as 0.
+/// Checks the value of a metric series. An absent series counts as 0.
 fn check_metric(
     cluster: &ContainerCluster,
     replica: usize,

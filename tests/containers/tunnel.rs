@@ -20,10 +20,12 @@ while IFS= read -r -d '' request; do
   printf '\0'
 done"#;
 
-/// Longer than the script's own timeout, so it expires only if the whole container hangs.
+/// The deadline for the relay script's response. It is longer than the script's own timeout, so it
+/// expires only if the whole container hangs.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The relaying shell. It exits when the tunnel is dropped or the container stops.
+/// A shell inside a container that relays requests to the replica. The shell exits when this value
+/// is dropped or the container stops.
 #[derive(Debug)]
 pub(super) struct Tunnel {
     process: Child,

@@ -22,7 +22,7 @@ use crate::support::{
 const HOUR_SECONDS: f64 = 3_600.0;
 const DAY_SECONDS: i64 = 86_400;
 
-/// How long a wrong clock stays wrong.
+/// How long a test leaves a replica's clock wrong before correcting it.
 const JUMP: Duration = Duration::from_secs(2);
 
 /// A client that records its acknowledged writes.
@@ -52,7 +52,7 @@ impl Session {
         self.contents.insert(key.to_owned(), value);
     }
 
-    /// Creates the [`keys`] with this prefix and these numbers.
+    /// Creates one key for each of `numbers`, named by [`keys`] with this prefix.
     #[track_caller]
     fn create_all(&mut self, replica: &Replica, prefix: &str, numbers: Range<usize>) {
         for key in keys(prefix, numbers) {
@@ -60,7 +60,7 @@ impl Session {
         }
     }
 
-    /// Asserts that every node serves this client exactly its writes, without `"lost"`.
+    /// Asserts that every node returns exactly this client's writes, and reports none as lost.
     #[track_caller]
     fn assert_served_by(&self, cluster: &Cluster) {
         for replica in cluster.iter() {
@@ -86,7 +86,7 @@ fn create(replica: &Replica, key: &str, body: &Value, metadata: &Metadata) -> Me
         .metadata()
 }
 
-/// A node whose data directory is the volume with this number.
+/// Prepares a node whose data directory is `volume-N` in `dir`, where N is `node`.
 fn on_volume(dir: &TempDir, node: usize) -> ReplicaBuilder {
     Replica::builder().settings(&[("data-dir", &volume(dir, node))])
 }
@@ -95,7 +95,7 @@ fn volume(dir: &TempDir, node: usize) -> String {
     path_in(dir, &format!("volume-{node}"))
 }
 
-/// Starts a cluster and waits until all its nodes have met.
+/// Starts a cluster and waits until all its nodes are connected to each other.
 fn start(builders: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
     let cluster = Cluster::spawn(builders.into_iter().collect());
     cluster.await_ready();
@@ -103,8 +103,8 @@ fn start(builders: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
     cluster
 }
 
-/// Waits until the nodes have forgotten `count` members and collected the tombstones that were
-/// kept for them.
+/// Waits until the nodes have forgotten (stopped waiting for) `count` members, and have collected
+/// the tombstones that they kept for those members.
 #[track_caller]
 fn await_forgotten(nodes: &[&Replica], count: u32) {
     eventually(4 * TIMEOUT, "the absent members are forgotten", || {
@@ -280,7 +280,7 @@ fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_del
     }
 }
 
-/// Three replicas, the last of which follows `clock`, and 30 keys with an hour to live.
+/// Starts three replicas, the last of which uses `clock`, and writes 30 keys with a one-hour TTL.
 fn start_with_expiring_keys(clock: &FakeClock) -> (Cluster, Session) {
     let cluster = start([
         Replica::builder(),

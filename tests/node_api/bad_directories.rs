@@ -101,7 +101,7 @@ fn a_directory_in_use_is_refused_and_its_replica_keeps_running() {
     assert_found(&replica, "second", "2", &second);
 }
 
-/// The test puts a file in the way, because missing permissions would not stop root.
+/// The test puts a file at the directory's path, because missing permissions would not stop root.
 #[test]
 fn a_directory_that_cannot_be_created_is_reported_and_the_file_in_its_place_is_unchanged() {
     let dir = temp_dir();
@@ -133,7 +133,7 @@ fn assert_damage_is_refused(settings: &[(&str, &str)]) {
     assert_refused_unchanged(&directory, &words);
 }
 
-/// Otherwise the replica would start without some acknowledged writes.
+/// A replica that accepted the damaged log would start without some acknowledged writes.
 #[test]
 fn a_log_that_was_damaged_after_a_stop_is_refused_and_unchanged() {
     assert_damage_is_refused(&[]);

@@ -46,7 +46,7 @@ fn restart_all(cluster: &mut Cluster) {
     cluster.await_ready();
 }
 
-/// Returns the `lost` member, or null.
+/// Returns the response's `lost` field, which names lost writes, or null.
 fn lost(response: &Response) -> Value {
     response.json()["lost"].clone()
 }
@@ -213,7 +213,7 @@ fn a_key_deleted_while_a_replica_was_down_stays_deleted_after_all_restart() {
     }
 }
 
-/// Waits until the view of each of these replicas is exactly these replicas.
+/// Waits until each of these replicas has all of them, and no other node, in its view.
 #[track_caller]
 fn await_view(replicas: &[&Replica]) {
     let mut addresses: Vec<_> = replicas.iter().map(|it| it.address()).collect();
@@ -255,7 +255,7 @@ fn a_replica_that_moves_to_another_port_keeps_its_data_and_its_old_address_is_dr
     }
 }
 
-/// This happens when containers are recreated.
+/// Replicas get new addresses when their containers are recreated.
 #[test]
 fn replicas_that_all_move_to_other_ports_keep_their_data_and_drop_their_old_addresses() {
     let dir = temp_dir();
@@ -283,7 +283,7 @@ pub(super) fn longest_segment(directory: &Path) -> PathBuf {
     directory.join(longest.expect("a segment").0)
 }
 
-/// A power cut leaves such a log.
+/// A power cut can leave a log whose last record is incomplete.
 #[test]
 fn a_log_with_a_truncated_last_record_keeps_all_earlier_records() {
     let dir = temp_dir();

@@ -1,5 +1,5 @@
-//! Forgetting a replica: on request with `"forget": true`, by age, and when tombstones pile up
-//! (contract §3, protocol §8).
+//! Forgetting a replica, after which the others no longer wait for it. This happens on request
+//! (`"forget": true`), after a long absence, or when tombstones pile up (contract §3, protocol §8).
 
 use std::time::Duration;
 
@@ -10,10 +10,11 @@ use crate::support::{
     Cluster, Metadata, Replica, Request, Response, TIMEOUT, always, eventually, ports, until,
 };
 
-/// With more tombstones than this, a member that is down gets forgotten.
+/// With more tombstones than this, the replicas forget (stop waiting for) a member that is down.
 const FEW_TOMBSTONES: (&str, &str) = ("tombstones-max", "4");
 
-/// Longer than any replica waits before it forgets a member because of too many tombstones.
+/// Longer than any replica delays before it forgets (stops waiting for) a member because of too
+/// many tombstones.
 const PAST_FORGET_DELAY: Duration = Duration::from_secs(8);
 
 const REMOVED: &str = "Replica was removed from the view";

@@ -10,7 +10,7 @@ fn name(builder: &ReplicaBuilder) -> String {
     format!("localhost:{}", builder.address().port())
 }
 
-/// Makes the replica advertise [`name`].
+/// Makes the replica advertise its address with a host name, as returned by [`name`].
 fn named(builder: ReplicaBuilder) -> ReplicaBuilder {
     let name = name(&builder);
     builder.settings(&[("socket-address", &name)])

@@ -9,7 +9,7 @@ use crate::support::{
     Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, requests,
 };
 
-/// Requests one page, and waits for the dependencies.
+/// Requests one page of the key list, and lets the replica wait for the request's dependencies.
 #[track_caller]
 fn list(replica: &Replica, query: &str, metadata: &Metadata) -> Response {
     let body = format!(r#"{{"causal-metadata":{}}}"#, metadata.text());
@@ -17,7 +17,7 @@ fn list(replica: &Replica, query: &str, metadata: &Metadata) -> Response {
     replica.request(&request.header("Prefer", "wait=15"))
 }
 
-/// Returns the keys and values of all pages. Each page comes from the next replica.
+/// Returns the keys and values of all pages, requesting the pages from the replicas in turn.
 #[track_caller]
 fn list_all(replicas: &[&Replica], query: &str, mut metadata: Metadata) -> Vec<(String, Value)> {
     let (mut found, mut after) = (Vec::new(), String::new());

@@ -1,5 +1,5 @@
-//! Lost writes are reported to clients, and ended generations and deleted keys leave no trace
-//! (contract §2, protocol §6 to §8).
+//! Lost writes are reported to clients. Past runs of a node (ended generations) and deleted keys
+//! eventually leave no state behind (contract §2, protocol §6 to §8).
 
 use serde_json::{Value, json};
 
@@ -9,12 +9,12 @@ use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eve
 
 const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
-/// Returns the `lost` member, or null.
+/// Returns the response's `lost` field, which names lost writes, or null.
 fn lost(response: &Response) -> Value {
     response.json()["lost"].clone()
 }
 
-/// Returns the writers that the metadata depends on.
+/// Returns the IDs of the writers (runs of a node) whose writes the metadata depends on.
 fn writers(metadata: &Metadata) -> Vec<String> {
     let clocks = metadata.clocks();
     let entries = clocks.get(UNSHARDED).into_iter().flatten();

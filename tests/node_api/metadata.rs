@@ -9,7 +9,7 @@ use crate::support::{Cluster, Metadata, Replica, Request, Response};
 
 const MALFORMED: &str = "causal-metadata is malformed";
 
-/// Larger metadata is returned only in the body.
+/// The size limit for metadata in a response header. Larger metadata is returned only in the body.
 const HEADER_MAX: usize = 8 << 10;
 
 /// All bodies that mean "no dependencies".
@@ -231,7 +231,8 @@ fn a_malformed_header_is_refused() {
         .expect_error(400, MALFORMED);
 }
 
-/// Returns metadata of about this many bytes that concerns only another shard.
+/// Returns metadata of about this many bytes, whose dependencies are all in a shard that the
+/// replica does not own.
 fn other_shard_metadata(bytes: usize) -> Metadata {
     let timestamp = timestamp_in(0);
     let entry = |i: usize| {
@@ -332,7 +333,7 @@ fn a_write_whose_metadata_is_too_far_ahead_in_time_is_refused() {
     );
 }
 
-/// No replica can have made such a write yet, so the request does not wait for it.
+/// No replica can have made a write that far in the future, so the request is refused at once.
 #[test]
 fn a_dependency_too_far_in_the_future_is_refused_as_clock_skew() {
     let replica = Replica::start();
@@ -426,7 +427,7 @@ fn header_lines_that_a_proxy_has_joined_count_as_several() {
     with_header(&replica, "GET", "k", " , ,").expect_result(200, "found");
 }
 
-/// Returns the log lines about members that look like a misspelled `causal-metadata`.
+/// Returns the log lines about JSON fields that look like a misspelled `causal-metadata`.
 fn misspelling_warnings(replica: &Replica) -> Vec<String> {
     let log = replica.log();
     let lines = log.lines().filter(|line| line.contains("instead of"));

@@ -1,6 +1,8 @@
-//! `Prefer: wait=SECONDS` parks a request until its dependencies arrive (contract §2).
+//! `Prefer: wait=SECONDS` parks a request: the replica holds it until its dependencies arrive
+//! (contract §2).
 //!
-//! The tests depend on a future write of a replica, and release the request by making that write.
+//! Each test sends a request that depends on a write that a replica has not made yet, and then
+//! makes that write to release the request.
 
 use std::time::{Duration, Instant};
 

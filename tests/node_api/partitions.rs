@@ -7,9 +7,9 @@ use crate::support::{Cluster, Metadata, TIMEOUT, always, eventually};
 
 /// The bound for partitioned replicas to leave the views, and to return to them.
 const DETECTION_BOUND: Duration = Duration::from_secs(5);
-/// A partition of this length delays data after it heals.
+/// A partition that is long enough for replication to stay paused for a while after it heals.
 const LONG_PARTITION: Duration = Duration::from_secs(1);
-/// No data flows for 2.5 s after a long partition heals. The tests check the first two seconds.
+/// How long the tests expect refusals after a long partition heals. No data flows for 2.5 s.
 const STILL_REFUSED: Duration = Duration::from_secs(2);
 /// The bound for replicas to converge after a partition heals.
 const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);

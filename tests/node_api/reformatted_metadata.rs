@@ -5,7 +5,7 @@ use crate::support::metadata::{UNSHARDED, timestamp_in};
 use crate::support::requests::put;
 use crate::support::{Cluster, Metadata, Replica};
 
-/// Prints JSON with the members of every object in reverse order, and with extra white space.
+/// Prints JSON with the fields of every object in reverse order, and with extra white space.
 fn reformatted(json: &serde_json::Value) -> String {
     use serde_json::Value::{Array, Object};
     let list = |parts: Vec<String>| parts.join(" , ");
@@ -47,10 +47,10 @@ fn metadata_that_a_client_has_reformatted_is_equivalent() {
     }
 }
 
-/// The way in which some JSON library prints a number.
+/// A function that formats a number as some JSON library does.
 type Spelling = fn(u64) -> String;
 
-/// Reprints the metadata with this spelling for every number.
+/// Reprints the metadata, formatting every number with `spelling`.
 fn with_numbers(metadata: &Metadata, spelling: Spelling) -> Metadata {
     let number = |(writer, timestamp)| format!("{writer:?}:{}", spelling(timestamp));
     let clock = |(shard, clock): (String, std::collections::BTreeMap<String, u64>)| {

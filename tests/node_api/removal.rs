@@ -11,7 +11,7 @@ const REMOVED: &str = "Replica was removed from the view";
 /// Long enough for several heartbeats, probes and suspicion timeouts.
 const PAST_DETECTION: Duration = Duration::from_secs(4);
 
-/// Starts three replicas and deletes the last one from the view, through the first.
+/// Starts three replicas, and asks the first to delete the last from the view.
 fn with_last_replica_removed() -> Cluster {
     let cluster = Cluster::start(3);
     let name = cluster[2].name();

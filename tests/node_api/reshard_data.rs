@@ -17,7 +17,7 @@ fn reshard(replica: &Replica, shards: usize) -> Response {
     replica.request(&Request::new("PUT", "/shard/reshard").body(body))
 }
 
-/// Reads every key at every node, without waiting. Returns the metadata of the last response.
+/// Asserts that every node returns every key without waiting. Returns the last response's metadata.
 fn assert_all_readable(cluster: &Cluster, keys: usize, metadata: &Metadata) -> Metadata {
     let mut last = metadata.clone();
     for replica in cluster.iter() {
@@ -32,8 +32,8 @@ fn assert_all_readable(cluster: &Cluster, keys: usize, metadata: &Metadata) -> M
     last
 }
 
-/// Asserts that every node reports these shards, each with at least two members, and this total of
-/// keys.
+/// Asserts that every node reports `shards` shards, each with at least two members, and `keys` keys
+/// in total.
 fn assert_shards(cluster: &Cluster, shards: usize, keys: u64) {
     let ids: Vec<String> = (0..shards).map(|n| format!("s{n}")).collect();
     for replica in cluster.iter() {
@@ -112,8 +112,8 @@ fn clients_read_and_write_during_reshards() {
     assert_shards(&cluster, 2, keys);
 }
 
-/// Writes new keys in one causal chain until `stop` is set. After each write it reads an old key at
-/// the next node. Returns the number of writes.
+/// Writes new keys, each depending on the previous write, until `stop` is set. After each write it
+/// reads an old key at the next node. Returns the number of writes.
 fn run_client(cluster: &Cluster, client: usize, before: &Metadata, stop: &AtomicBool) -> usize {
     let replicas: Vec<&Replica> = cluster.iter().collect();
     let mut metadata = before.clone();

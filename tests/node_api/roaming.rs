@@ -1,9 +1,10 @@
 //! Clients that move between replicas never miss a dependency, even during crashes and partitions
 //! (contract §2).
 //!
-//! Each value records its writer, its number among that writer's writes, and the writer's
-//! [`Knowledge`]. A reader inherits that knowledge. A read is a violation if it returns no value,
-//! or an older write of some writer, although the reader knows of a newer one.
+//! Each value records the client that wrote it, its sequence number among that client's writes, and
+//! the writes that the client knew of ([`Knowledge`]). A reader inherits that knowledge. A read is
+//! a violation if it returns no value, or an older write of some client, although the reader knows
+//! of a newer one.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +20,7 @@ use crate::support::{Cluster, Connection, Metadata, Replica, Request, Response, 
 const KEYS: u64 = 5;
 const CLIENTS: usize = 4;
 
-/// For each key and each writer, the number of the latest known write.
+/// For each key and each writing client, the sequence number of the latest known write.
 type Knowledge = BTreeMap<String, BTreeMap<String, u64>>;
 
 /// A deterministic random number generator: the upper bits of Knuth's MMIX generator.
@@ -33,7 +34,7 @@ impl Rng {
     }
 }
 
-/// A client, with its metadata and the knowledge that the metadata should guarantee.
+/// A client, with its metadata and the writes that its reads must therefore reflect.
 struct Client<'a> {
     name: String,
     addresses: &'a [std::net::SocketAddr],

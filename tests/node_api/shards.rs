@@ -36,7 +36,8 @@ pub(super) fn key_count(replica: &Replica, shard: &str) -> u64 {
         .unwrap()
 }
 
-/// Writes `keys` keys in one causal chain, each at the next replica. Returns the last metadata.
+/// Writes `keys` keys at the replicas in turn, each write depending on the previous one. Returns
+/// the last metadata.
 pub(super) fn write_chain(cluster: &Cluster, keys: usize) -> Metadata {
     write_chain_from(cluster, 0..keys, Metadata::none())
 }
@@ -276,7 +277,8 @@ fn a_forwarded_request_waits_at_one_member_and_not_at_each_in_turn() {
     );
 }
 
-/// Waits until one of these replicas has parked a request, and returns its index.
+/// Waits until one of these replicas has parked a request (holds it until its dependencies arrive),
+/// and returns that replica's index.
 pub(super) fn await_parked(cluster: &Cluster, among: &[usize]) -> usize {
     let holds = |i: &usize| cluster[*i].gauge("causet_parked_requests") > 0.5;
     eventually(TIMEOUT, "a replica parks the request", || {
@@ -284,8 +286,8 @@ pub(super) fn await_parked(cluster: &Cluster, among: &[usize]) -> usize {
     })
 }
 
-/// Sends a request that node 0 forwards and another node parks. Returns the cluster, the client's
-/// connection and the index of the parking node.
+/// Sends a request that node 0 forwards and another node parks (holds until its dependencies
+/// arrive). Returns the cluster, the client's connection and the index of that other node.
 fn park_remotely(request: impl Fn(&str, &Metadata) -> Request) -> (Cluster, Connection, usize) {
     let (cluster, key, metadata) = remote_future_write(&[]);
     let mut client = cluster[0].connect();

@@ -5,10 +5,11 @@ use std::time::Duration;
 use crate::support::requests::{get, put};
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
 
-/// The bound for a stop. Flushing the outboxes takes at most one second of it.
+/// The time limit for a graceful stop. Sending queued writes to peers takes at most 1 s of it.
 const STOP_BOUND: Duration = Duration::from_secs(2);
 
-/// Shorter than failure detection, so only an announced departure meets this bound.
+/// The time limit for a stopped replica to leave the views. Failure detection takes longer, so only
+/// a replica that announces its departure meets it.
 const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]

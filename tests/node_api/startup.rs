@@ -12,7 +12,7 @@ use crate::support::{
     requests, run, until,
 };
 
-/// Contract §3: the time for which a starting replica waits for a peer to bootstrap from.
+/// Contract §3: how long a starting replica waits for a peer from which to copy the data.
 const BOOTSTRAP: Duration = Duration::from_millis(500);
 
 fn output_with(variables: &[(&str, &str)]) -> Finished {
@@ -214,7 +214,8 @@ fn a_peer_that_rejects_heartbeats_is_named_in_the_log() {
     });
 }
 
-/// Otherwise the two would take turns ending each other's generation, and lose acknowledged writes.
+/// If both kept running, each would repeatedly declare the other's run (generation) ended, and
+/// acknowledged writes would be lost.
 #[test]
 fn a_replica_whose_address_is_in_use_by_another_exits_and_leaves_it_unharmed() {
     let replica = Replica::start();

@@ -1,4 +1,4 @@
-//! Data directories of every format open with all their keys (protocol §14).
+//! A replica opens a data directory of any on-disk format and serves all its keys (protocol §14).
 //!
 //! `tests/fixtures/directory-1` has the directories of three replicas in format 1, and a client's
 //! metadata. `directory-1-resharded` and `directory-2` have longer histories; see their READMEs.
@@ -49,7 +49,8 @@ fn start(fixture: &str, dir: &TempDir, count: usize) -> Cluster {
     cluster
 }
 
-/// Every replica serves [`KEYS`] to the fixture's client, and not the key that it deleted.
+/// Asserts that every replica serves [`KEYS`] to the client that wrote the fixture, and does not
+/// serve the key that this client deleted.
 fn assert_has_keys(fixture: &str, cluster: &Cluster) {
     let metadata = fs::read_to_string(Path::new(fixture).join("metadata.json")).unwrap();
     let metadata = Metadata::raw(metadata.trim().to_owned());
@@ -97,7 +98,7 @@ fn start_resharded(dir: &TempDir, count: u8) -> Cluster {
     cluster
 }
 
-/// The final state of the client that wrote [`RESHARDED`].
+/// The keys, deleted keys and last metadata of the client that wrote the fixture [`RESHARDED`].
 struct Expected {
     contents: Contents,
     deleted: Vec<String>,

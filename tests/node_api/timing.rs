@@ -13,7 +13,8 @@ const DETECTION_BOUND: Duration = Duration::from_secs(5);
 const START_BOUND: Duration = Duration::from_secs(3);
 /// The bound for a replica to converge once it is reachable again.
 const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
-/// With these settings, a write that only a heartbeat triggers takes a median of one second.
+/// Heartbeats every 2 s. A write that was sent only with the next heartbeat, and not at once, would
+/// then arrive after a median of one second.
 const RARE_HEARTBEATS: [(&str, &str); 2] = [("heartbeat-ms", "2000"), ("link-break-ms", "6000")];
 const PUSH_BOUND: Duration = Duration::from_millis(500);
 

@@ -1,10 +1,10 @@
-//! Write concern: `Prefer: replicas=N` and `--replicas` (contract §2).
+//! Writes that wait until N replicas have them: `Prefer: replicas=N`, `--replicas` (contract §2).
 
 use super::shards::sharded;
 use crate::support::requests::{delete, get, put};
 use crate::support::{Cluster, Metadata, Replica, Response, TIMEOUT, eventually};
 
-/// Returns the `replicas` member: the number of replicas that have the write.
+/// Returns the `replicas` field: the number of replicas that have the write.
 fn replica_count(response: &Response) -> Option<String> {
     response.member("replicas")
 }

@@ -83,7 +83,7 @@ impl Cluster {
         self.names_of(&(0..self.replicas.len()).collect::<Vec<_>>())
     }
 
-    /// Returns the addresses of `members`, sorted as in a view.
+    /// Returns the addresses of the replicas with these indices, sorted as in a view.
     pub(crate) fn names_of(&self, members: &[usize]) -> Vec<String> {
         let mut addresses: Vec<_> = members.iter().map(|&i| self[i].address()).collect();
         addresses.sort_unstable();
@@ -98,10 +98,11 @@ impl Cluster {
         self.await_views(TIMEOUT, &all, &all);
     }
 
-    /// Waits until every link between two replicas is steady.
+    /// Waits until every link between two replicas is steady (healthy and carrying writes).
     ///
     /// A full view does not show this, because a view starts out with all of `VIEW`. Removing or
-    /// forgetting a peer before the first contact applies to none of its generations.
+    /// forgetting a peer before the first contact has no effect on any generation (run) of that
+    /// peer.
     #[track_caller]
     pub(crate) fn await_links(&self, timeout: Duration) {
         let others = self.replicas.len() - 1;
@@ -136,7 +137,8 @@ impl Cluster {
         });
     }
 
-    /// Waits until every node's watermarks for all nodes have passed the time of this call.
+    /// Waits until no node awaits a write that any node made before this call, that is, until all
+    /// watermarks have passed the time of the call.
     #[track_caller]
     pub(crate) fn await_watermarks(&self) {
         self.await_watermarks_of(&(0..self.replicas.len()).collect::<Vec<_>>());

@@ -10,7 +10,8 @@ use super::{Cluster, Metadata, Replica, Request};
 /// Keys with their values.
 pub(crate) type Contents = BTreeMap<String, Value>;
 
-/// Lists all keys and values through `replica`. Fails on a refusal, and on a `"lost"` report.
+/// Lists all keys and values through `replica`. Fails if a request is refused, or if a response
+/// reports a lost write.
 fn list(replica: &Replica, metadata: &Metadata) -> Result<Contents, String> {
     let (mut contents, mut after) = (Contents::new(), String::new());
     loop {
@@ -35,7 +36,8 @@ fn list(replica: &Replica, metadata: &Metadata) -> Result<Contents, String> {
     }
 }
 
-/// Compares the list of `replica` with `expected`; the error summarizes the difference.
+/// Compares the keys and values that `replica` lists with `expected`. The error summarizes the
+/// difference.
 fn compare(replica: &Replica, expected: &Contents, metadata: &Metadata) -> Result<(), String> {
     let name = replica.name();
     let found = list(replica, metadata).map_err(|error| format!("{name}: {error}"))?;
@@ -54,7 +56,7 @@ fn compare(replica: &Replica, expected: &Contents, metadata: &Metadata) -> Resul
     ))
 }
 
-/// The number of keys and the first three of them.
+/// Formats the number of keys and the first three of them, for an error message.
 fn summarize<'a>(keys: impl Iterator<Item = &'a String>) -> String {
     let keys: Vec<&str> = keys.map(String::as_str).collect();
     format!("{} [{}]", keys.len(), keys[..keys.len().min(3)].join(" "))
@@ -89,11 +91,11 @@ pub(crate) fn assert_absent(replica: &Replica, keys: &[String], metadata: &Metad
     }
 }
 
-/// Waits until the cluster has settled with exactly `expected` as its contents.
+/// Waits until the replicas have converged, with exactly `expected` as their contents.
 ///
 /// A returning node serves its stored keys before it has heard from any peer, so an early match
-/// proves nothing. The contents count only after the watermarks have passed the present, and must
-/// still match once all merges have ended.
+/// proves nothing. The contents are compared once no node awaits a write from before this call, and
+/// again once no node has a merge pending.
 #[track_caller]
 pub(crate) fn await_settled(cluster: &Cluster, expected: &Contents) {
     cluster.await_ready();

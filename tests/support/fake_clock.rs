@@ -10,7 +10,8 @@ use super::files::{TempDir, path_in, temp_dir};
 use super::replica::ReplicaBuilder;
 use super::tools;
 
-/// The offset from real time, in a file that libfaketime reads at every call.
+/// A shifted wall clock. Its offset from real time is in a file that libfaketime reads whenever the
+/// node asks for the time.
 #[derive(Debug)]
 pub(crate) struct FakeClock {
     library: String,

@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use super::metadata::Metadata;
 use super::waiting::{TIMEOUT, eventually, sleep};
 
-/// Longer than any wait that a test requests from a replica.
+/// The deadline for a response. It exceeds any wait that a test requests from a replica.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -98,7 +98,7 @@ impl fmt::Debug for Request {
     }
 }
 
-/// Keeps large bodies out of failure messages.
+/// Returns the start of `bytes` as text, to keep large bodies out of failure messages.
 fn truncated(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).chars().take(600).collect()
 }
@@ -264,7 +264,7 @@ impl Response {
         }
     }
 
-    /// Returns the JSON text of a member of the body, exactly as it was sent.
+    /// Returns the JSON text of a field of the body, exactly as it was sent.
     #[track_caller]
     pub(crate) fn member(&self, name: &str) -> Option<String> {
         let members: BTreeMap<String, Box<RawValue>> = match serde_json::from_slice(&self.body) {
@@ -298,13 +298,13 @@ impl Response {
         self
     }
 
-    /// Asserts the status, the JSON content type and the `result` member.
+    /// Asserts the status, the JSON content type and the `result` field.
     #[track_caller]
     pub(crate) fn expect_result(self, status: u16, result: &str) -> Self {
         self.expect_member(status, "result", result)
     }
 
-    /// Asserts the status, the JSON content type and the `error` member.
+    /// Asserts the status, the JSON content type and the `error` field.
     #[track_caller]
     pub(crate) fn expect_error(self, status: u16, error: &str) -> Self {
         self.expect_member(status, "error", error)

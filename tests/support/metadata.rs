@@ -11,13 +11,13 @@ use serde_json::{Value, json};
 /// The shard range that covers all keys.
 pub(crate) const UNSHARDED: &str = "0/1";
 
-/// A writer that belongs to no cluster.
+/// A writer ID (`IP:PORT@GENERATION`) whose node is in no test cluster.
 pub(crate) const UNKNOWN_WRITER: &str = "127.0.0.9:9@1f";
 
 /// For each shard range, the timestamp of the latest write of each writer.
 pub(crate) type Clocks = BTreeMap<String, BTreeMap<String, u64>>;
 
-/// The JSON text of a `causal-metadata` member.
+/// The JSON text of a `causal-metadata` field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Metadata(String);
 
@@ -60,7 +60,7 @@ impl Metadata {
         Self::raw(json!({"stamp": timestamp, "clocks": {}}).to_string())
     }
 
-    /// Returns this metadata with the entries of `other` added.
+    /// Returns this metadata with the dependencies of `other` added.
     pub(crate) fn merged_with(&self, other: &Self) -> Self {
         let mut clocks = self.clocks();
         for (shard, entries) in other.clocks() {
@@ -87,7 +87,7 @@ impl Metadata {
         json["stamp"].as_u64().expect("metadata has a stamp")
     }
 
-    /// Returns the `base` member: all replicas had every write up to this timestamp.
+    /// Returns the `base` field: all replicas had every write up to this timestamp.
     #[track_caller]
     pub(crate) fn base(&self) -> u64 {
         let json: Value = serde_json::from_str(&self.0).expect("metadata is JSON");
@@ -104,7 +104,8 @@ impl Metadata {
         clock.clone().pop_first().expect("one entry")
     }
 
-    /// Returns metadata that depends on a write by the same writer, 30 s from now.
+    /// Returns metadata that depends on a write 30 s in the future, by the writer of this
+    /// metadata's only dependency.
     #[track_caller]
     pub(crate) fn with_future_write(&self) -> Self {
         let (writer, _) = self.only_entry();

@@ -18,7 +18,7 @@ struct Sample {
 }
 
 impl Metrics {
-    /// Panics at the first malformed line.
+    /// Parses the text of `/metrics`. Panics at the first malformed line.
     #[track_caller]
     pub(crate) fn parse(text: &str) -> Self {
         let mut metrics = Self::default();
@@ -65,7 +65,7 @@ impl Metrics {
         stems.any(|stem| self.families.contains_key(stem))
     }
 
-    /// Returns the names of the families that contain all of `words`.
+    /// Returns the metric family names that contain all of `words`.
     pub(crate) fn families_with(&self, words: &[&str]) -> Vec<&str> {
         let names = self.families.keys().map(String::as_str);
         names

@@ -228,8 +228,8 @@ fn await_line(file: &NamedTempFile, text: &str) -> String {
     })
 }
 
-/// All tests share one limit of open files. Its usual soft value, 256 or 1,024, is too low for the
-/// tests that open hundreds of connections.
+/// Raises the limit on open files, which all tests share. Its usual soft value, 256 or 1,024, is
+/// too low for the tests that open hundreds of connections.
 fn raise_descriptor_limit() {
     static RAISE: Once = Once::new();
     RAISE.call_once(|| {

@@ -43,12 +43,14 @@ struct Endpoint {
 struct Dialer {
     from: SocketAddr,
     to: SocketAddr,
-    /// Whether the isolated replica dialed; looked up once, when a replica is isolated.
+    /// Whether the isolated replica opened this connection. It is looked up once, after a replica
+    /// has been isolated.
     is_isolated: OnceLock<bool>,
 }
 
 impl Dialer {
-    /// A closed socket has no owner. It counts as any process's, so that no bytes leak.
+    /// True if process `pid` opened this connection. Also true if the socket is already closed and
+    /// its owner is unknown, so that no bytes cross the partition.
     fn may_belong_to(&self, pid: u32) -> bool {
         let look_up = || sockets::is_owner(pid, self.from, self.to).unwrap_or(true);
         *self.is_isolated.get_or_init(look_up)
@@ -113,7 +115,8 @@ impl Relay {
         self.state.load(Ordering::SeqCst) == state
     }
 
-    /// Whether the isolated replica is this relay's receiver, or the sender by `is_sender`.
+    /// True if the isolated replica is the receiver of this relay's traffic, or if `is_sender`
+    /// identifies it as the sender.
     fn is_partitioned(&self, is_sender: impl FnOnce(Endpoint) -> bool) -> bool {
         let isolated = *self.isolated.lock().expect("no relay panics");
         isolated.is_some_and(|it| it.port == self.to.port() || is_sender(it))

@@ -18,7 +18,7 @@ use super::{ports, requests};
 #[derive(Debug)]
 pub(crate) struct ReplicaBuilder {
     address: SocketAddr,
-    /// `None` listens on all interfaces.
+    /// The IP address to listen on, or `None` for all interfaces.
     listen: Option<IpAddr>,
     view: Option<String>,
     flags: Vec<String>,
@@ -291,7 +291,7 @@ impl Replica {
         self.request(&requests::delete(key, metadata))
     }
 
-    /// Sends a PUT or DELETE of `address` to `/view`.
+    /// Asks this replica to add (PUT) or remove (DELETE) the node at `address`, through `/view`.
     #[track_caller]
     pub(crate) fn change_view(&self, method: &str, address: &str) -> Response {
         self.request(&requests::change_view(method, address))
@@ -308,7 +308,8 @@ impl Replica {
         self.fetch("/internal/v1/digest").expect_status(200).json()
     }
 
-    /// Returns the fields of the digest that are equal on replicas that have converged.
+    /// Returns the replica's vector clock, data hash, key count and tombstone count. They are equal
+    /// on replicas that have converged.
     #[track_caller]
     pub(crate) fn data_summary(&self) -> [Value; 4] {
         let digest = self.digest();

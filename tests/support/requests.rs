@@ -19,7 +19,7 @@ pub(crate) fn delete(key: &str, metadata: &Metadata) -> Request {
     with_metadata("DELETE", key, metadata)
 }
 
-/// Builds a PUT or DELETE of `address` on `/view`.
+/// Builds a request to `/view` that adds (PUT) or removes (DELETE) the node at `address`.
 pub(crate) fn change_view(method: &str, address: &str) -> Request {
     Request::new(method, "/view").json(&json!({"socket-address": address}))
 }

@@ -9,11 +9,11 @@ use std::cell::OnceCell;
 use std::sync::{Condvar, Mutex};
 use std::thread;
 
-/// Tests that run containers, up to eight each.
+/// The pool for tests that run containers, up to eight per test.
 pub(crate) static CONTAINERS: Pool = Pool::new(2);
-/// Tests that keep a core busy for seconds. They must take their slot in their first line.
+/// The pool for tests that keep a core busy for seconds. Such a test must call `take_slot` first.
 pub(crate) static HEAVY: Pool = Pool::new(1);
-/// All other tests. They take a slot implicitly, with their first port or process.
+/// The pool for all other tests. A test joins it when it takes its first port or starts a process.
 pub(crate) static LIGHT: Pool = Pool::new(6);
 
 thread_local! {
@@ -46,7 +46,7 @@ impl Pool {
         }
     }
 
-    /// Waits for a slot, unless the calling test already has one.
+    /// Waits until this pool lets one more test run, unless the calling test already has a slot.
     pub(crate) fn take_slot(&'static self) {
         // The harness names each test's thread. An unnamed thread was spawned by a test and uses
         // that test's slot; waiting for a second one could deadlock.

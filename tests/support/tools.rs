@@ -20,8 +20,8 @@ pub(crate) fn require<T>(tool: &str, found: Option<T>) -> Option<T> {
     found
 }
 
-/// Calls [`require`] for a program that must succeed with `arguments`, and returns a new command
-/// for that program.
+/// Returns a new command for a program, or skips the test through [`require`] if running the
+/// program with `arguments` fails.
 #[track_caller]
 pub(crate) fn require_program(program: &str, arguments: &[&str]) -> Option<Command> {
     let found = succeeds(program, arguments).then(|| Command::new(program));

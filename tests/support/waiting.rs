@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The deadline for events that the contract does not bound. It allows for a loaded machine.
+/// The deadline for events that have no time limit in the contract. It allows for a loaded machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[expect(

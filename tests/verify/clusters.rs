@@ -1,4 +1,4 @@
-//! Clusters of real replicas pass, even while a replica is paused.
+//! `causet verify` accepts clusters of real replicas, even while a replica is paused.
 
 use causet::checker::{check, text};
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 pub(crate) enum Fault {
     /// Every GET returns the first value that the key ever had.
     StaleReads,
-    /// The store loses all data at the request with this number, and then refuses older metadata.
+    /// The store loses all data at the Nth request, and then refuses metadata from before the loss.
     LosesDataAt(u64),
     /// Every request gets status 500.
     AlwaysFails,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::support::{Finished, Process, causet};
 
-/// Longer than any run that a test requests, including the check of its history.
+/// The deadline for `causet verify`. It exceeds any test's run, including the check of the history.
 const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs `causet verify` until it exits.
@@ -23,7 +23,7 @@ fn spawn_verify(arguments: &[&str]) -> Process {
     Process::spawn(causet(&[&["verify"], arguments].concat()))
 }
 
-/// Returns the verdict that the report gives on one claim.
+/// Returns the verdict that the report of `causet verify` gives for one checked property.
 #[track_caller]
 fn verdict<'a>(report: &'a Finished, claim: &str) -> &'a str {
     let mut lines = report.stdout.lines();
