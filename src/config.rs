@@ -105,12 +105,13 @@ pub struct ReplicationSettings {
     pub heartbeat_ms: u64,
     /// How long a peer may be silent before its link counts as broken.
     pub link_break_ms: u64,
-    /// After an outage of at least this length, a link settles for the whole `settle_ms`. After a
-    /// shorter outage it settles for twice the outage's length.
+    /// After an outage of at least this length, a link must work for the whole `settle_ms` before
+    /// it carries data again. After a shorter outage it must work for twice the outage's length.
     pub outage_long_ms: u64,
     /// How long a link must work after a long outage before it carries data again (contract §3).
     pub settle_ms: u64,
-    /// A link that keeps flapping is used for repairs anyway, this long after its first response.
+    /// If a link keeps breaking briefly, repairs may use it anyway once this time has passed since
+    /// the peer's first response.
     pub settle_at_most_ms: u64,
     /// How long a starting replica waits for a live peer before it serves without one (contract
     /// §3).
@@ -120,7 +121,8 @@ pub struct ReplicationSettings {
     /// The most writes queued for one peer. Beyond it the queue is dropped, and the peer catches up
     /// by a repair.
     pub outbox_max_writes: usize,
-    /// The most bytes queued for one peer, with the same consequence as `outbox_max_writes`.
+    /// The most bytes queued for one peer. Beyond it the queue is dropped, and the peer catches up
+    /// by a repair.
     pub outbox_max_bytes: usize,
     /// The most writes in one pushed batch.
     pub batch_max_writes: usize,
@@ -130,7 +132,8 @@ pub struct ReplicationSettings {
     /// The most pushed writes that wait for their dependencies in the causal buffer. Further writes
     /// are dropped, and a repair fetches them later.
     pub buffer_max_writes: usize,
-    /// The most bytes in the causal buffer, with the same consequence as `buffer_max_writes`.
+    /// The most bytes of pushed writes that wait for their dependencies. Further writes are
+    /// dropped, and a repair fetches them later.
     pub buffer_max_bytes: usize,
     /// Ignored; accepted so that existing configurations still start.
     pub join_sessions_max: usize,
@@ -163,7 +166,8 @@ impl Default for ReplicationSettings {
     }
 }
 
-/// The settings of failure detection (SWIM) and of forgetting members.
+/// The settings of failure detection (SWIM), and of when the cluster stops waiting for a down
+/// member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipSettings {
     /// The time between probes; each probe goes to one member.
@@ -175,11 +179,13 @@ pub struct MembershipSettings {
     pub suspicion_ms: u64,
     /// How long a configured member that has never been seen stays in the view (contract §3).
     pub startup_grace_ms: u64,
-    /// How long a member may be down before it is forgotten; 0 means never. Until then, tombstones
-    /// are kept for it, and requests that depend on writes that only it has are refused. The
-    /// default outlasts a long weekend, during which a partitioned site may still accept writes.
+    /// How long a member may be down before the cluster forgets (stops waiting for) it; 0 means
+    /// never. Until then, tombstones are kept for the member, and requests are refused if they
+    /// depend on writes that no other member has. The default outlasts a long weekend, during which
+    /// a partitioned site may still accept writes.
     pub forget_after_ms: u64,
-    /// The most members and removal marks that are kept. A request to add one more is refused.
+    /// The most members and records of removed members that are kept. A request to add one more is
+    /// refused.
     pub members_max: usize,
 }
 
@@ -201,7 +207,8 @@ impl Default for MembershipSettings {
 pub struct StorageSettings {
     /// The data directory; `None` keeps all data in memory only.
     pub data_dir: Option<PathBuf>,
-    /// The cluster's name in lower case. Peers and a directory with another name are refused.
+    /// The cluster's name in lower case. The node refuses peers and data directories that belong to
+    /// a cluster with another name.
     pub cluster_name: Option<String>,
     /// How durable a write is when its client gets the response.
     pub sync: SyncMode,
@@ -258,18 +265,18 @@ pub struct Limits {
     pub connections_max: usize,
     /// The largest body of a client's request. A larger one gets 413.
     pub body_max_bytes: usize,
-    /// The most bytes of clients' request bodies held at once, including parked requests; further
-    /// requests get 503. Peers have a separate budget of the same size. The value of a parked PUT
-    /// is held twice.
+    /// The most bytes of clients' request bodies held at once, including requests that wait for
+    /// dependencies; further requests get 503. Peers have a separate budget of the same size. The
+    /// value of a waiting PUT is held twice.
     pub bodies_max_bytes: usize,
-    /// How long a client may take to send a request's head, and again its body. A slower client
-    /// gets 408, and its connection is closed.
+    /// How long a client may take to send a request's head. It has the same time again for the
+    /// body. A slower client gets 408, and its connection is closed.
     pub client_timeout_ms: u64,
     /// The most bytes of keys, values and their metadata. Beyond it PUTs get 507.
     pub store_max_bytes: u64,
-    /// The number of tombstones at which down members are forgotten, starting with the one that has
-    /// been down longest. At about 400 bytes each, the default is a tenth of the default
-    /// `store_max_bytes`.
+    /// The number of tombstones at which the cluster forgets (stops waiting for) down members,
+    /// starting with the one that has been down longest. At about 400 bytes per tombstone, the
+    /// default takes a tenth of the default `store_max_bytes`.
     pub tombstones_max: u64,
     /// How many replicas must have a write before its client gets the response, unless the request
     /// specifies another number.

@@ -62,7 +62,7 @@ pub struct Environment {
     pub recovered: Option<RecoveredState>,
 }
 
-/// A running node: the edges that feed its actors and shut them down.
+/// A running node. It holds the channels that send work to its actors and shut them down.
 #[derive(Debug)]
 pub struct Node {
     handle: NodeHandle,
@@ -235,9 +235,9 @@ impl Node {
         }
     }
 
-    /// Shuts the node down gracefully. It refuses new and parked client requests, waits up to the
-    /// flush timeout for its writes to reach its peers, tells them that it is leaving, and syncs
-    /// its disk.
+    /// Shuts the node down gracefully. It refuses new and waiting client requests, waits up to
+    /// `flush_ms` for its writes to reach its peers, tells them that it is leaving, and syncs its
+    /// disk.
     pub async fn stop(&self) {
         log::info!("draining");
         self.handle.begin_shutdown();

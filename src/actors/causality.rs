@@ -7,7 +7,7 @@
 //!
 //! Invariants:
 //! - A write is sent to `Store` before any request that depends on it. Both go into the same
-//!   mailbox, so a read that the vector clock admits finds the write.
+//!   mailbox, so a read whose dependencies are met finds the write.
 //! - No handler awaits anything. A request that cannot be answered yet is parked together with its
 //!   reply channel, and the actor goes on to the next message.
 //!
@@ -62,15 +62,17 @@ pub struct CausalityConfig {
     /// The most requests that may wait for dependencies at once. The same limit applies,
     /// separately, to requests that wait for the wall time.
     pub parked_max: usize,
-    /// The longest time that a request may be parked, in milliseconds.
+    /// The longest time that a request may be parked (held until its dependencies arrive), in
+    /// milliseconds.
     pub wait_max_ms: u64,
-    /// The wait of a request that specifies none, in milliseconds; 0 refuses it at once.
+    /// How long a request may wait for its dependencies if it specifies no wait, in milliseconds.
+    /// With 0, a missing dependency causes an immediate refusal.
     pub wait_default_ms: u64,
     /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
     pub heartbeat_ms: u64,
 }
 
-/// The edges on which the [`Causality`] actor sends.
+/// The edges (typed sending channels) on which the [`Causality`] actor sends its messages.
 #[derive(Debug)]
 pub struct CausalityEdges {
     /// Has `Store` apply a client's write and answer the client.
@@ -79,7 +81,7 @@ pub struct CausalityEdges {
     pub apply_writes: Edge<ApplyWrites>,
     /// Has `Store` acknowledge a peer's batch once it is persisted.
     pub acknowledge_push: Edge<AcknowledgePush>,
-    /// Has `Store` apply a page of a repair.
+    /// Has `Store` apply one page of the writes that a repair fetched from a peer.
     pub apply_page: Edge<ApplyPage>,
     /// Has `Store` answer a GET.
     pub read_key: Edge<ReadKey>,
@@ -91,13 +93,13 @@ pub struct CausalityEdges {
     pub read_page: Edge<ReadPage>,
     /// Has `Store` answer an export with a snapshot.
     pub read_snapshot: Edge<ReadSnapshot>,
-    /// Has `Store` complete a digest report and send it.
+    /// Has `Store` add its key counts and hash to a report on the replica's data, and send it.
     pub read_summary: Edge<ReadSummary>,
     /// Has `Store` remove expired values and old tombstones.
     pub collect_garbage: Edge<CollectGarbage>,
-    /// Has `Store` drop handoff copies that their new owners have.
+    /// Has `Store` drop the slots that this node no longer owns, once their new owners have them.
     pub release_slots: Edge<ReleaseSlots>,
-    /// Has `Store` compute the digest that replicas compare.
+    /// Has `Store` compute the digest, a hash of its values that replicas compare.
     pub compute_digest: Edge<ComputeDigest>,
     /// Has `Store` write its changes and a checkpoint to disk.
     pub persist: Edge<Persist>,
@@ -109,11 +111,14 @@ pub struct CausalityEdges {
     pub send_heartbeat: Edge<SendHeartbeat>,
     /// Has `Broadcaster` send a repair request to one peer.
     pub fetch_repair: Edge<FetchRepair>,
-    /// Notifies `View` when the replica becomes bootstrapped, or stops being so.
+    /// Notifies `View` when the replica has finished its bootstrap (its initial copy of the data),
+    /// or has to bootstrap again.
     pub bootstrap_changed: Edge<BootstrapChanged>,
-    /// Notifies `View` that a pending shard map can be activated.
+    /// Notifies `View` that the data for a pending shard map is copied, so the map can be
+    /// activated.
     pub map_ready: Edge<MapReady>,
-    /// Asks `View` to forget a down member that holds back too many tombstones.
+    /// Asks `View` to forget (stop waiting for) a down member that prevents the collection of too
+    /// many tombstones.
     pub forget_longest_down: Edge<ForgetLongestDown>,
 }
 
@@ -122,7 +127,7 @@ pub struct CausalityEdges {
 pub struct CausalityParts {
     /// This node.
     pub own: Member,
-    /// The generation in which the node starts.
+    /// The generation (the ID of one run of a node) in which the node starts.
     pub generation: Generation,
     /// The initial cluster state, from the settings or from the checkpoint.
     pub cluster: Arc<ClusterState>,
@@ -148,9 +153,10 @@ pub struct CausalityParts {
 pub struct Causality {
     replica: Replica,
     generation: Generation,
-    /// Requests that wait for dependencies. Each keeps its deadline if it is parked again.
+    /// Requests that wait for dependencies, each with its deadline. A request that is retried and
+    /// has to wait again keeps that deadline.
     parking: ParkingLot<(ClientRequest, Millis)>,
-    /// Requests that wait until the wall time is no longer pending.
+    /// Requests that wait until peers have confirmed or overruled this node's wall clock.
     awaiting_time: Vec<ClientRequest>,
     /// The peers that the metrics currently show as holding different values.
     differing_peers: BTreeSet<Member>,
@@ -164,7 +170,8 @@ pub struct Causality {
     store_full: bool,
     /// True while the store holds `tombstones-max` tombstones or more.
     tombstones_full: bool,
-    /// Since when the tombstone limit has been reached while a member is down; `None` otherwise.
+    /// The time since which the tombstone limit has been reached and a member has been down; `None`
+    /// unless both are true.
     tombstones_blocked_since: Option<Millis>,
     /// The down member that the metrics currently show as holding back tombstone collection.
     gc_blocker: Option<Member>,
@@ -172,7 +179,8 @@ pub struct Causality {
     down_members: BTreeSet<Member>,
     /// The peers to which this node pushes its writes.
     shard_peers: Arc<BTreeSet<Address>>,
-    /// The latest GC horizon sent to `Store`. It never decreases.
+    /// The latest GC horizon sent to `Store`, which may remove the tombstones at or below it. It
+    /// never decreases.
     gc_horizon: Timestamp,
     pauses: PauseDetector,
     /// The timer for the earliest deadline of a waiting request, and the time at which it fires.
@@ -184,7 +192,7 @@ pub struct Causality {
 
 impl Causality {
     /// Creates the actor. It resumes from the checkpoint if there is one; otherwise it has to
-    /// bootstrap before it serves.
+    /// bootstrap (copy the data from its peers) before it serves.
     pub fn new(mut parts: CausalityParts) -> Self {
         let (cluster, config, now) = (
             parts.cluster.clone(),
@@ -273,8 +281,8 @@ impl Causality {
         });
     }
 
-    /// Notifies `View` and the peers if the replica has become bootstrapped or has stopped being
-    /// so. Call it after anything that may change the bootstrap state.
+    /// Notifies `View` and the peers if the replica has finished its bootstrap (its initial copy of
+    /// the data) or has to bootstrap again. Call it after anything that may cause either.
     fn report_bootstrap_state(&mut self) {
         let bootstrapped = self.replica.is_bootstrapped();
         if std::mem::replace(&mut self.reported_bootstrapped, bootstrapped) != bootstrapped {
@@ -287,15 +295,16 @@ impl Causality {
         }
     }
 
-    /// Continues, with all its data, in the later generation that `View` has chosen.
+    /// Switches to the later generation (run ID) that `View` has chosen. The node keeps all its
+    /// data.
     fn rejoin(&mut self, generation: Generation) {
         self.parts.metrics.rejoins.inc();
         self.replica.renew(generation);
         self.generation = generation;
     }
 
-    /// Adopts the membership that `View` reports, and refuses the parked requests that it makes
-    /// pointless.
+    /// Adopts the membership that `View` reports. If this node has been removed or the active shard
+    /// map has changed, refuses the requests that wait for dependencies.
     fn apply_membership(&mut self, membership: MembershipSnapshot) {
         let metrics = &self.parts.metrics;
         metrics.members_up.set(as_gauge(membership.view.len()));

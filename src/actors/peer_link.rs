@@ -1,9 +1,9 @@
 //! `PeerLink`: the actor that handles all replication traffic with one peer.
 //!
-//! It sends heartbeats, pushes and repair requests to the peer, and admits the peer's pushes while
-//! the link is steady. It has no timer of its own: it checks the link's state whenever it sends a
-//! heartbeat or gets a response. A failed call is not retried, because a repair delivers the writes
-//! that a failed push lost.
+//! It sends heartbeats, pushes and repair requests to the peer, and accepts the peer's pushes while
+//! the link is steady (has worked for long enough to carry writes). It has no timer of its own: it
+//! checks the link's state whenever it sends a heartbeat or gets a response. A failed call is not
+//! retried, because a repair delivers the writes that a failed push lost.
 //!
 //! [`PeerChannel`] decides when to push, when to drop the backlog and which late responses are
 //! still usable. This actor makes the calls, updates the metrics and logs.
@@ -41,7 +41,8 @@ const HEARTBEATS_MAX: usize = 2;
 /// The limits and timeouts that all links share.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerLinkConfig {
-    /// The times after which a link counts as broken, and as steady again.
+    /// How long a silence breaks a link, and how long the link must then work before it carries
+    /// writes again.
     pub link: LinkRules,
     /// The limits on queued writes and on the size of a batch.
     pub outbox: OutboxLimits,
@@ -52,7 +53,7 @@ pub struct PeerLinkConfig {
 /// The edges from a link to `Causality` and `View`.
 #[derive(Debug, Clone)]
 pub struct PeerLinkEdges {
-    /// To `Causality`: a batch from the peer that the link has admitted.
+    /// To `Causality`: a batch of writes that the peer has pushed and the link has accepted.
     pub deliver_batch: Edge<DeliverBatch>,
     /// To `Causality`: the peer has acknowledged a push.
     pub push_acknowledged: Edge<PushAcknowledged>,
@@ -86,7 +87,7 @@ pub struct PeerLink {
     /// The peer's address as a metric label.
     label: String,
     heartbeats_in_flight: usize,
-    /// The latest heartbeat, kept so that a newly started peer can be called back at once.
+    /// The latest heartbeat, kept so that it can be sent at once to a peer that has just started.
     last_heartbeat: Option<SendHeartbeat>,
     /// True from the peer's first rejection of a heartbeat until it accepts one, so that the error
     /// is logged only once.
@@ -223,8 +224,9 @@ impl PeerLink {
         }
     }
 
-    /// Updates the link's gauge and its reachability in `View`. If the link has just broken, this
-    /// also drops its backlog and closes its connections.
+    /// Updates the gauge of the link's state, and tells `View` if the peer's reachability has
+    /// changed. If the link has just broken, also drops its queued writes and closes its
+    /// connections.
     fn check_link_state(&mut self) {
         let (peer, now) = (self.address(), self.now());
         let transition = self.peer.poll_transition(now);
@@ -251,7 +253,8 @@ impl PeerLink {
     }
 
     /// Notifies `View` if the peer's reachability has changed. Client requests may be forwarded to
-    /// a peer as soon as it responds, even while replication still waits for the link to settle.
+    /// a peer as soon as it responds, even if the link has not yet worked for long enough to carry
+    /// replication.
     fn report_reachability(&mut self, reachable: bool) {
         if self.reported_reachable.replace(reachable) != Some(reachable) {
             let peer = self.address();
@@ -264,7 +267,8 @@ impl PeerLink {
 
     // --- pushes ---
 
-    /// Sends the next batch, if writes are queued, the link is steady and no batch is in flight.
+    /// Sends the next batch, if writes are queued, no batch is in flight, and the link is steady
+    /// (has worked for long enough to carry writes).
     fn push_next(&mut self, ctx: &mut Context<Self>) {
         if let Some((epoch, batch)) = self.peer.next_push(self.now()) {
             let (body, writer) = (wire::encode(&batch).into(), batch.writer);

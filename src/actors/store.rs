@@ -34,8 +34,8 @@ use crate::messages::store::{
 };
 use crate::metrics::{Metrics, as_gauge};
 
-/// Building an index of more keys than this, or freeing that many, is done on a separate thread so
-/// that it does not block the actors.
+/// Above this number of keys, indexing them or freeing them is done on a separate thread, so that
+/// it does not block the actors.
 const INLINE_KEYS_MAX: u64 = 1_000;
 
 /// The initial state, limits and outgoing edges of a [`Store`].
@@ -49,8 +49,8 @@ pub struct StoreParts {
     pub page_limits: PageLimits,
     /// The store reports itself full when it holds this many bytes or more.
     pub bytes_max: u64,
-    /// The store reports the tombstone limit when it holds this many tombstones or more. Members
-    /// that are down may then be forgotten.
+    /// The store notifies `Causality` when it holds this many tombstones or more. The cluster may
+    /// then forget (stop waiting for) members that are down.
     pub tombstones_max: u64,
     /// To `Causality`: the condition of a delete or conditional write holds.
     pub condition_confirmed: Edge<ConditionConfirmed>,
@@ -60,7 +60,7 @@ pub struct StoreParts {
     pub tombstones_full: Edge<TombstoneLimitCrossed>,
     /// To `Causality`: a checkpoint has been persisted.
     pub persisted: Edge<Persisted>,
-    /// To `Causality`: the result of [`ComputeDigest`].
+    /// To `Causality`: the hash of the stored values that [`ComputeDigest`] requested.
     pub digest_computed: Edge<DigestComputed>,
     /// The node's metrics.
     pub metrics: Metrics,

@@ -53,7 +53,8 @@ pub struct ViewParts {
     pub topology: SharedTopology,
     /// The node's monotonic clock.
     pub uptime: Uptime,
-    /// The wall clock, which dates removals, decisions to forget, new generations and shard maps.
+    /// The wall clock. It supplies the times of removals, of decisions to forget a member, and of
+    /// new generations and shard maps.
     pub wall_clock: Arc<dyn WallClock>,
     /// Sends SWIM datagrams.
     pub transport: Rc<dyn PeerTransport>,
@@ -77,7 +78,7 @@ pub struct View {
     sent_links: Option<LinksChanged>,
     /// The peers whose links report that they do not respond.
     unreachable: BTreeSet<Address>,
-    /// The uptime at which the next warning that no member can be forgotten may be logged.
+    /// The earliest uptime at which the actor may warn again that no member can be forgotten.
     next_blocked_log_at: Millis,
     /// The uptime at which the next warning about rejected datagrams may be logged.
     next_rejection_log_at: Millis,
@@ -183,7 +184,8 @@ impl View {
         event_log::log(event);
     }
 
-    /// Schedules a tick for the core's next deadline, replacing a tick scheduled for another time.
+    /// Schedules a tick for the next deadline of the membership state machine. A tick that is
+    /// scheduled for another time is cancelled.
     fn schedule_tick(&mut self, ctx: &mut Context<Self>) {
         let due = self.parts.membership.next_due();
         if due == self.timer.map(|(due, _)| due) {

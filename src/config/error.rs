@@ -39,11 +39,13 @@ pub enum SettingsError {
     /// A value that is valid by itself, but conflicts with another setting.
     #[error("{from}: {value} conflicts with {other} = {other_value}; expected {expected}")]
     Conflict {
-        /// The flag or variable that the operator set. If both were set, the first in the help.
+        /// The flag or variable that the operator set. If the operator set both conflicting
+        /// settings, this is the one that the help lists first.
         from: SettingSource,
-        /// Its value, quoted.
+        /// The value of the setting in `from`, quoted.
         value: String,
-        /// The other setting: the flag or variable that set it, or its flag if it has its default.
+        /// The other setting in the conflict: the flag or variable that set it, or its flag if it
+        /// was left at the default.
         other: SettingSource,
         /// The other setting's value.
         other_value: String,
@@ -56,7 +58,7 @@ pub enum SettingsError {
          such as SOCKET_ADDRESS=10.10.0.2:8090 (or --socket-address)"
     )]
     NoAddress {
-        /// ", but VIEW is" if a view was given; otherwise empty.
+        /// A clause for the message: ", but VIEW is" if `VIEW` was set; otherwise empty.
         because: String,
     },
 }

@@ -1,5 +1,5 @@
-//! Fits the byte limits to the available memory. A node that exceeds it is killed by the operating
-//! system, and loses all data that it has not persisted.
+//! Lowers the byte limits to fit the available memory. A node that uses more memory is killed by
+//! the operating system, and loses all data that it has not persisted.
 
 use super::error::SettingSource;
 use super::validate::{find, number_setting};
@@ -9,7 +9,8 @@ use super::{RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 const BASELINE_BYTES: u64 = 24 << 20;
 
 impl Setting {
-    /// Returns the help text for the share of memory that caps the default, if there is one.
+    /// Returns the help text that says what fraction of memory this setting's default is limited
+    /// to; `None` if the default does not depend on memory.
     pub fn share_of_memory(&self) -> Option<&'static str> {
         Some(match self.flag {
             "body-max-bytes" | "buffer-max-bytes" => "at most 1/32 of memory",
@@ -23,8 +24,8 @@ impl Setting {
 }
 
 impl Settings {
-    /// Lowers each byte limit that the operator has not set to its share of `memory` bytes. Returns
-    /// the flags and new values of the lowered limits.
+    /// Lowers each byte limit that the operator has not set, so that it takes at most a fixed
+    /// fraction of `memory` bytes. Returns the flags and new values of the lowered limits.
     pub fn fit_to_memory(&mut self, memory: u64, given: &[RawSetting]) -> Vec<(&'static str, u64)> {
         let mut lowered = Vec::new();
         let mut lower = |settings: &mut Self, flag, share: u64| {

@@ -76,7 +76,8 @@ impl Unit {
     }
 }
 
-/// A function that selects a numeric field of [`Settings`], by the field's type.
+/// A function that selects a numeric field of [`Settings`]. There is one variant for each integer
+/// type.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum FieldAccessor {
     U64(fn(&mut Settings) -> &mut u64),

@@ -8,8 +8,8 @@ mod limits;
 
 const ADDRESS: (&str, &str) = ("SOCKET_ADDRESS", "10.10.0.2:8090");
 
-/// Returns raw settings for pairs of a name and a value. A name is a variable, or a flag with
-/// dashes.
+/// Converts pairs of a name and a value to raw settings. Each name is an environment variable, or a
+/// flag with its leading `--`.
 fn given(texts: &[(&str, &str)]) -> Vec<RawSetting> {
     let given = texts.iter().map(|(name, text)| {
         let by_flag = |setting: &&Setting| name.strip_prefix("--") == Some(setting.flag);
@@ -30,7 +30,7 @@ fn validated(texts: &[(&str, &str)]) -> Result<Settings, SettingsError> {
     Settings::validated(&given(texts))
 }
 
-/// Returns the error message for `texts`, given together with a valid address.
+/// Validates the settings in `texts` together with a valid address, and returns the error message.
 fn refusal(texts: &[(&str, &str)]) -> String {
     let texts = [&[ADDRESS], texts].concat();
     let error = validated(&texts).expect_err("these values are invalid");

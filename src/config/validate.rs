@@ -24,8 +24,8 @@ pub struct RawSetting {
     pub text: String,
 }
 
-/// Removes the whitespace, quotes and byte order marks around a value. They are left by copying and
-/// by editors, and `docker run --env-file` passes all of them on.
+/// Removes the whitespace, quotes and byte order marks around a value. Copying and editors leave
+/// such characters behind, and `docker run --env-file` does not strip them.
 pub fn trim_value(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}'))
 }
@@ -376,8 +376,8 @@ pub(super) fn number_setting(flag: &str) -> &'static NumberSetting {
     }
 }
 
-/// Returns the error for a broken rule. It is attributed to a setting that the operator gave, since
-/// the defaults break no rule.
+/// Returns the error for two settings that violate a rule. The error names a setting that the
+/// operator gave, since the defaults violate no rule.
 fn conflict(
     left: (&'static str, u64),
     right: (&'static str, u64),

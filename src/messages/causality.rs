@@ -36,7 +36,7 @@ pub struct ClientRequest {
 }
 
 /// The reply channel of a [`ClientRequest`]. It travels with the request to the actor that decides
-/// the outcome, and carries the data from the request's admission that the response needs.
+/// the outcome, and carries the result of the dependency check, which the response needs.
 #[derive(Debug)]
 pub struct ClientReply {
     sender: Reply<ClientResponse>,
@@ -49,14 +49,16 @@ pub struct ClientReply {
 pub struct ClientResponse {
     /// The result of the operation.
     pub outcome: ClientOutcome,
-    /// The replica's state when it admitted the request; the default value if it never did.
+    /// The result of the request's dependency check; the default value if it did not pass one.
     pub admitted: Admission,
-    /// The replica's shard at admission; `None` without shards, or if it was not admitted.
+    /// The replica's shard when the request passed its dependency check; `None` if it did not pass,
+    /// or if the cluster has no shards.
     pub shard: Option<ShardId>,
 }
 
 impl ClientReply {
-    /// Wraps the sending end of a reply channel, for a request that is not admitted yet.
+    /// Wraps the sending end of a reply channel, for a request whose dependencies have not been
+    /// checked yet.
     pub fn new(sender: Reply<ClientResponse>) -> Self {
         Self {
             sender,
@@ -65,13 +67,14 @@ impl ClientReply {
         }
     }
 
-    /// Stores the result of the admission and the replica's shard, to be sent with the response.
+    /// Stores the result of the dependency check and the replica's shard, to be sent with the
+    /// response.
     pub fn record_admission(&mut self, admitted: Admission, shard: Option<ShardId>) {
         self.admitted = admitted;
         self.shard = shard;
     }
 
-    /// Returns the time at which the request is evaluated.
+    /// Returns the time against which the request checks whether values have expired.
     pub fn now(&self) -> Timestamp {
         self.admitted.now
     }
@@ -94,7 +97,8 @@ impl ClientReply {
 
 impl ClientResponse {
     /// Returns the metadata to give back to the client: the metadata that it `sent`, plus the
-    /// versions that it has just read or written, minus stable and lost entries.
+    /// versions that it has just read or written, minus the writes that all members have or that
+    /// are lost.
     #[must_use]
     pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
         let observed = self.outcome.observed_version().map(AsRef::as_ref);
@@ -125,7 +129,7 @@ pub enum Operation {
         shard_range: ShardRange,
     },
     /// Only checks that the dependencies are met. It is used for a request that will fail for
-    /// another reason, because the contract reports unmet dependencies first.
+    /// another reason, because the HTTP API must report unmet dependencies before that failure.
     CheckDependencies,
 }
 
@@ -138,8 +142,8 @@ pub struct ClientWrite {
     pub value: Option<Value>,
     /// The value's time to live in milliseconds; `None` if it never expires.
     pub ttl_ms: Option<u64>,
-    /// For a conditional write, the [`read_token`](crate::core::causality::metadata::read_token) of
-    /// the version that the key must still have. `None` writes unconditionally.
+    /// For a conditional write, the [`read_token`](crate::core::causality::metadata::read_token) (a
+    /// hash) of the version that the key must still have. `None` writes unconditionally.
     pub if_unchanged: Option<u64>,
 }
 
@@ -226,7 +230,8 @@ pub enum ClientRefusal {
         /// The dependencies that are missing.
         missing: Dependencies,
     },
-    /// The replica has not finished its bootstrap, or a list arrived during a repair.
+    /// The replica has not finished its initial copy of the data, or a list request arrived during
+    /// a repair.
     Starting,
     /// An operator has removed this replica from the view.
     Removed,
@@ -236,7 +241,7 @@ pub enum ClientRefusal {
     /// made later writes, which this write must not overtake.
     Paused,
     /// This replica does not own the key under its shard map, or its active map changed while the
-    /// request was parked. The caller has to route the request again.
+    /// request waited for dependencies. The caller has to route the request again.
     Moved,
     /// A timestamp in the client's metadata is further ahead of the wall clock than `max-drift-ms`
     /// allows.
@@ -244,7 +249,8 @@ pub enum ClientRefusal {
         /// The timestamp's lead over the wall clock, in milliseconds.
         ahead_ms: u64,
     },
-    /// The store has reached its byte limit, or its disk is full. Only PUTs are refused for this.
+    /// The store has reached its byte limit, or its disk is full. This refusal applies only to
+    /// PUTs.
     StoreFull,
     /// A mailbox is full, or too many requests are waiting for the wall time to be confirmed.
     Overloaded,
@@ -259,7 +265,8 @@ impl From<AdmitError> for ClientRefusal {
     }
 }
 
-/// `PeerLink` → `Causality`: delivers a batch of writes that a peer pushed over a steady link.
+/// `PeerLink` → `Causality`: delivers a batch of writes that a peer has pushed and its link has
+/// accepted.
 ///
 /// [`PushResponse::Admitted`] means that each write was applied, buffered, already known, or
 /// dropped and left to a repair. After a refusal none of them was processed.
@@ -283,10 +290,11 @@ pub struct PeerReported {
 pub struct RepairFetched {
     /// The peer that was asked.
     pub from: Address,
-    /// This node's generation and the request's number, which together identify the request.
+    /// This node's generation (run ID) and the request's number, which together identify the
+    /// request.
     pub request_id: (Generation, u64),
     /// The peer's response, or a description of the failure. `Ok(None)` means that the request was
-    /// not sent, because the link to the peer is not steady yet.
+    /// not sent, because the link to the peer has not yet worked for long enough to carry data.
     pub result: Result<Option<RepairResponse>, String>,
 }
 
@@ -309,13 +317,16 @@ pub struct ReadDigest {
 /// The response to [`ReadDigest`].
 #[derive(Debug, Clone)]
 pub struct DigestReport {
-    /// The writer under which this node makes writes; `None` if it owns no shard.
+    /// The identity (address, run and shard range) in the IDs of this node's writes; `None` if it
+    /// owns no shard.
     pub writer: Option<Writer>,
-    /// The states of all slots that it holds, including handoff copies and slots of a pending map.
+    /// The vector clocks and watermarks of all slots that this node holds, including slots that it
+    /// is handing to new owners or copying for a pending shard map.
     pub range_states: Vec<RangeState>,
-    /// The slots that it owns under the active shard map.
+    /// The slots that this node owns under the active shard map.
     pub owned_slots: SlotSet,
-    /// Its merge mark, if a merge is pending.
+    /// The time at which a merge (a full comparison of the owners' data) became necessary; `None`
+    /// if no merge is pending.
     pub merge_mark: Option<Timestamp>,
     /// The counts, size and hash of the current versions in the owned slots.
     pub summary: StoreSummary,
@@ -348,14 +359,14 @@ pub struct StoreLimitCrossed {
 #[derive(Debug, Clone, Copy)]
 pub struct PersistTick;
 
-/// `Store` → `Causality`: the digest that a `ComputeDigest` requested.
+/// `Store` → `Causality`: the hash of the stored values that a `ComputeDigest` requested.
 #[derive(Debug, Clone, Copy)]
 pub struct DigestComputed(pub Digest);
 
 /// `Store` → `Causality`: the checkpoint that a `Persist` requested has been written.
 #[derive(Debug, Clone)]
 pub struct Persisted {
-    /// The progress report in that checkpoint.
+    /// The replication progress that the checkpoint records, which heartbeats may now report.
     pub report: Arc<ProgressReport>,
 }
 
@@ -387,8 +398,8 @@ pub struct PushAcknowledged {
     pub upto: Timestamp,
 }
 
-/// Service → `Causality`: reports how many replicas have a write that this node made, as that
-/// number grows.
+/// Service → `Causality`: asks how many replicas have a write that this node made, and for an
+/// update whenever that number grows.
 #[derive(Debug)]
 pub struct AwaitCopies {
     /// The key that was written; its owners are the replicas that count.
@@ -423,6 +434,6 @@ pub struct ReadMemberProgress {
 /// Node → `Causality`: stops serving, as the first step of a shutdown.
 #[derive(Debug)]
 pub struct Drain {
-    /// Answered once all parked requests are refused. No write is made after that.
+    /// Answered once all waiting client requests have been refused. No write is made after that.
     pub reply: Reply<()>,
 }

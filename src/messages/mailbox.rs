@@ -182,7 +182,7 @@ mod tests {
 
     use super::*;
 
-    /// Passes its mail on unopened, and stops at the number 0.
+    /// A test actor that passes its mail on unopened, and stops when it receives the number 0.
     struct Relay(tokio::sync::mpsc::UnboundedSender<Mail<u32>>);
 
     impl Actor for Relay {

@@ -16,7 +16,7 @@ use crate::core::wire::{PushResponse, RepairRequest, WriteBatch};
 /// of its shard range.
 #[derive(Debug, Clone)]
 pub struct PushWrite {
-    /// The write, with the timestamp of its writer's previous write.
+    /// The write, with the timestamp of the previous write by the same writer.
     pub pushed: PushedWrite,
     /// The peers to push to, according to the shard map under which the write was made.
     pub recipients: Arc<BTreeSet<Address>>,
@@ -39,18 +39,19 @@ pub struct FetchRepair {
     pub request: RepairRequest,
 }
 
-/// `View` → `Broadcaster` → `PeerLink`: a heartbeat has arrived from a peer. If the peer's
-/// generation is new, the link sends a heartbeat back at once.
+/// `View` → `Broadcaster` → `PeerLink`: a heartbeat has arrived from a peer. If it is the first
+/// from this run (generation) of the peer, the link sends a heartbeat back at once.
 #[derive(Debug, Clone, Copy)]
 pub struct HeartbeatReceived {
     /// The sender's address.
     pub from: Address,
-    /// The sender's generation.
+    /// The sender's generation, which identifies its current run.
     pub generation: Generation,
 }
 
 /// Service → `Broadcaster` → `PeerLink`: hands over a batch of writes that a peer has pushed. The
-/// link passes it to `Causality`, or refuses it if the link is not steady or the peer is removed.
+/// link passes it to `Causality`. It refuses the batch instead if the peer is removed, or if the
+/// link is not steady (has not worked for long enough to carry writes).
 #[derive(Debug)]
 pub struct ReceiveBatch {
     /// The batch, already validated: its writes have one writer and ascending timestamps.

@@ -37,11 +37,12 @@ pub struct AcknowledgePush {
     pub reply: Reply<PushResponse>,
 }
 
-/// Applies one page of a repair. For a full repair this also removes the keys whose versions the
-/// peer's vector clock covers but the peer no longer has.
+/// Applies one page of a repair. A full repair, which copies whole slots, also removes the keys
+/// that the peer has deleted: the peer's vector clock covers their versions, but the peer no longer
+/// has them.
 #[derive(Debug)]
 pub struct ApplyPage {
-    /// The page, without the writes that the replica's vector clock already covered.
+    /// The page, without the writes that this replica had already applied.
     pub page: RepairPage,
 }
 
@@ -60,7 +61,7 @@ pub struct ApplyLocalWrite {
 pub struct ReadKey {
     /// The key to look up.
     pub key: Key,
-    /// The time of the request. A value whose deadline is at or before it counts as absent.
+    /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
@@ -77,10 +78,11 @@ pub struct CheckCondition {
     pub write: ClientWrite,
     /// The client's causal metadata. `Causality` has already checked that its dependencies are met.
     pub metadata: Metadata,
-    /// The time of the request. A value whose deadline is at or before it counts as absent.
+    /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
-    /// The write counter of the key's slot when this message was sent. If the counter has changed
-    /// by the time of the confirmation, `Causality` repeats the check.
+    /// A counter that changes whenever the key's slot may have been written, as read when this
+    /// message was sent. If it has changed by the time of the confirmation, `Causality` repeats the
+    /// check.
     pub write_counter: (u32, u32),
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
@@ -99,7 +101,7 @@ pub struct ReadList {
     pub query: ListQuery,
     /// Only keys in this shard range are listed.
     pub shard_range: ShardRange,
-    /// The time of the request. A value whose deadline is at or before it counts as absent.
+    /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
     /// The stable watermark. All members have the writes at or below it, so the page's causal
     /// metadata omits them.
@@ -111,10 +113,11 @@ pub struct ReadList {
 /// Reads one page of the writes that a peer lacks, in response to its repair request.
 #[derive(Debug)]
 pub struct ReadPage {
-    /// This replica's range states when the message was sent, each with the peer's vector clock for
-    /// the same slots.
+    /// For each set of slots to read: this replica's vector clock and watermark when the message
+    /// was sent, and the peer's vector clock.
     pub ranges: Vec<PageQuery>,
-    /// The merge mark to pass on to the peer, or zero if none is pending.
+    /// The time at which a merge (a full comparison of the owners' data) became necessary, to pass
+    /// on to the peer; zero if no merge is pending.
     pub merge_mark: Timestamp,
     /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
@@ -125,7 +128,7 @@ pub struct ReadPage {
 pub struct ReadSnapshot {
     /// The slots to include.
     pub slots: SlotSet,
-    /// Values whose deadline is at or before this time are omitted.
+    /// Values that expire at or before this time are omitted.
     pub now: Timestamp,
     /// Receives the snapshot.
     pub reply: Reply<StoreSnapshot>,
@@ -137,7 +140,7 @@ pub struct ReadSnapshot {
 pub struct ReadSummary {
     /// The report, complete except for its `summary`.
     pub report: DigestReport,
-    /// Values whose deadline is at or before this time are counted as tombstones.
+    /// Values that expire at or before this time are counted as tombstones.
     pub now: Timestamp,
     /// Receives the completed report; see [`ReadDigest`](super::causality::ReadDigest).
     pub reply: Reply<DigestReport>,
@@ -146,9 +149,10 @@ pub struct ReadSummary {
 /// Replaces expired values by tombstones, and removes the tombstones that no member needs any more.
 #[derive(Debug)]
 pub struct CollectGarbage {
-    /// Values whose deadline is at or before this time become tombstones.
+    /// Values that expire at or before this time become tombstones.
     pub expire_upto: Timestamp,
-    /// The store remembers the latest collected tombstone of these writers only.
+    /// The writers for which the store keeps a record of the latest collected tombstone. It drops
+    /// that record for all other writers.
     pub recent_writers: BTreeSet<Writer>,
     /// Tombstones at or below this timestamp are removed.
     pub gc_horizon: Timestamp,
@@ -168,8 +172,8 @@ pub struct ReleaseSlots {
 /// [`DigestComputed`](super::causality::DigestComputed).
 #[derive(Debug)]
 pub struct ComputeDigest {
-    /// Identifies the replica's vector clocks when the message was sent, and the expiring values to
-    /// omit.
+    /// A hash of the replica's vector clocks when the message was sent, and a time: values that
+    /// expire before it are left out of the digest.
     pub scope: DigestScope,
     /// The slots to include.
     pub slots: SlotSet,

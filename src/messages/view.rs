@@ -51,8 +51,9 @@ pub struct DatagramReceived {
     pub bytes: Bytes,
 }
 
-/// Service → `View`: merges the cluster state in a peer's heartbeat. `View` then forwards the
-/// heartbeat to `Causality`, if the sender is a member in its current generation.
+/// Service → `View`: merges the cluster state from a peer's heartbeat into this node's. `View` then
+/// forwards the heartbeat to `Causality`, if it comes from the current run (generation) of a
+/// member.
 #[derive(Debug)]
 pub struct ReceiveHeartbeat {
     /// The peer's heartbeat.
@@ -71,20 +72,21 @@ pub struct ClusterReported {
     pub cluster: Arc<ClusterState>,
 }
 
-/// `Causality` → `View`: asks to forget the member that has been down longest, because the
-/// tombstone limit is reached and a member blocks garbage collection. It is sent once per heartbeat
-/// interval while that lasts; `View` decides whether and when to act.
+/// `Causality` → `View`: asks to forget (stop waiting for) the member that has been down longest,
+/// because the tombstone limit is reached and a member blocks garbage collection. It is sent once
+/// per heartbeat interval while that lasts; `View` decides whether and when to act.
 #[derive(Debug, Clone, Copy)]
 pub struct ForgetLongestDown {
-    /// How long the tombstone limit has been reached, in milliseconds.
+    /// How long the tombstone count has been at or above its limit, in milliseconds.
     pub over_limit_ms: Millis,
 }
 
-/// `Causality` → `View`: this replica has finished its bootstrap, or has to bootstrap again. Only a
-/// bootstrapped node forgets members without an operator's request.
+/// `Causality` → `View`: this replica has finished its bootstrap (its initial copy of the data), or
+/// has to bootstrap again. Only a bootstrapped node may stop waiting for a down member without an
+/// operator's request.
 #[derive(Debug, Clone, Copy)]
 pub struct BootstrapChanged {
-    /// True if the bootstrap is complete.
+    /// True if the replica has completed its initial copy of the data.
     pub bootstrapped: bool,
 }
 
@@ -92,7 +94,8 @@ pub struct BootstrapChanged {
 /// assigns to it, so the map can become active.
 #[derive(Debug, Clone, Copy)]
 pub struct MapReady {
-    /// The ID of that map. The message is ignored if a newer map is pending by now.
+    /// The ID of the shard map that can become active. The message is ignored if a newer map is
+    /// pending by now.
     pub id: MapId,
 }
 

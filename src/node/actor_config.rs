@@ -52,8 +52,9 @@ pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
     replication.link_break_ms / 2
 }
 
-/// How far closed timestamps trail the slowest wall clock, in milliseconds. It bounds the delay of
-/// a push plus the difference between clocks that the protocol tolerates without a repair.
+/// How far a node's closed timestamp (at or below which it accepts no pushed write) trails the
+/// slowest wall clock, in milliseconds. If a push's delay plus the difference between clocks
+/// exceeds this, a repair has to deliver the write.
 const MARGIN_MS: u64 = 2_000;
 
 pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {

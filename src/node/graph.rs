@@ -11,7 +11,8 @@ use crate::messages::mailbox::{Edge, Mail, MailboxDepth};
 use crate::metrics::Metrics;
 use crate::service::HandleEdges;
 
-/// The depth counter of each actor's mailbox. All `PeerLink` actors share one.
+/// The counters of waiting messages, one for each actor's mailbox. All `PeerLink` actors share one
+/// counter.
 #[derive(Debug, Clone)]
 pub(super) struct Mailboxes {
     pub(super) causality: MailboxDepth,

@@ -10,12 +10,13 @@ use crate::core::sharding::map::MapOrigin;
 use crate::core::store::Store;
 use crate::disk::{Disk, RecoveredState};
 
-/// Everything that the actors need from a previous run, or its empty equivalent.
+/// The state that the actors start with: recovered from a previous run, or empty.
 #[derive(Debug)]
 pub(super) struct InitialState {
     pub(super) generation: Generation,
     pub(super) cluster: ClusterState,
-    /// The address and generation under which the checkpoint was written. `None` without one.
+    /// The node's address and generation (run ID) when it wrote the checkpoint; `None` if there is
+    /// no checkpoint.
     pub(super) previous_identity: Option<(Member, Generation)>,
     pub(super) checkpoint: Option<ReplicaCheckpoint>,
     pub(super) versions: Store,
@@ -25,8 +26,9 @@ pub(super) struct InitialState {
 }
 
 impl InitialState {
-    /// Returns the state for a node that has `recovered` from a data directory, or that does not
-    /// persist (`None`). A shard map in the checkpoint takes precedence over the settings.
+    /// Builds the initial state from `recovered`, which was read from the data directory and is
+    /// `None` for a node that does not persist. A shard map in the checkpoint takes precedence over
+    /// the settings.
     pub(super) fn new(
         recovered: Option<RecoveredState>,
         settings: &Settings,

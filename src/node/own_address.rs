@@ -1,7 +1,7 @@
 //! Start-up checks that no other node already uses this node's address or data directory.
 //!
-//! Two nodes with one address would keep superseding each other's generation, and lose writes that
-//! they have acknowledged.
+//! Of two nodes with one address, each would keep replacing the other as the member's current run,
+//! and they would lose writes that they have acknowledged.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::core::id::Address;
 
-/// After this time without a result the check passes, because a silent node cannot be told from a
-/// broken network.
+/// The timeout of the check for another node. On timeout the check passes, because a silent node
+/// cannot be distinguished from a broken network.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// True if another node responds at `address`, where `listener` is supposed to be reachable.
@@ -52,7 +52,7 @@ pub(super) async fn is_used_by_another(
     Ok(timeout(PROBE_TIMEOUT, is_used).await.unwrap_or(false))
 }
 
-/// True if a node that uses the data directory with the ID `directory` responds at `address`.
+/// True if a node responds at `address` and reports `directory` as the ID of its data directory.
 pub(super) async fn serves_directory(address: Address, directory: &str) -> bool {
     let request =
         format!("GET /internal/v1/digest HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");

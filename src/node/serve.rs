@@ -36,7 +36,8 @@ const ACCEPT_BACKLOG: i32 = 2_048;
 /// An allowance for open files other than the connections of client requests.
 const OTHER_FILES: usize = 512;
 
-/// The receive buffer. It exceeds the longest valid datagram, so a truncated one is too long.
+/// The size of the receive buffer. It is one byte more than the longest valid datagram, so that a
+/// truncated datagram is rejected as too long.
 const DATAGRAM_BUFFER_BYTES: usize = DATAGRAM_MAX + ENVELOPE_MAX_BYTES + 1;
 
 /// The reason why a node could not start, or had to stop.
@@ -177,8 +178,8 @@ fn raise_open_files_limit(connections_max: usize) {
 /// Binds the HTTP listener.
 ///
 /// On Linux, accepted connections inherit a TCP user timeout of `stall_timeout_ms`. Without it, a
-/// client that never reads could keep its response in memory forever, because the HTTP server only
-/// times requests.
+/// client that never reads could keep its response in memory forever, because the HTTP server's
+/// timeouts apply only to requests.
 fn bind_tcp(address: SocketAddr, stall_timeout_ms: u64) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(address)?;
     let socket = SockRef::from(&listener);

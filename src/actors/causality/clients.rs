@@ -1,4 +1,5 @@
-//! Admits or refuses clients' requests, and turns their writes into versions.
+//! Checks the dependencies of clients' requests, serves or refuses the requests, and turns their
+//! writes into versions.
 
 use actix::{Context, Handler};
 
@@ -21,7 +22,8 @@ use crate::messages::store::{
 };
 
 impl Causality {
-    /// Performs, parks or refuses a request. A parked request passes through here again.
+    /// Performs a request, refuses it, or parks it until its dependencies arrive. A parked request
+    /// is passed to this function again when it is retried.
     pub(super) fn handle_request(&mut self, request: ClientRequest) {
         if let Some(refusal) = self.status_refusal().or_else(|| self.overload_refusal()) {
             return self.refuse(request.reply, refusal);
@@ -121,8 +123,8 @@ impl Causality {
         });
     }
 
-    /// Assigns a write ID to a client's write, and sends the write to `Store`, which answers the
-    /// client, and to the other owners.
+    /// Assigns a write ID to a client's write, and sends the write to `Store` and to the key's
+    /// other owners. `Store` answers the client.
     fn write(
         &mut self,
         change: ClientWrite,

@@ -8,8 +8,8 @@ use crate::messages::causality::{AwaitCopies, PushAcknowledged};
 use crate::messages::mailbox::Mail;
 
 impl Causality {
-    /// Sends each waiting request its current count, and drops the requests that are satisfied or
-    /// abandoned.
+    /// Tells each waiting request how many replicas have its write. Drops the requests that have
+    /// enough copies, or whose caller has stopped waiting.
     pub(super) fn update_copy_waiters(&mut self) {
         let replica = &self.replica;
         self.copy_waiters.retain(|waiter| {

@@ -15,8 +15,9 @@ use crate::messages::view::{ForgetLongestDown, MapReady};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Advances the watermarks, and starts the work that has become possible: garbage collection, a
-    /// digest, the release of handoff copies, and the activation of a shard map.
+    /// Advances the watermarks (the timestamps up to which no write is awaited), and starts the
+    /// work that has become possible: collecting garbage, computing a digest, dropping slots that
+    /// have moved to new owners, and activating a shard map.
     pub(super) fn advance_watermarks(&mut self) {
         let wall = self.wall_time();
         let Maintenance {
@@ -57,7 +58,8 @@ impl Causality {
         self.answer_waiters();
     }
 
-    /// Records the age of the GC horizon, and which down member holds it back.
+    /// Records the age of the GC horizon (the timestamp up to which tombstones may be collected),
+    /// and which down member keeps it from advancing.
     fn update_gc_gauges(&mut self, wall_ms: u64) {
         let metrics = &self.parts.metrics;
         if self.gc_horizon > Timestamp::ZERO {
@@ -76,8 +78,8 @@ impl Causality {
         }
     }
 
-    /// Asks `View` to forget a member while the tombstone limit is reached and a down member
-    /// prevents their collection.
+    /// Asks `View` to forget (stop waiting for) a member, if the tombstone limit is reached and a
+    /// down member prevents the collection of tombstones.
     fn check_tombstone_limit(&mut self) {
         let now = self.now();
         let is_blocked = self.tombstones_full && self.gc_blocker.is_some();

@@ -1,4 +1,5 @@
-//! Reports merges and differing replicas in the log and the metrics.
+//! Reports in the log and the metrics when replicas hold different values, and when they merge,
+//! that is, compare all their data after old writes have reappeared.
 
 use actix::{Context, Handler};
 
@@ -8,8 +9,9 @@ use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Updates the merge and clock-size gauges, and logs the start and end of a merge. `has_merged`
-    /// is true if a merge has just completed, which is then persisted.
+    /// Updates the gauges for a pending merge (a full comparison with the other owners) and for the
+    /// vector clock's size, and logs when a merge starts or ends. If `has_merged` is true, a merge
+    /// has just completed, and a checkpoint is scheduled.
     pub(super) fn report_merge(&mut self, has_merged: bool) {
         let (metrics, is_pending) = (&self.parts.metrics, self.replica.pending_merge().is_some());
         if is_pending && metrics.merge_pending.get() == 0 {
@@ -25,7 +27,8 @@ impl Causality {
         }
     }
 
-    /// Logs each peer whose digest has begun to differ from this replica's, and updates the gauge.
+    /// Logs each peer that is newly found to hold different values after the same writes, and
+    /// updates the gauge of such peers.
     pub(super) fn report_differences(&mut self) {
         let (metrics, differing) = (&self.parts.metrics, self.replica.differing_peers());
         let gauge = &metrics.replica_differs;

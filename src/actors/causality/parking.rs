@@ -13,8 +13,9 @@ use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Parks a request with missing dependencies. Refuses it instead if it may not wait, if too
-    /// many requests are parked, or if a dependency's timestamp is implausibly far in the future.
+    /// Parks a request, that is, holds it until its missing dependencies arrive. Refuses it instead
+    /// if it may not wait, if too many requests are parked, or if a dependency's timestamp is
+    /// implausibly far in the future.
     pub(super) fn park_or_refuse(
         &mut self,
         request: ClientRequest,
@@ -54,11 +55,11 @@ impl Causality {
         }
     }
 
-    /// Retries the parked requests whose awaited write is no longer missing. Call it whenever the
-    /// clock or the watermark has advanced, after the new writes have been sent to `Store`.
+    /// Retries the waiting requests whose awaited write is no longer missing. Call it whenever the
+    /// vector clock or the watermark has advanced, after the new writes have been sent to `Store`.
     ///
-    /// A released write may release another one. This loops instead of recursing, so that a long
-    /// chain cannot overflow the stack.
+    /// A retried request may make a write that another request waits for. This loops instead of
+    /// recursing, so that a long chain cannot overflow the stack.
     pub(super) fn release_parked(&mut self) {
         while !self.parking.is_empty() {
             let replica = &self.replica;
@@ -128,8 +129,8 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Refuses all parked requests after a change of the active shard map, so that their callers
-    /// route them again.
+    /// Refuses all requests that wait for dependencies, because the active shard map has changed.
+    /// Their callers then route them again.
     pub(super) fn refuse_parked_as_moved(&mut self) {
         for (request, _) in self.parking.drain() {
             self.refuse(request.reply, ClientRefusal::Moved);

@@ -21,7 +21,7 @@ impl Causality {
         }
     }
 
-    /// Applies the writes of a batch whose causes are present, and buffers the others. The
+    /// Applies the writes of a batch whose dependencies are met, and buffers the other writes. The
     /// acknowledgement goes through `Store`, which sends it once the writes are persisted.
     fn deliver(&mut self, batch: WriteBatch, reply: Reply<PushResponse>) {
         let writer = batch.writer;
@@ -36,7 +36,7 @@ impl Causality {
         self.parts.edges.acknowledge_push.tell(acknowledge);
     }
 
-    /// Sends peers' writes to `Store`, and then retries the parked requests that waited for them.
+    /// Sends peers' writes to `Store`, and then retries the client requests that waited for them.
     pub(super) fn apply(&mut self, writes: Vec<Write>) {
         if !writes.is_empty() {
             self.parts.edges.apply_writes.tell(ApplyWrites { writes });

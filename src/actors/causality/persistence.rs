@@ -24,9 +24,9 @@ impl Causality {
         }
     }
 
-    /// Persists the replica's progress at a heartbeat tick. Heartbeats report only persisted
-    /// progress, and peers wait for it while any write is not stable, so it is then persisted at
-    /// every tick. Otherwise about once a second is enough.
+    /// Persists the replica's progress at a heartbeat tick. While any write is not yet known to be
+    /// on all members, it does so at every tick, because peers wait for this progress and
+    /// heartbeats report it only once it is persisted. Otherwise it does so about once a second.
     pub(super) fn persist_progress(&mut self) {
         if self.replica.is_fully_stable() {
             self.persist_if_due();

@@ -32,8 +32,8 @@ impl Causality {
         self.report_bootstrap_state();
     }
 
-    /// Processes the result of a repair request. After a success the next request follows at once;
-    /// after a failure it waits for the next heartbeat, sent or received.
+    /// Processes the result of a repair request. After a success the next request follows at once.
+    /// After a failure the next request waits until a heartbeat is sent or received.
     fn finish_repair(&mut self, fetched: RepairFetched) {
         let RepairFetched {
             from,
@@ -70,8 +70,8 @@ impl Causality {
         self.start_repair();
     }
 
-    /// Sends a page to `Store`, followed by the writes that it has `released` from the causal
-    /// buffer.
+    /// Sends a repair page to `Store`, followed by `released`: the buffered writes whose missing
+    /// dependencies the page has supplied.
     fn apply_repair_page(&mut self, from: Member, page: RepairPage, released: Vec<Write>) {
         let relayed = page.writes.iter();
         let relayed = relayed.filter(|write| write.id().writer.member != from);

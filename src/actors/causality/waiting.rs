@@ -1,5 +1,5 @@
-//! Requests that wait for a condition on all members that are up, and the report of each member's
-//! progress.
+//! Handles requests that wait until a condition holds on all members that are up, and reports each
+//! member's progress.
 
 use actix::{Context, Handler};
 
@@ -16,7 +16,8 @@ const WAITERS_MAX: usize = 64;
 pub(super) struct Waiters(Vec<(ClusterCondition, Millis, Reply<()>)>);
 
 impl Causality {
-    /// Answers the waiting requests whose condition now holds, and drops the abandoned ones.
+    /// Answers the waiting requests whose condition now holds, and drops those whose caller has
+    /// stopped waiting.
     pub(super) fn answer_waiters(&mut self) {
         let waiting = std::mem::take(&mut self.waiters.0);
         for (condition, since, reply) in waiting {

@@ -12,13 +12,14 @@ use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Returns the node's own wall clock, or the majority's time if that overrules it.
+    /// Returns the time of the node's own wall clock, unless a majority of members agree on a
+    /// different time; then returns that time.
     pub(super) fn wall_time(&mut self) -> WallTime {
         self.replica.wall_time(self.parts.wall.now_ms(), self.now())
     }
 
-    /// Returns the time against which expiry is checked for a reader without metadata. It is zero
-    /// while the wall time is pending, so that no value counts as expired.
+    /// Returns the time against which expiry is checked for a reader without metadata. While the
+    /// wall time awaits confirmation by peers, returns zero, so that no value counts as expired.
     pub(super) fn expiry_time(&mut self) -> Timestamp {
         match self.wall_time() {
             wall if wall.support == TimeSupport::Pending => Timestamp::ZERO,
@@ -26,7 +27,8 @@ impl Causality {
         }
     }
 
-    /// Delays a request until the wall time is no longer pending, which takes at most 500 ms.
+    /// Delays a request until peers have confirmed or overruled this node's wall clock, or for at
+    /// most 500 ms.
     pub(super) fn await_time(&mut self, request: ClientRequest) {
         if self.awaiting_time.len() >= self.parts.config.parked_max {
             return self.refuse(request.reply, ClientRefusal::Overloaded);
@@ -35,7 +37,7 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Handles the delayed requests if the wall time is no longer pending.
+    /// Handles the delayed requests if the wait for peers to confirm the wall time is over.
     pub(super) fn release_awaiting_time(&mut self) {
         if self.awaiting_time.is_empty() || self.wall_time().support == TimeSupport::Pending {
             return;
@@ -49,8 +51,8 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Updates the gauge that shows by how much a majority overrules this node's clock, and logs
-    /// when that begins or ends.
+    /// Updates the gauge that shows how far this node's clock is from the time of a majority that
+    /// overrules it. Logs when the overruling begins or ends.
     pub(super) fn report_clock_overruled(&self, wall: WallTime) {
         let ahead_ms = wall.overruled_by_ms();
         let seconds = ahead_ms.signum() * (ahead_ms.abs() / 1_000).max(1);

@@ -11,7 +11,8 @@ use crate::messages::causality::{ClientOutcome, ClientReply, Persisted};
 use crate::messages::mailbox::{DepthGuard, Mail};
 use crate::messages::store::{AcknowledgePush, Persist};
 
-/// The responses and mailbox places that are held until the next batch has been persisted.
+/// The responses that are held back until the next batch of changes is persisted, and the guards
+/// that keep those changes counted in the mailbox depth.
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPersist {
     client_responses: Vec<(ClientReply, ClientOutcome)>,
@@ -22,7 +23,7 @@ pub(super) struct AwaitingPersist {
 }
 
 impl AwaitingPersist {
-    /// Sends the responses and frees the mailbox places.
+    /// Sends the held responses, and stops counting their messages in the mailbox depth.
     fn release(self) {
         for (reply, outcome) in self.client_responses {
             reply.send(outcome);
@@ -33,8 +34,8 @@ impl AwaitingPersist {
 }
 
 impl Store {
-    /// Opens a message that may change keys. If the store has a disk, the message keeps counting
-    /// towards the mailbox depth until its changes are persisted.
+    /// Takes a message that may change keys out of its `Mail`. If the store has a disk, the message
+    /// keeps counting towards the mailbox depth until its changes are persisted.
     pub(super) fn open_mutation<M>(&mut self, mail: Mail<M>) -> M {
         let (message, guard) = mail.open_with_guard();
         if self.parts.disk.is_some() {
