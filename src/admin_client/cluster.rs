@@ -16,14 +16,15 @@ pub(crate) struct ClusterStatus {
     /// True if all members that are up use the newest shard map, so no reshard is in progress.
     pub(crate) settled: bool,
     pub(crate) shard_count: u32,
-    /// All members, up or down, sorted by address. Forgotten nodes are not listed.
+    /// All members, up or down, sorted by address. Nodes that the cluster has forgotten (stopped
+    /// waiting for) are not listed.
     #[serde(rename = "nodes")]
     pub(crate) members: Vec<MemberStatus>,
     this_node: RespondingNode,
 }
 
 impl ClusterStatus {
-    /// Returns the address by which its peers know the node that sent this response.
+    /// Returns the address of the responding node, as its peers know it.
     pub(crate) fn own_address(&self) -> Address {
         self.this_node.socket_address
     }
@@ -81,7 +82,7 @@ pub(crate) enum ViewOutcome {
     NotInView,
 }
 
-/// The effect of a request to forget a node.
+/// The effect of a request to make the cluster forget (stop waiting for) a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ForgetOutcome {
     Forgotten,
@@ -125,7 +126,7 @@ impl AdminClient {
         Ok(body.view)
     }
 
-    /// Asks `node` to add `member` to the views of the cluster.
+    /// Asks `node` to add `member` to every node's view (the members that it considers up).
     pub(crate) async fn add_to_view(
         &self,
         node: &Endpoint,
@@ -134,7 +135,8 @@ impl AdminClient {
         self.change_view(Method::PUT, node, member).await
     }
 
-    /// Asks `node` to remove `member` from the views of the cluster, which still waits for it.
+    /// Asks `node` to remove `member` from every node's view (the members that it considers up).
+    /// The cluster still waits for `member`.
     pub(crate) async fn remove_from_view(
         &self,
         node: &Endpoint,

@@ -1,4 +1,5 @@
-//! Compares the digests of replicas, to find replicas that lag or have diverged.
+//! Compares replicas by their digests (summaries of their data), to find those that lag or have
+//! diverged.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,7 @@ fn address_of(writer: &str) -> &str {
 }
 
 impl Digest {
-    /// Returns the timestamp up to which the replica is missing no write of `writer`.
+    /// Returns the timestamp up to which the replica has all writes made by `writer`.
     fn caught_up_to(&self, writer: &str) -> u64 {
         let address = address_of(writer).parse().ok();
         let watermark = address.and_then(|address| self.watermarks.get(&address));

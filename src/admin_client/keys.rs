@@ -26,7 +26,7 @@ pub(crate) struct KeyRequest<'a> {
     pub(crate) value: Option<&'a str>,
     /// The time to live of a PUT, in seconds.
     pub(crate) ttl_s: Option<f64>,
-    /// The `causal-metadata` member of the body, as JSON text.
+    /// The `causal-metadata` field of the body, as JSON text.
     pub(crate) metadata: Option<&'a str>,
     /// The `Causal-Metadata` header, as JSON text. The replica merges it with `metadata`.
     pub(crate) header_metadata: Option<&'a str>,
@@ -65,10 +65,10 @@ impl<'a> KeyRequest<'a> {
 #[derive(Debug)]
 pub(crate) struct KeyResponse {
     pub(crate) http: Response,
-    /// The `causal-metadata` member, as the JSON text that was received. `None` if the body has no
-    /// such member or is not a JSON object.
+    /// The `causal-metadata` field, as the JSON text that was received. `None` if the body has no
+    /// such field or is not a JSON object.
     pub(crate) metadata: Option<String>,
-    /// The `value` member: the contents of a JSON string, or the JSON text of any other value.
+    /// The `value` field: the contents of a JSON string, or the JSON text of any other value.
     /// `"null"` if the body has no value.
     pub(crate) value: String,
     /// True if the node forwarded a write and does not know whether the owner applied it.

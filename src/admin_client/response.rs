@@ -11,7 +11,7 @@ pub(crate) struct Response {
 }
 
 impl Response {
-    /// Returns the `"error"` member of a JSON body.
+    /// Returns the `"error"` field of a JSON body.
     pub(crate) fn error_text(&self) -> Option<String> {
         #[derive(Deserialize)]
         struct Body {

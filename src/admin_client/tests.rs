@@ -56,7 +56,8 @@ async fn a_response_that_is_not_http_is_an_error() {
     }
 }
 
-/// Otherwise `verify` would record a write that other clients have read as never having happened.
+/// A request that may have reached the replica must not be reported as unsent. Otherwise `verify`
+/// could record that a write never happened although other clients have read it.
 #[actix_rt::test]
 async fn a_request_may_have_taken_effect_if_the_replica_closes_without_a_response() {
     let node = serve_once("").await;

@@ -1,4 +1,4 @@
-//! `causet forget`: explains what forgetting means, then stops the cluster waiting for a replica.
+//! `causet forget`: explains the consequences, then makes the cluster stop waiting for a replica.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
@@ -68,7 +68,7 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
     }
 }
 
-/// Describes the replica's current state and the effects of forgetting it.
+/// Describes the replica's current state, and what happens if the cluster stops waiting for it.
 fn consequences(address: Address, node: &Endpoint, up: bool) -> String {
     let state = if up {
         format!("{address} is up, as {node} sees it. It will stop serving clients.")

@@ -26,7 +26,7 @@ const CONCURRENCY: usize = 32;
 /// How long a line is retried while the cluster cannot accept it. After that, the import stops.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The number of refused lines that are reported individually. Further ones are only counted.
+/// The number of refused lines that are reported one by one. Further ones are only counted.
 const REPORTED_REFUSALS_MAX: u64 = 10;
 
 /// Write the output of `causet export` into a running cluster.

@@ -34,7 +34,8 @@ impl TypedValueParser for RawParser {
 pub(crate) struct SettingsArgs(Vec<RawSetting>);
 
 impl SettingsArgs {
-    /// Returns these flags, followed by the variables of all settings that have no flag.
+    /// Returns these flags, followed by the environment variables of the settings that were not
+    /// given as flags.
     pub(crate) fn with_variables(&self, variables: &Variables) -> Vec<RawSetting> {
         let is_not_a_flag = |text: &RawSetting| self.0.iter().all(|flag| flag.flag != text.flag);
         let mut raw = self.0.clone();

@@ -1,4 +1,4 @@
-//! `causet status`: a one-screen summary of a cluster. The exit code tells whether it is well.
+//! `causet status`: a one-screen summary of a cluster. The exit code tells whether it is healthy.
 //!
 //! The selected node lists the members. The command then queries each member directly, at the
 //! address that its peers use. If those addresses are not reachable from this machine, as with
@@ -84,7 +84,7 @@ pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
     })
 }
 
-/// Returns the text to print, and whether the cluster is well.
+/// Returns the text to print, and true if the cluster has no problems.
 fn report(cluster: &ClusterSnapshot, json: bool, colours: Colours) -> (String, bool) {
     let diagnosis = Diagnosis::of(cluster);
     let text = if json {

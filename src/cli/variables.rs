@@ -39,7 +39,7 @@ impl Variables {
         (!text.is_empty()).then_some(text)
     }
 
-    /// Returns the value of the variable `name` as a value of the setting `flag`.
+    /// Reads the environment variable `name`, and returns its value as the unparsed setting `flag`.
     fn setting_from(&self, flag: &'static str, name: &'static str) -> Option<RawSetting> {
         let text = self.text(name)?;
         Some(RawSetting::new(flag, SettingSource::Variable(name), text))

@@ -1,5 +1,5 @@
-//! Limits the total size of the request bodies in memory, including those of parked requests. The
-//! limits on body size and on connections alone would allow far too much.
+//! Limits the total size of the request bodies in memory, including those of requests that wait for
+//! dependencies. The limits on body size and on connections alone would allow far too much.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

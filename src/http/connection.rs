@@ -16,7 +16,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Written directly to the socket, because no complete request exists that actix-web could answer.
+/// The 408 response for a request whose headers do not arrive in time. It is written directly to
+/// the socket, because actix-web has no complete request to answer.
 const HEAD_TIMEOUT_RESPONSE: &[u8] = b"HTTP/1.1 408 Request Timeout\r\ncontent-type: application/json\r\n\
     content-length: 47\r\nconnection: close\r\n\r\n{\"error\":\"Request head did not arrive in time\"}";
 
@@ -26,7 +27,7 @@ pub(super) struct Timeouts {
     /// The time from the first byte of a request to the end of its head. Also the time spent
     /// draining a rejected body.
     pub(super) request: Duration,
-    /// The time between two requests.
+    /// The longest time that a connection may be idle between two requests.
     pub(super) idle: Duration,
 }
 
@@ -84,7 +85,8 @@ impl ConnectionState {
         }
     }
 
-    /// Restarts the current timeout, because the client cannot act before it has the response.
+    /// Restarts the current timeout when response bytes are written, because the client cannot
+    /// continue before it has the response.
     fn record_write(&self) {
         self.enter(self.0.get().0);
     }

@@ -98,8 +98,8 @@ impl Endpoint {
         handler(&Request { http, body, worker }).await
     }
 
-    /// Turns an error into its response, sets `Retry-After`, and closes the connection if
-    /// necessary.
+    /// Converts a handler's error into an error response, sets `Retry-After`, and closes the
+    /// connection if necessary.
     fn finish(
         self,
         result: Result<HttpResponse, ApiError>,

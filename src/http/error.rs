@@ -28,15 +28,15 @@ pub(super) enum ApiError {
     },
     /// The bodies of all requests in progress exceed the memory budget.
     BodyBudgetExceeded,
-    /// A body follows a head without `Content-Length`, as some clients send it with GET and DELETE.
+    /// The request has a body but no `Content-Length`. Some clients send GET and DELETE that way.
     BodyWithoutLength,
     BodyTimeout,
     /// The connection or the chunked framing broke in the middle of the body.
     BodyIncomplete(String),
     MalformedQuery(String),
-    /// Has a detail only if the body is not a JSON object.
+    /// The body has no valid node address. Holds a detail only if the body is not a JSON object.
     MalformedAddress(Option<String>),
-    /// Has a detail only if the body is not a JSON object.
+    /// The body has no valid shard count. Holds a detail only if the body is not a JSON object.
     MalformedShardCount(Option<String>),
     MalformedForget,
     MalformedPeerMessage(String),
@@ -203,7 +203,7 @@ fn invalid_request_text(error: &InvalidRequest) -> &'static str {
 }
 
 impl ErrorBody {
-    /// Sets the members that accompany a service error.
+    /// Sets the JSON fields that accompany a service error.
     ///
     /// A 503 has a `"detail"` only if a write may have been applied. The client libraries rely on
     /// that.

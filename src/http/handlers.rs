@@ -1,5 +1,5 @@
 //! The request handlers. Each one parses its request, makes one call to the service layer, and
-//! prints the result.
+//! formats the result as a response.
 
 pub(super) mod keys;
 pub(super) mod list;

@@ -1,8 +1,8 @@
-//! Splits a JSON request body into its members, without parsing or copying their values.
+//! Splits a JSON request body into its fields, without parsing or copying their values.
 //!
 //! The visitor is written by hand because a derived `Deserialize` cannot follow contract §2. It
-//! would accept an array in place of the object, treat `"value": null` as a missing member, and
-//! discard the names of unknown members, which are needed to warn about a misspelled
+//! would accept an array in place of the object, treat `"value": null` as a missing field, and
+//! discard the names of unknown fields, which are needed to warn about a misspelled
 //! `causal-metadata`.
 
 mod diagnosis;
@@ -17,14 +17,14 @@ use serde_json::value::RawValue;
 /// Some programs put this mark at the start of every UTF-8 file.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// The number of unknown member names that are kept. A body may have any number of them.
+/// The maximum number of unknown field names that are kept. A body may have any number of them.
 const UNKNOWN_NAMES_MAX: usize = 8;
 
-/// The members of a JSON object.
+/// The fields of a JSON object.
 pub(super) struct Members<'a, const N: usize> {
-    /// The JSON text of each requested member, in the order requested. `None` if it is missing.
+    /// The JSON text of each requested field, in the order requested. `None` if it is missing.
     pub(super) known: [Option<&'a RawValue>; N],
-    /// The names of the first few other members.
+    /// The names of the first few fields that were not requested.
     pub(super) unknown: Vec<Cow<'a, str>>,
 }
 
@@ -35,7 +35,7 @@ impl<const N: usize> Members<'_, N> {
     };
 }
 
-/// Returns the members called `names` of the JSON object in `body`. A blank body has no members.
+/// Returns the fields called `names` from the JSON object in `body`. A blank body has no fields.
 ///
 /// The error explains to the client why the body is not a JSON object.
 pub(super) fn members<'a, const N: usize>(
@@ -52,7 +52,7 @@ pub(super) fn members<'a, const N: usize>(
     members.map_err(|error| diagnosis::explain(body, &error))
 }
 
-/// A member's name, borrowed from the body unless it contains escapes.
+/// A JSON field's name, borrowed from the body unless it contains escapes.
 #[derive(Deserialize)]
 #[serde(transparent)]
 struct MemberName<'a>(#[serde(borrow)] Cow<'a, str>);

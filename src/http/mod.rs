@@ -1,5 +1,5 @@
-//! The HTTP interface: parses a request, calls the [`service`](crate::service) layer, and prints
-//! the result.
+//! The HTTP interface: parses a request, calls the [`service`](crate::service) layer, and formats
+//! the result as a response.
 //!
 //! This layer makes no protocol decisions and never talks to an actor. It owns the wire format of
 //! the public contract (routes, status codes, headers and JSON) and the limits on connections and
@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `error` | every error response: its status and its JSON body |
 //! | `budget`, `body` | reading request bodies within limits of size, time and total memory |
-//! | `json` | splitting a JSON body into its members |
+//! | `json` | splitting a JSON body into its fields |
 //! | `request`, `response` | request headers; building responses |
 //! | `endpoint` | the steps before and after every handler |
 //! | `handlers` | one function for each route and method |

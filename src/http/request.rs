@@ -1,4 +1,4 @@
-//! The [`Request`] that handlers receive, and the headers and body members that several routes
+//! The [`Request`] that handlers receive, and the headers and body fields that several routes
 //! share.
 
 use std::borrow::Cow;
@@ -130,10 +130,10 @@ fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
 
 const METADATA_MEMBER: &str = "causal-metadata";
 
-/// The largest edit distance at which a member name counts as a misspelling of `causal-metadata`.
+/// The largest edit distance at which a field name counts as a misspelling of `causal-metadata`.
 const TYPOS_MAX: usize = 2;
 
-/// The members of a `/kvs` request body, as unparsed JSON text. `None` if a member is missing.
+/// The fields of a `/kvs` request body, as unparsed JSON text. `None` if a field is missing.
 #[derive(Debug)]
 pub(super) struct ClientBody<'a> {
     pub(super) value: Option<&'a RawValue>,
@@ -144,7 +144,7 @@ pub(super) struct ClientBody<'a> {
 }
 
 impl<'a> ClientBody<'a> {
-    /// Splits a body into its members. The error explains why it is not a JSON object.
+    /// Splits a body into its fields. The error explains why the body is not a JSON object.
     pub(super) fn parse(body: &'a [u8]) -> Result<Self, String> {
         let members = json::members(body, ["value", METADATA_MEMBER, "ttl", "if-unchanged"])?;
         let [value, metadata, ttl, if_unchanged] = members.known;
@@ -157,7 +157,7 @@ impl<'a> ClientBody<'a> {
         })
     }
 
-    /// If the body has no metadata, returns the name of a member that was probably meant to be it.
+    /// If the body has no `causal-metadata`, returns a field name that is probably a typo for it.
     pub(super) fn misspelled_metadata(&self) -> Option<&str> {
         if self.metadata.is_some() {
             return None;

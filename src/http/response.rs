@@ -13,8 +13,8 @@ pub(super) use self::chunks::{CHUNK_BYTES, SharedBody};
 /// The header that can carry causal metadata, in requests and in responses.
 pub(super) const CAUSAL_METADATA: HeaderName = HeaderName::from_static("causal-metadata");
 
-/// Longer metadata is sent in the body only, because many clients and proxies reject longer
-/// headers.
+/// The size limit of the `Causal-Metadata` response header. Longer metadata is sent only in the
+/// body, because many clients and proxies reject long headers.
 const HEADER_MAX_BYTES: usize = 8 << 10;
 
 /// Returns a response with `body` serialized as JSON.

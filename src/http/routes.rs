@@ -71,7 +71,8 @@ fn is_key_path(path: &str) -> bool {
     key.is_some_and(|key| !key.is_empty() && !key.contains('/'))
 }
 
-/// `GET /kvs`. Other methods get 404 instead of 405, because they address a key and lack one.
+/// The route for `GET /kvs`. Other methods get 404 instead of 405, because they need a key in the
+/// path and this path has none.
 fn list_route() -> Resource {
     let endpoint = Endpoint {
         label: "/kvs (list)",
@@ -93,8 +94,8 @@ fn peer_route(call: Call) -> PathRoutes {
     PathRoutes::new(&http_udp::path(call), endpoint).on(Method::POST, handler)
 }
 
-/// Starts the routes of a path for clients and operators. Its metrics label is `pattern` without
-/// the parameter.
+/// Returns an empty set of handlers for a client or operator path. The path's metrics label is
+/// `pattern` without its parameter.
 fn path(pattern: &'static str) -> PathRoutes {
     let endpoint = Endpoint {
         label: literal_prefix(pattern).trim_end_matches('/'),

@@ -14,8 +14,8 @@ use crate::core::wire::ServingStatus;
 use crate::messages::causality::ClusterCondition;
 use crate::messages::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
 
-/// The number of rounds after which [`add_to_shard`] gives up. Each round but the last is needed
-/// only if a concurrent map change replaced the new map.
+/// The number of attempts after which [`add_to_shard`] gives up. Attempts are repeated because a
+/// concurrent change of the shard map can undo the addition.
 const ADD_ROUNDS_MAX: u32 = 8;
 
 /// The effect of [`add_to_view`].
@@ -30,7 +30,8 @@ pub enum ViewAddition {
 /// The effect of [`remove_from_view`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ViewRemoval {
-    /// The node left the view. It is still a member, so tombstones are kept for it.
+    /// The node left the view (the nodes believed to be up). It is still a member of the cluster,
+    /// so the others keep tombstones until it has seen them.
     Removed,
     /// The node left the view, and the cluster no longer waits for it.
     Forgotten,
@@ -48,7 +49,8 @@ pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddit
     }
 }
 
-/// Removes a node from the view. With `forget`, the cluster also stops waiting for it.
+/// Removes a node from the view (the nodes believed to be up). With `forget`, the cluster also
+/// stops waiting for that node.
 ///
 /// # Errors
 /// [`ServiceError::NotInView`] or [`ServiceError::SelfForgotten`].
@@ -65,8 +67,8 @@ pub async fn remove_from_view(
     }
 }
 
-/// Makes `node` an owner of `shard`, and waits until every node in the view uses a map that says
-/// so.
+/// Makes `node` an owner of `shard`, and waits until every node in the view uses a shard map that
+/// includes this assignment.
 ///
 /// Only one of several concurrent map changes wins. The change is therefore repeated on top of the
 /// winning map, until the active map already contains it.
@@ -96,7 +98,8 @@ pub async fn add_to_shard(
 }
 
 /// Reassigns the nodes to `shards` shards, and waits until every node in the view uses the new map
-/// and has its keys. A concurrent reshard to the same count also counts as success.
+/// and has copied the keys assigned to it. A concurrent reshard to the same count also counts as
+/// success.
 ///
 /// # Errors
 /// [`ServiceError::TooFewNodes`], [`ServiceError::ReshardSuperseded`], or
@@ -146,7 +149,7 @@ pub struct ReshardStatus {
     pub own_address: Address,
     /// The map that is active on the reporting node.
     pub map: ShardMap,
-    /// True if every member that is up reports this map and has all of its keys.
+    /// True if every member that is up uses `map` and has copied all keys that `map` assigns to it.
     pub is_settled: bool,
     /// The progress of each member, sorted by address.
     pub members: Vec<MemberProgress>,
@@ -154,7 +157,7 @@ pub struct ReshardStatus {
     pub handoff_keys: i64,
 }
 
-/// Returns the progress of all members towards the active shard map.
+/// Returns how far each member has got in adopting the active shard map and copying its keys.
 ///
 /// # Errors
 /// If the actors are overloaded or have stopped.
@@ -192,7 +195,8 @@ pub struct ReplicaDigest {
     pub shard_range: Option<ShardRange>,
     /// For each writer, the latest applied write that is not yet known to be on all members.
     pub unstable_writes: Clock,
-    /// The node's watermarks, merged over the slots that it owns.
+    /// For each member, the timestamp up to which this node awaits no more of that member's writes,
+    /// combined over the slots that this node owns.
     pub watermark: Watermark,
     /// The sizes and the hash of the stored versions.
     pub summary: StoreSummary,
@@ -200,7 +204,8 @@ pub struct ReplicaDigest {
     pub directory_id: Option<Arc<str>>,
 }
 
-/// Returns a summary of the data that this node owns. Handoff copies are left out.
+/// Returns a summary of the data that this node owns. It leaves out handoff copies (keys kept only
+/// until their new owners have them).
 ///
 /// # Errors
 /// If the actors are overloaded or have stopped.

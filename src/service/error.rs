@@ -21,7 +21,7 @@ pub enum ServiceError {
         /// The dependencies that the replica lacks.
         missing: Dependencies,
     },
-    /// The replica has not finished its bootstrap.
+    /// The replica has not finished its bootstrap (the initial copying of data from its peers).
     #[error("the replica is starting")]
     Starting,
     /// An operator removed this node from the view.
@@ -67,7 +67,8 @@ pub enum ServiceError {
     /// The view already has the maximum number of members.
     #[error("the view is full")]
     ViewFull,
-    /// This node was itself forgotten, so it may not forget other members.
+    /// The cluster has forgotten this node (stopped waiting for it), so this node may not forget
+    /// other members.
     #[error("this node was forgotten")]
     SelfForgotten,
     /// The node to add to a shard already owns a different shard.

@@ -26,11 +26,11 @@ use crate::transport::{Call, CallError, PeerTransport};
 /// The number of shard map changes that one request follows before it fails.
 pub(super) const MAP_CHANGES_MAX: u32 = 4;
 
-/// The time that a request in flight still gets for its response after shutdown has begun.
+/// How long a forwarded request may still wait for its response after shutdown has begun.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
 
-/// The end of a client's wait for its dependencies. All attempts of one request share it, so
-/// retries do not extend the wait.
+/// The time at which a request stops waiting for its causal dependencies. All attempts of one
+/// request share this deadline, so retries do not extend the wait.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Deadline(Instant);
 
@@ -194,7 +194,8 @@ impl Forwarder {
         first_refusal.ok_or(ServiceError::NoOwnerAvailable)
     }
 
-    /// Passes a newer map to `View`, and waits for at most the forward timeout until it is active.
+    /// Passes a newer shard map to the `View` actor, and waits until that map is active or the
+    /// forward timeout ends.
     async fn adopt_map(&self, map: ShardMap) {
         let (id, timeout_ms) = (map.id(), self.handle.forward_timeout_ms());
         self.handle.learn_map(map);
@@ -289,7 +290,8 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
 
 /// Returns the next reachable owner that has not been tried, if there is one.
 ///
-/// Fails with [`ServiceError::Moved`] if a list was split by a shard count that no longer holds.
+/// Fails with [`ServiceError::Moved`] if the operation is part of a list and the number of shards
+/// has changed since the list began.
 fn next_owner(
     operation: &ForwardedOperation,
     topology: &Topology,
@@ -306,8 +308,8 @@ fn next_owner(
     Ok(owners.find(|owner| !tried.contains(owner)))
 }
 
-/// Returns the longest time that the owner may wait for dependencies and then for replicas, in
-/// milliseconds.
+/// Returns the longest time, in milliseconds, that the owner may spend waiting: first for the
+/// operation's dependencies, then for other replicas to confirm a write.
 fn owner_wait_ms(operation: &ForwardedOperation) -> u64 {
     let replication_ms = match operation {
         ForwardedOperation::Kvs(request) if request.write_concern.waits_for_peers() => {

@@ -1,4 +1,4 @@
-//! [`NodeHandle`]: the way into one node's actors, with one method for each actor message.
+//! [`NodeHandle`]: the interface to one node's actors, with one method for each actor message.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ use crate::time::Uptime;
 use crate::transport::sealed::SealedTransport;
 use crate::transport::{Call, PeerTransport};
 
-/// The edges over which a [`NodeHandle`] sends messages to the actors.
+/// The channels that a [`NodeHandle`] uses to reach the actors, one for each message type.
 #[derive(Debug, Clone)]
 pub(crate) struct HandleEdges {
     // To `Causality`.
@@ -69,10 +69,10 @@ pub(crate) struct HandleParts {
     pub(crate) edges: HandleEdges,
     /// The cluster name and address that inbound peer messages must be addressed to.
     pub(crate) identity: EnvelopeIdentity,
-    /// The shard map and view, which `View` keeps up to date.
+    /// The shard map and the view (the nodes believed to be up), kept current by the `View` actor.
     pub(crate) topology: SharedTopology,
-    /// The ID of the node's data directory, which only copies of it share. `None` for a node that
-    /// does not persist.
+    /// The ID of the node's data directory. Two directories have the same ID only if one was copied
+    /// from the other. `None` if the node keeps no data on disk.
     pub(crate) directory_id: Option<Arc<str>>,
     pub(crate) limits: Limits,
     /// The timeout of a forwarded request in milliseconds, not counting the time that the owner may
@@ -131,7 +131,8 @@ impl NodeHandle {
         self.ask(&self.parts.edges.add_member, message).await
     }
 
-    /// Removes a node from the view. With `forget`, the cluster also stops waiting for it.
+    /// Removes a node from the view (the nodes believed to be up). With `forget`, the cluster also
+    /// stops waiting for that node.
     pub async fn remove_member(
         &self,
         address: Address,
@@ -145,13 +146,14 @@ impl NodeHandle {
         self.ask(&self.parts.edges.remove_member, message).await
     }
 
-    /// Returns this node's range states and a summary of its store, taken at one moment.
+    /// Returns this node's range states (the vector clock and watermark of each set of slots) and a
+    /// summary of its store, both taken at the same moment.
     pub async fn digest(&self) -> Result<DigestReport, ServiceError> {
         let message = |reply| ReadDigest { reply };
         self.ask(&self.parts.edges.read_digest, message).await
     }
 
-    /// Returns each member's progress towards the newest shard map, sorted by address.
+    /// Returns how far each member has got in adopting the newest shard map, sorted by address.
     pub async fn member_progress(&self) -> Result<Vec<MemberProgress>, ServiceError> {
         let message = |reply| ReadMemberProgress { reply };
         self.ask(&self.parts.edges.read_member_progress, message)
@@ -169,7 +171,7 @@ impl NodeHandle {
         self.ask(&self.parts.edges.change_map, message).await
     }
 
-    /// Reports a newer shard map that a peer uses.
+    /// Tells the `View` actor that a peer uses this newer shard map.
     pub(super) fn learn_map(&self, map: ShardMap) {
         // If the mailbox is full, the peer's next heartbeat delivers the map instead.
         let _ = self.parts.edges.map_learned.offer(MapLearned { map });
@@ -188,9 +190,9 @@ impl NodeHandle {
         }
     }
 
-    /// Waits for a write of this node to be replicated, and returns the number of replicas known to
-    /// have it. Returns as soon as the concern is met, no more replicas can confirm, or the
-    /// concern's timeout ends.
+    /// Waits for a write made at this node to be replicated, and returns the number of replicas
+    /// known to have it. Returns as soon as the requested number of replicas have it, no more
+    /// replicas can confirm, or the requested timeout ends.
     pub(super) async fn await_copies(
         &self,
         key: Key,
@@ -320,13 +322,15 @@ impl NodeHandle {
         self.is_stopping.wait_for(|is_stopping| *is_stopping).await;
     }
 
-    /// Wraps a transport so that its messages carry this node's envelope.
+    /// Wraps a transport so that each message gets an envelope: a header that lets the receiver
+    /// check that the message is meant for it and its cluster.
     pub(crate) fn seal(&self, transport: Rc<dyn PeerTransport>) -> Rc<dyn PeerTransport> {
         let sender = Rc::new(self.identity.clone());
         Rc::new(SealedTransport::new(transport, sender))
     }
 
-    /// Checks the envelope of an inbound datagram.
+    /// Checks that an inbound datagram is meant for this node and cluster, and returns the action
+    /// to take.
     pub(crate) fn open_datagram(&self, bytes: &Bytes) -> InboundDatagram {
         self.identity.open_datagram(bytes)
     }

@@ -1,4 +1,5 @@
-//! Opens the envelopes of inbound peer messages, and reports rejections in the log and the metrics.
+//! Checks that inbound peer messages are meant for this node and cluster, and reports rejected
+//! messages in the log and the metrics.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,7 +40,7 @@ pub(super) struct IdentityCheck {
 #[derive(Debug, Default)]
 struct Reports {
     recent: RecentRejections,
-    /// The series that `causet_peer_refused` currently exports.
+    /// The rejected peers that currently appear in the `causet_peer_refused` metric.
     exported: BTreeSet<RejectedPeer>,
 }
 
@@ -68,7 +69,8 @@ impl IdentityCheck {
         }
     }
 
-    /// Checks the envelope of a datagram. A malformed datagram is counted and discarded.
+    /// Checks that a datagram is meant for this node and cluster, and returns the action to take. A
+    /// malformed datagram is counted and discarded.
     pub(super) fn open_datagram(&self, bytes: &Bytes) -> InboundDatagram {
         self.try_open_datagram(bytes).unwrap_or_else(|error| {
             let malformed = &self.metrics.peer_messages_malformed;

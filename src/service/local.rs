@@ -42,8 +42,8 @@ pub(super) async fn submit(
     }
 }
 
-/// Returns the operation to send to the actors. For an invalid request that is only a dependency
-/// check, because the contract reports unmet dependencies before most other errors.
+/// Returns the operation to send to the actors. Most invalid requests become a dependency check,
+/// because the API contract ranks unmet dependencies above most other errors.
 fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
     let if_unchanged = request.expected_token;
     Ok(match &request.operation {
@@ -64,7 +64,8 @@ fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
     })
 }
 
-/// Waits for the write concern of a submitted request, and builds the client's result.
+/// Waits until a submitted write has reached as many replicas as the client asked for, if it asked,
+/// and builds the client's result.
 ///
 /// Takes the request by value so that its metadata can be updated in place instead of copied.
 pub(super) async fn complete(
@@ -128,7 +129,8 @@ fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
     })
 }
 
-/// Returns the writes in the metadata `sent` that the replica found to be lost.
+/// Returns the writes that the client's metadata `sent` names and that the replica's dependency
+/// check found to be lost.
 fn loss_report(admission: &Admission, sent: &Metadata) -> LossReport {
     LossReport {
         writes: admission.lost.clone(),

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::core::Millis;
 use crate::time::Uptime;
 
-/// At this many tracked senders the table is cleared, so each of them may be logged again early.
+/// When the table holds this many senders it is cleared, so a sender's warning may repeat early.
 const SENDERS_MAX: usize = 1_024;
 const INTERVAL_MS: Millis = 60_000;
 

@@ -100,7 +100,8 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
     }
 }
 
-/// Returns the refusal to send if this node cannot execute the request under the sender's map.
+/// Returns the refusal to send if this node cannot execute the request, for example because it is
+/// not serving or uses a different shard map than the sender.
 async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<ForwardResponse> {
     let operation = &request.operation;
     // The sender's timeout is already running, so each wait uses at most half of it.
@@ -138,7 +139,7 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
 }
 
 /// Executes a request for one key on behalf of `sender`. A waiting write is abandoned when the
-/// sender becomes unreachable, because its client then sees it fail.
+/// sender becomes unreachable, because the sender then reports a failure to the client.
 async fn execute_for(
     handle: &NodeHandle,
     sender: Address,

@@ -20,14 +20,15 @@ use crate::core::wire::forward::{
 };
 use crate::transport::PeerTransport;
 
-/// How long a conditional write waits at its owner for dependencies if the client stated no wait.
-/// It cannot fail over to an owner that has them, so it waits for a push that is still in flight.
+/// How long a conditional write waits for its dependencies if the client stated no wait. Such a
+/// write must run at one particular owner, so it allows time for writes still in flight to arrive
+/// there.
 const CONDITIONAL_WAIT_MS: u64 = 100;
 
 /// How long a write waits for other replicas if the client stated no wait.
 const WRITE_CONCERN_TIMEOUT_MS: u64 = 1_000;
 
-/// The pause before a list tries again a shard that had no serving owner.
+/// The pause before a list request retries a shard that had no serving owner.
 const LIST_RETRY_MS: u64 = 50;
 
 /// Executes client requests for any key, whichever node owns it. Each thread has its own router,
@@ -51,8 +52,8 @@ impl Router {
         &self.handle
     }
 
-    /// Returns the write concern for a client's preferences, with this node's defaults and limits
-    /// applied.
+    /// Returns the write concern (how many replicas a write must reach, and how long to wait for
+    /// them) from a client's preferences, with this node's defaults and limits applied.
     pub fn write_concern(&self, replicas: Option<usize>, wait_ms: Option<u64>) -> WriteConcern {
         let limits = self.handle.limits();
         let timeout_ms = wait_ms.unwrap_or(WRITE_CONCERN_TIMEOUT_MS);

@@ -69,9 +69,9 @@ impl<M: 'static> Handler<Mail<M>> for Stub<M> {
 /// The replies that the stub actors will give, and the messages that they have received.
 struct Actors {
     topology: SharedTopology,
-    /// `None` drops the reply, as a stopped actor would.
+    /// The reply to a status query. `None` drops the reply, as a stopped actor would.
     status: Option<ServingStatus>,
-    /// The outcomes of the next client requests. If none is left, a request stays parked.
+    /// The outcomes of the next client requests. If none is left, a request waits without a reply.
     outcomes: VecDeque<ClientOutcome>,
     operations: Vec<Operation>,
     parked: Vec<ClientRequest>,
@@ -247,8 +247,8 @@ impl Fixture {
         self.peers.script.borrow_mut().extend(results);
     }
 
-    /// Returns and clears the calls so far: each receiver's node number, and the wait that it was
-    /// allowed.
+    /// Returns and clears the forwarded calls so far. Each is the receiver's node number and the
+    /// time that the receiver was allowed to wait.
     fn take_calls(&self) -> Vec<(u16, u64)> {
         let number = |to| (1..=6).find(|n| address(*n) == to).unwrap();
         let calls = self.peers.calls.take().into_iter();
@@ -257,7 +257,7 @@ impl Fixture {
             .collect()
     }
 
-    /// Returns and clears the node numbers of the calls so far.
+    /// Returns the node number of each call's receiver, and clears the recorded calls.
     fn take_receivers(&self) -> Vec<u16> {
         self.take_calls().into_iter().map(|(to, _)| to).collect()
     }

@@ -23,7 +23,7 @@ const FINAL_READ_WAIT_S: u64 = 5;
 /// Counts the final reads: one read at every node with the newest metadata of every client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FinalReads {
-    /// The number of reads of any result.
+    /// The total number of reads, whatever their result.
     pub reads: u64,
     /// Reads that were served.
     pub served: u64,
@@ -58,9 +58,9 @@ impl FinalReads {
     }
 }
 
-/// Reads all keys at all nodes, repeatedly, until all nodes respond and agree or the settling time
-/// is over. Records the last states read, and returns the indexes of the nodes that could not be
-/// read.
+/// Reads all keys at all nodes, repeatedly, until all nodes respond and agree or the plan's
+/// `settle` time is over. Records the last states read, and returns the indexes of the nodes that
+/// could not be read.
 pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
     let start = run.uptime.now();
     loop {
@@ -100,7 +100,7 @@ fn record_states(run: &Run<'_>, read: Vec<Option<Vec<FinalState>>>) -> Vec<usize
     unread
 }
 
-/// Returns the node's final state for each history, or `None` if any key cannot be read.
+/// Returns the node's final values of each history's keys, or `None` if any key cannot be read.
 async fn read_node(run: &Run<'_>, node: &Endpoint) -> Option<Vec<FinalState>> {
     let mut states = Vec::new();
     for recorder in &run.recorders {

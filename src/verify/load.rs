@@ -21,7 +21,7 @@ const RETRY_NODE_AFTER_MS: u64 = 1_000;
 /// Counts the clients' requests by their result.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RequestCounts {
-    /// The number of requests of any result.
+    /// The total number of requests, whatever their result.
     pub total: u64,
     /// Requests that were served.
     pub succeeded: u64,
@@ -54,7 +54,8 @@ impl RequestCounts {
 /// The state by which clients decide whether to send a request to a node.
 #[derive(Debug, Clone, Copy, Default)]
 struct NodeHealth {
-    /// The uptime at which the node may be tried again, or `None` if it responded last time.
+    /// The uptime in milliseconds at which clients may try the node again, or `None` if the node
+    /// responded last time.
     retry_at_ms: Option<u64>,
     /// The number of requests that are waiting for a response from the node.
     in_flight: usize,

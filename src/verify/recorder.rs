@@ -10,7 +10,8 @@ use crate::checker::{Absence, Action, History, Operation, OperationId, Outcome};
 /// The size of the random sample of returned metadata that is kept for replaying.
 const SAMPLE_MAX: usize = 64;
 
-/// Longer metadata does not fit in a request header, so it is never merged with other metadata.
+/// Metadata longer than this does not fit in a request header. Merging needs that header, so such
+/// metadata is never merged.
 const HEADER_MAX_BYTES: usize = 8 << 10;
 
 /// Selects the metadata that a request carries.
@@ -24,7 +25,8 @@ pub(super) enum MetadataSource {
     Borrowed(usize),
     /// The client's own newest metadata, merged with that of the client with this index.
     Merged(usize),
-    /// Older metadata from the sample. The number selects an entry, modulo the sample's size.
+    /// Older metadata, from a random sample of earlier responses. The number selects an entry,
+    /// modulo the sample's size.
     Replayed(usize),
 }
 
@@ -210,7 +212,7 @@ impl Recorder {
     }
 
     /// Records the outcome of a request. `random` is a random number that decides whether the
-    /// response's metadata enters the sample.
+    /// response's metadata is kept for later requests to replay.
     pub(super) fn finish(
         &mut self,
         pending: &PendingRequest,

@@ -74,8 +74,8 @@ fn is_causal(violation: &Violation) -> bool {
 }
 
 impl Verdict {
-    /// True if the run was conclusive and found no fault. With `allow_lost`, lost writes are not
-    /// faults, and neither are clients that no node serves because of them.
+    /// True if the run was conclusive and found no fault. With `allow_lost`, lost writes do not
+    /// count as faults, nor do clients that every node refuses because they depend on lost writes.
     pub fn holds(&self, allow_lost: bool) -> bool {
         let lost = self.lost() > 0 || self.final_reads.stranded > 0;
         self.requests.unexpected.is_empty()

@@ -12,7 +12,8 @@ use crate::config::{RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
-/// The replica settings that this command sets itself. Their variables are not passed on as is.
+/// The replica settings that this command sets itself. The replicas do not inherit their
+/// environment variables unchanged.
 const OVERRIDDEN_SETTINGS: [&str; 6] = [
     "socket-address",
     "view",
@@ -58,8 +59,8 @@ impl ClusterArgs {
         }
     }
 
-    /// Returns the number of replicas of an earlier run: the highest number among the
-    /// subdirectories of the data directory.
+    /// Returns how many replicas an earlier run had: the highest replica number in the names of the
+    /// data directory's subdirectories.
     fn previous_node_count(&self) -> Option<u64> {
         let parent = Path::new(&self.data_dir.as_ref()?.text);
         (1..=NODES_MAX).rfind(|number| parent.join(format!("{DIRECTORY_PREFIX}{number}")).exists())
@@ -209,7 +210,8 @@ impl ClusterPlan {
         Err(last.expect("at least one base port was tried"))
     }
 
-    /// Returns the settings of the first replica, which represent all replicas for validation.
+    /// Returns the settings of the first replica. Only these are validated, on behalf of all
+    /// replicas.
     fn replica_settings(
         &self,
         args: &ClusterArgs,

@@ -96,7 +96,8 @@ impl ReplicaProcess {
     }
 }
 
-/// Formats `command` for a shell, without the flag that ties the replica to its standard input.
+/// Formats `command` for a shell, without the flag that stops the replica when its standard input
+/// ends.
 fn shell_command(command: &Command) -> String {
     let arguments = command.as_std().get_args();
     let arguments = arguments.map(|argument| argument.to_string_lossy());

@@ -14,7 +14,7 @@ use crate::cli::variables::Variables;
 #[derive(Debug)]
 pub(super) struct SessionFile {
     path: PathBuf,
-    /// True if the user chose the path. Only then is a failure to save an error.
+    /// True if the user chose the path. A failure to save the file is an error only in that case.
     is_explicit: bool,
     /// The contents of the file when it was loaded.
     initial: String,
@@ -107,7 +107,7 @@ fn write(path: &Path, initial: &str, session: &Session) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads the file. A missing file reads as empty, which stands for a new session.
+/// Reads the file. A missing file gives an empty string, which starts a new session.
 fn read(path: &Path) -> io::Result<String> {
     match fs::read_to_string(path) {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(String::new()),

@@ -11,7 +11,8 @@ use crate::core::wire::envelope::RejectionReason;
 
 /// A replica with less free disk space than this refuses PUTs.
 const FREE_BYTES_MIN: u64 = 64 << 20;
-/// A stable watermark older than this many seconds means that some replica is behind.
+/// If the stable watermark (the time up to which all replicas have all writes) is older than this
+/// many seconds, some replica is behind.
 const STABLE_AGE_MAX_S: u64 = 10;
 /// A vector clock with more entries than this gets a warning.
 const CLOCK_ENTRIES_WARNED: u64 = 100_000;
@@ -19,9 +20,9 @@ const CLOCK_ENTRIES_WARNED: u64 = 100_000;
 /// All problems and warnings of a cluster.
 #[derive(Debug)]
 pub(super) struct Diagnosis {
-    /// Conditions that make the cluster not well, the most serious first.
+    /// Conditions that make the cluster unhealthy, the most serious first.
     pub(super) problems: Vec<Finding>,
-    /// Conditions that deserve attention but leave the cluster well.
+    /// Conditions that deserve attention but do not make the cluster unhealthy.
     pub(super) warnings: Vec<Finding>,
 }
 
@@ -70,8 +71,8 @@ impl Diagnosis {
     }
 }
 
-/// Returns the ID and the owners of each shard. Forgotten owners are not listed, so the IDs come
-/// from the shard count.
+/// Returns the ID and the owners of each shard. The IDs come from the shard count, because a shard
+/// has no listed owner once the cluster has forgotten (stopped waiting for) all of them.
 fn shards(cluster: &ClusterSnapshot) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
     (0..cluster.shard_count).map(|number| {
         let shard = format!("s{number}");
@@ -141,7 +142,8 @@ fn foreign_clusters(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports each pair of a peer and a wrong address. The gauge does not tell the direction.
+/// Reports messages that reached the wrong node, once for each pair of peer and wrong address. The
+/// metric does not say whether a message was sent or received.
 fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let mut pairs: BTreeMap<(String, String), Vec<Address>> = BTreeMap::new();
     for replica in replicas {
@@ -283,8 +285,8 @@ fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     })
 }
 
-/// Reports an old stable watermark, which is the only sign of lag when the other replicas cannot be
-/// queried directly.
+/// Reports if the stable watermark (the time up to which all replicas have all writes) is old. That
+/// is the only sign of lag when the other replicas cannot be queried directly.
 fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {
     let age = cluster.stable_age_s.filter(|age| *age > STABLE_AGE_MAX_S)?;
     cluster.only_selected_is_reachable.then(|| {

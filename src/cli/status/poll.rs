@@ -94,7 +94,8 @@ impl NodeReport {
         })
     }
 
-    /// Fetches the digest and the metrics again. Keeps the old digest if the request fails.
+    /// Fetches the member's digest (a summary of its data) and metrics again. Keeps the old digest
+    /// if the request fails.
     async fn refresh(&mut self, client: &AdminClient) {
         let node = &self.endpoint;
         let (digest, metrics) = tokio::join!(client.digest(node), client.metrics(node));
@@ -120,8 +121,8 @@ impl ClusterResponses {
         report.as_ref()
     }
 
-    /// Discards responses from addresses at which the selected node has met another cluster: the
-    /// node that responds there is not the member.
+    /// Discards the responses from addresses where the selected node has found a node of another
+    /// cluster, because those responses do not come from a member.
     fn discard_foreign(&mut self) {
         let selected = self.status.own_address();
         let report = self.report(selected);

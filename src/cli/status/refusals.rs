@@ -4,8 +4,9 @@ use crate::admin_client::Metrics;
 use crate::core::id::Address;
 use crate::core::wire::envelope::RejectionReason;
 
-/// Returns the node's recent refusals for one reason. Each is a pair of the peer's address and the
-/// cluster name or address that was found in place of the expected one.
+/// Returns the peer messages that a node's metrics report as recently rejected for `reason`. Each
+/// item is the peer's address, and the cluster name or address that was found in place of the
+/// expected one.
 pub(super) fn refusals(
     metrics: &Metrics,
     reason: RejectionReason,
@@ -17,7 +18,8 @@ pub(super) fn refusals(
     })
 }
 
-/// Returns the addresses at which a node has recently met another cluster.
+/// Returns the peer addresses where, according to a node's metrics, a node of another cluster was
+/// recently found.
 pub(super) fn foreign_peers(metrics: &Metrics) -> Vec<Address> {
     let refused = refusals(metrics, RejectionReason::Cluster);
     refused.filter_map(|(peer, _)| peer.parse().ok()).collect()

@@ -8,7 +8,7 @@ use super::diagnosis::{Diagnosis, Finding};
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::cli::output::{Colours, Table, Tone, format_bytes, format_duration, pluralize};
 
-/// The figures shown for each replica, as (table column, JSON member, metric name).
+/// The figures shown for each replica, as (table column, JSON field, metric name).
 const FIGURES: [(&str, &str, &str); 6] = [
     ("KEYS", "keys", "causet_keys"),
     ("DELETES", "deletes", "causet_tombstones"),
@@ -54,7 +54,7 @@ pub(super) fn as_text(
     text
 }
 
-/// Returns the text that follows `well:`.
+/// Returns the summary of a healthy cluster, which is printed after `well:`.
 fn summary(cluster: &ClusterSnapshot) -> String {
     let all = cluster.replicas.len();
     let verb = if all == 1 { "is" } else { "are" };

@@ -6,7 +6,7 @@ use crate::cli::progress::copy_progress;
 use crate::core::id::Address;
 use crate::time::{SystemClock, WallClock};
 
-/// The value of the `causet_link_state` gauge for a steady link.
+/// The value of the `causet_link_state` gauge for a steady link (healthy and carrying writes).
 const LINK_STEADY: u64 = 2;
 
 /// The state of a cluster at one moment.
@@ -17,7 +17,7 @@ pub(super) struct ClusterSnapshot {
     /// All members, sorted by address.
     pub(super) replicas: Vec<ReplicaSnapshot>,
     pub(super) shard_count: u32,
-    /// A description of the progress of a reshard, or `None` if the shard map is settled.
+    /// A description of the progress of a reshard, or `None` if no reshard is in progress.
     pub(super) copy_progress: Option<String>,
     /// True if other members are up, but only the selected node is reachable from this machine.
     pub(super) only_selected_is_reachable: bool,
@@ -54,10 +54,11 @@ pub(super) enum ReplicaState {
     Up,
     /// The member responds but refuses clients, for the given reason.
     NotReady(String),
-    /// The member is not reachable from this machine, but the selected node has a steady link to
-    /// it.
+    /// The member is not reachable from this machine, but the selected node's link to it is steady
+    /// (healthy and carrying writes).
     UpButUnreachable,
-    /// The member is in the selected node's view, but does not respond and has no steady link.
+    /// The member is in the selected node's view, but does not respond, and that node has no
+    /// healthy link to it.
     Silent,
     /// The member does not respond and is not in the selected node's view.
     Down,
@@ -103,7 +104,7 @@ impl From<ClusterResponses> for ClusterSnapshot {
     }
 }
 
-/// Returns the snapshot of one member without its metrics and lag, which the caller moves in.
+/// Returns the snapshot of one member without its metrics and lag, which the caller fills in.
 fn describe(responses: &ClusterResponses, member: &MemberStatus, now_ms: u64) -> ReplicaSnapshot {
     let address = member.address;
     let report = responses.report(address);

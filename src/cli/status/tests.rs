@@ -11,7 +11,7 @@ fn address(n: usize) -> Address {
     format!("10.0.0.{}:1", n + 1).parse().unwrap()
 }
 
-/// Returns a cluster with one replica of `s0` for each metrics text, all of them up.
+/// Returns a cluster with one replica for each entry of `metrics`. All are up and own shard `s0`.
 fn cluster(metrics: &[&str]) -> ClusterSnapshot {
     let replica = |(n, text): (usize, &&str)| ReplicaSnapshot {
         address: address(n),

@@ -23,7 +23,7 @@ use crate::http::response::{self, CHUNK_BYTES, SharedBody};
 /// The longest time to live, in seconds: 100 years.
 const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
 
-/// Enough room for the members of a typical response other than its value and metadata.
+/// Enough room for the JSON fields of a typical response other than its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
 
 /// Reads, writes or deletes the key in the path.
@@ -42,7 +42,7 @@ pub(in crate::http) async fn execute(request: &Request<'_>) -> Result<HttpRespon
 }
 
 /// Parses a request. A malformed one becomes [`KvsOperation::Invalid`] instead of failing here,
-/// because the contract reports some errors that only the service can find before it.
+/// because some errors that only the service layer can detect must be reported first.
 fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
     let key = parse_key(request.last_segment());
     let invalid = |error| KvsOperation::Invalid {
@@ -110,8 +110,8 @@ fn parse_operation(
     })
 }
 
-/// Logs a warning if a request has no metadata but a member with a similar name. Such a client
-/// would otherwise lose its causal guarantees without noticing.
+/// Logs a warning if a request has no `causal-metadata` but a field with a similar name. Such a
+/// client would otherwise lose its causal guarantees without noticing.
 fn warn_of_misspelled_metadata(request: &Request<'_>, body: &ClientBody<'_>) {
     if let Some(name) = body.misspelled_metadata()
         && !request.has_metadata_header()
@@ -167,8 +167,8 @@ fn parse_ttl_ms(json: &str) -> Result<u64, InvalidRequest> {
     }
 }
 
-/// Prints a result. The JSON is assembled by hand so that a large value can be sent straight from
-/// the store's buffer; a serializer would copy it for every reader.
+/// Builds the response for a result. The JSON is assembled by hand so that a large value can be
+/// sent straight from the store's buffer; a serializer would copy it for every reader.
 fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
     let (status, start, stored) = match &result.outcome {
         KvsOutcome::Created => (StatusCode::CREATED, r#"{"result":"created""#, None),
@@ -213,7 +213,7 @@ fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
     response
 }
 
-/// Appends the members that follow the value, and the closing brace.
+/// Appends the JSON fields that follow the value, and the closing brace.
 fn push_tail(body: &mut String, result: &KvsResponse, ttl_ms: Option<u64>, metadata: &str) {
     if let Some(ms) = ttl_ms {
         body.extend([r#","ttl":"#, &format!("{}.{:03}", ms / 1_000, ms % 1_000)]);

@@ -29,7 +29,8 @@ struct ListBody<'a> {
     values: Option<Vec<&'a RawValue>>,
     after: Option<&'a Key>,
     causal_metadata: &'a RawValue,
-    /// A map instead of raw text, so that a writer with losses in several shards appears once.
+    /// The lost writes that the client depended on, by writer. It is a map so that a writer with
+    /// losses in several shards appears once.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<BTreeMap<String, (u64, u64)>>,
 }

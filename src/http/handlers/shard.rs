@@ -14,13 +14,13 @@ use crate::http::request::Request;
 use crate::http::{json, response};
 use crate::service::{ServiceError, admin};
 
-/// `GET /shard/ids`.
+/// `GET /shard/ids`: lists the IDs of all shards.
 pub(in crate::http) async fn ids(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let ids = response::strings(request.handle().topology().map.shards());
     Ok(response::json(StatusCode::OK, &json!({ "shard-ids": ids })))
 }
 
-/// `GET /shard/node-shard-id`.
+/// `GET /shard/node-shard-id`: returns the ID of this node's shard, or `null` if it owns none.
 pub(in crate::http) async fn own_shard(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let topology = request.handle().topology();
     let shard = topology.map.shard_of_node(topology.own_address);
@@ -28,7 +28,7 @@ pub(in crate::http) async fn own_shard(request: &Request<'_>) -> Result<HttpResp
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `GET /shard/members/<id>`.
+/// `GET /shard/members/<id>`: lists the shard's owners that are up.
 pub(in crate::http) async fn members(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let members = request.handle().topology().members(shard_id(request)?);
     let members = response::strings(members.ok_or(ServiceError::NoSuchShard)?);
@@ -38,7 +38,7 @@ pub(in crate::http) async fn members(request: &Request<'_>) -> Result<HttpRespon
     ))
 }
 
-/// `GET /shard/key-count/<id>`.
+/// `GET /shard/key-count/<id>`: returns the number of keys in the shard.
 pub(in crate::http) async fn key_count(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let count = request.router().key_count(shard_id(request)?).await?;
     Ok(response::json(
@@ -47,20 +47,20 @@ pub(in crate::http) async fn key_count(request: &Request<'_>) -> Result<HttpResp
     ))
 }
 
-/// `PUT /shard/add-member/<id>`.
+/// `PUT /shard/add-member/<id>`: makes the node named in the body an owner of the shard.
 pub(in crate::http) async fn add_member(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let node = NodeBody::parse(&request.body)?.address;
     admin::add_to_shard(request.handle(), node, shard_id(request)?).await?;
     Ok(response::result(StatusCode::OK, "node added to shard"))
 }
 
-/// `PUT /shard/reshard`.
+/// `PUT /shard/reshard`: changes the number of shards, and responds once the keys are copied.
 pub(in crate::http) async fn reshard(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     admin::reshard(request.handle(), parse_shard_count(&request.body)?).await?;
     Ok(response::result(StatusCode::OK, "resharded"))
 }
 
-/// `GET /shard/status`.
+/// `GET /shard/status`: returns the active shard map and each member's progress in adopting it.
 pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let status = admin::reshard_status(request.handle()).await?;
     let node = |node: &MemberProgress| {

@@ -11,13 +11,13 @@ use crate::http::request::Request;
 use crate::http::{json, response};
 use crate::service::admin::{self, ViewAddition, ViewRemoval};
 
-/// `GET /view`.
+/// `GET /view`: lists the nodes that are believed to be up.
 pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let view = response::strings(request.handle().view().await?);
     Ok(response::json(StatusCode::OK, &json!({ "view": view })))
 }
 
-/// `PUT /view`.
+/// `PUT /view`: adds the node named in the body to the nodes believed to be up.
 pub(in crate::http) async fn add(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let node = NodeBody::parse(&request.body)?.address;
     Ok(match admin::add_to_view(request.handle(), node).await? {
@@ -26,7 +26,7 @@ pub(in crate::http) async fn add(request: &Request<'_>) -> Result<HttpResponse, 
     })
 }
 
-/// `DELETE /view`.
+/// `DELETE /view`: removes the node named in the body from the nodes believed to be up.
 pub(in crate::http) async fn remove(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let body = NodeBody::parse(&request.body)?;
     // Guessing the meaning of `"true"` or `1` could forget a member that should be kept.
@@ -45,7 +45,7 @@ pub(in crate::http) async fn remove(request: &Request<'_>) -> Result<HttpRespons
 /// A request body that names a node by `"socket-address"`.
 pub(super) struct NodeBody<'a> {
     pub(super) address: Address,
-    /// The unparsed `"forget"` member, which only `DELETE /view` checks.
+    /// The unparsed `"forget"` field, which only `DELETE /view` checks.
     forget: Option<&'a RawValue>,
 }
 

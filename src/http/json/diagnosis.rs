@@ -24,8 +24,8 @@ pub(super) fn explain(body: &[u8], error: &serde_json::Error) -> String {
     }
 }
 
-/// Detects UTF-16 and UTF-32. A JSON object starts with an ASCII character or a byte order mark,
-/// which gives these encodings away.
+/// Detects UTF-16 and UTF-32 from the first bytes. This works because a JSON object starts with an
+/// ASCII character or a byte order mark.
 fn wide_encoding(body: &[u8]) -> Option<&'static str> {
     match body {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, _, _, ..] | [_, 0, 0, 0, ..] => Some("UTF-32"),

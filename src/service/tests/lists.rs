@@ -1,4 +1,4 @@
-//! Scatter-gather of a list over the local shard and the remote one.
+//! Lists that query both the local shard and the remote one, and merge the results.
 
 use super::*;
 use crate::core::store::{ListQuery, ListResult};
@@ -19,7 +19,7 @@ fn values(names: &[&str]) -> Vec<Value> {
         .collect()
 }
 
-/// Returns metadata that has observed one write of node `n`.
+/// Returns the metadata of a client that has observed one write made at node `n`.
 fn observed(n: u16) -> Metadata {
     let mut metadata = Metadata::default();
     metadata.observe(&write_after(n, 5, &[]).version);

@@ -111,8 +111,8 @@ impl Story {
         self.show(&step, &response, expected)
     }
 
-    /// Writes the question at `a` and the reply at `b`. Returns the metadata of Cleo, who has read
-    /// the reply.
+    /// Writes the question at replica `a` and the reply at replica `b`. Returns the metadata of the
+    /// client Cleo, who has read the reply.
     async fn question_and_reply(&mut self, a: Address, b: Address) -> Result<Seen, String> {
         self.narrate(
             "Ann asks a question at A. The response has causal-metadata, V1, which records what \
@@ -138,7 +138,8 @@ impl Story {
         self.send_and_show(get(b, "reply", None), 200).await
     }
 
-    /// Resumes `c`, and shows that it refuses Cleo but returns 404 to a client without metadata.
+    /// Resumes the paused replica `c`. Shows that it refuses the client Cleo, who has read the
+    /// reply, but returns 404 to a client without metadata.
     async fn read_at_stale_replica(
         &mut self,
         c: &ReplicaProcess,
@@ -169,7 +170,7 @@ impl Story {
         Ok(())
     }
 
-    /// Repeats Cleo's read at `c`, and lets it wait until the replica has caught up.
+    /// Repeats the client Cleo's read at replica `c`, this time waiting until `c` has caught up.
     async fn read_after_catching_up(
         &mut self,
         c: Address,
