@@ -27,7 +27,7 @@ sum_of_messages! {
     ToLink: SendHeartbeat, PushWrite, FetchRepair, HeartbeatReceived, ReceiveBatch, SetRemoved
 }
 
-/// For each peer, the record of every link that was started for it, oldest first.
+/// For each peer, the messages received by each link that was started for it, oldest link first.
 type StartedLinks = Rc<RefCell<BTreeMap<Address, Vec<Received<ToLink>>>>>;
 
 /// A running `Broadcaster` with its probes.

@@ -25,12 +25,12 @@ pub(crate) fn member(node: u8) -> Member {
     Member::new(address(node))
 }
 
-/// Returns the generation in which a node starts.
+/// Returns the generation (the ID of one run) that `node` has before any restart.
 pub(crate) fn generation(node: u8) -> Generation {
     Generation::new(1_000 + u64::from(node), 0)
 }
 
-/// Returns the identity of a node in its first generation.
+/// Returns the identity that `node` has before any restart.
 pub(crate) fn identity(node: u8) -> NodeIdentity {
     NodeIdentity {
         member: member(node),
@@ -112,7 +112,8 @@ pub(crate) fn batch_from(node: u8) -> WriteBatch {
     }
 }
 
-/// Returns the request to push node 1's write at time `ms`, which follows its write at `ms - 1`.
+/// Returns a request to push the write that node 1 made at time `ms`. Node 1's previous write is at
+/// `ms - 1`.
 pub(crate) fn push_write(ms: u64, recipients: &[u8]) -> PushWrite {
     PushWrite {
         pushed: PushedWrite {
@@ -138,7 +139,8 @@ pub(crate) fn fetch_repair(peer: u8) -> FetchRepair {
     }
 }
 
-/// Returns the report of a serving node without data. Tests tell reports apart by `wall_ms`.
+/// Returns the progress report of a node that serves clients and has no data. Tests tell reports
+/// apart by `wall_ms`.
 pub(crate) fn report(wall_ms: u64) -> Arc<ProgressReport> {
     Arc::new(ProgressReport {
         status: ServingStatus::Serving,

@@ -1,7 +1,8 @@
 //! `Causality` alone. It runs as node 1; `Store`, `Broadcaster` and `View` are probes, and the
 //! tests play the part of the peers.
 
-/// Removes the messages of one variant from a probe's record and returns them, oldest first.
+/// Removes the messages of one enum variant from those that a probe has recorded, and returns them,
+/// oldest first.
 macro_rules! take {
     ($record:expr, $variant:path) => {{
         let mut record = $record.borrow_mut();

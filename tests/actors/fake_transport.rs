@@ -23,7 +23,8 @@ pub(crate) struct FakeTransport {
     pending: RefCell<Vec<PendingCall>>,
 }
 
-/// A call without a response so far. If the test does not respond, the call times out.
+/// A call to a peer that the test has not answered yet. If the test does not answer, the call times
+/// out.
 #[derive(Debug)]
 pub(crate) struct PendingCall {
     pub(crate) to: Address,

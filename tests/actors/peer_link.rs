@@ -46,7 +46,8 @@ const CONFIG: PeerLinkConfig = PeerLinkConfig {
 /// The peer's label in the metrics.
 const PEER: &str = "10.0.0.2:8090";
 
-/// The link does not decode the heartbeats that it sends, so any bytes will do.
+/// The body of the heartbeats in these tests. The link sends it without decoding it, so any bytes
+/// will do.
 const HEARTBEAT: Bytes = Bytes::from_static(b"heartbeat");
 
 /// A running `PeerLink` with its transport and probes.
@@ -97,7 +98,8 @@ impl Fixture {
         link
     }
 
-    /// Starts a steady link whose peer last responded 250 ms ago.
+    /// Starts a link that is steady (healthy and carrying writes). The peer last responded 250 ms
+    /// ago.
     async fn steady() -> Self {
         let link = Self::new();
         link.run(750).await;
@@ -117,7 +119,7 @@ impl Fixture {
         link
     }
 
-    /// Makes the peer respond to heartbeats in this generation.
+    /// Makes the peer respond to heartbeats with the identity `from`.
     fn respond_as(&self, from: NodeIdentity) {
         let cluster = None;
         let response = HeartbeatResponse { from, cluster };
@@ -150,7 +152,8 @@ impl Fixture {
         pass(1).await;
     }
 
-    /// Takes the one push in flight, and returns the timestamps of its writes with the call.
+    /// Takes the one push in flight. Returns the timestamps of its writes, and the call that the
+    /// test can answer.
     fn take_push(&self) -> (Vec<u64>, PendingCall) {
         let call = self.transport.take_call(Call::Push);
         let batch: WriteBatch = call.decode();
@@ -176,7 +179,7 @@ impl Fixture {
         }
     }
 
-    /// Reports that a heartbeat has arrived from the peer in this generation.
+    /// Tells the link that a heartbeat has arrived from the peer, which had the identity `from`.
     async fn receive_heartbeat(&self, from: NodeIdentity) {
         self.actor.tell(HeartbeatReceived {
             from: from.member.address(),

@@ -107,7 +107,8 @@ impl Fixture {
         self.actor.tell(ApplyWrites { writes });
     }
 
-    /// Sends a client's write that was admitted at the write's own timestamp.
+    /// Sends a client's write, as if it had passed the dependency check at the time of the write's
+    /// timestamp.
     fn begin_write(&self, write: Write) -> oneshot::Receiver<ClientResponse> {
         self.actor.request(|sender| {
             let mut reply = ClientReply::new(sender);

@@ -56,20 +56,21 @@ impl<E: From<M> + Unpin + 'static, M: Send + 'static> Handler<Mail<M>> for Probe
     }
 }
 
-/// Starts a probe for one message type. Returns an edge to it and its record.
+/// Starts a probe (an actor that only records messages) for one message type. Returns an `Edge`
+/// that sends to the probe, and the list of received messages.
 pub(crate) fn probe<M: Send + Unpin + 'static>() -> (Edge<M>, Received<M>) {
     let (mailbox, received) = probe_of_many();
     (mailbox.edge(), received)
 }
 
 /// Starts a probe that records several message types in one sequence. The probe runs for as long as
-/// its mailbox or an edge to it exists.
+/// its `Mailbox` or an `Edge` that sends to it exists.
 pub(crate) fn probe_of_many<E: Unpin + 'static>() -> (Mailbox<Probe<E>>, Received<E>) {
     let received = Received::default();
     (Mailbox::of(Probe(received.clone()).start()), received)
 }
 
-/// The address of a running actor, with the depth counter of its mailbox.
+/// The address of a running actor, with the counter of messages that wait in its mailbox.
 pub(crate) struct Mailbox<A: Actor> {
     actor: Addr<A>,
     pub(crate) depth: MailboxDepth,
@@ -134,7 +135,8 @@ impl<A: Actor<Context = Context<A>>> Mailbox<A> {
     }
 }
 
-/// An actor that keeps its mail unopened, so that the mail still counts as waiting.
+/// An actor that stores messages without unwrapping their `Mail`, so that they still count as
+/// waiting in a mailbox.
 struct Sink(Received<Mail<()>>);
 
 impl Actor for Sink {
@@ -149,7 +151,8 @@ impl Handler<Mail<()>> for Sink {
     }
 }
 
-/// The unopened mail that keeps a mailbox full; see [`Mailbox::fill`].
+/// The unhandled messages that keep a mailbox full until this value is dropped; see
+/// [`Mailbox::fill`].
 pub(crate) struct Backlog(Received<Mail<()>>);
 
 impl Drop for Backlog {

@@ -48,10 +48,12 @@ const CONFIG: MembershipConfig = MembershipConfig {
     members_max: 128,
 };
 
-/// The wall clock throughout every test. It is later than the first generation of every node.
+/// The time that the wall clock shows throughout every test. It is later than the first start of
+/// every node.
 const WALL_MS: u64 = 1_000_000;
 
-/// The time between two exchanges of datagrams. It is well below the probe's round-trip limit.
+/// The time between two exchanges of datagrams. It is well below the round-trip timeout of a SWIM
+/// probe.
 const STEP_MS: Millis = 10;
 
 /// The initial state of the actor under test.
@@ -60,7 +62,8 @@ struct Setup {
     size: u8,
     config: MembershipConfig,
     map: ShardMap,
-    /// The identity in node 1's checkpoint, if it starts from one.
+    /// The identity that node 1 saved in a checkpoint before it restarted; `None` if it starts
+    /// without a checkpoint.
     previous_identity: Option<(Member, Generation)>,
 }
 
@@ -144,8 +147,8 @@ impl Fixture {
         }
     }
 
-    /// Starts the actor and its peers. Returns once they have met by SWIM and by a heartbeat each,
-    /// with the records of those heartbeats cleared.
+    /// Starts the actor and its peers, and waits until the actor has met each peer through SWIM and
+    /// through one heartbeat. Clears the messages that those heartbeats left in the probes.
     async fn connected(setup: Setup) -> Self {
         let peers = 2..=setup.size;
         let mut view = Self::start(setup);
@@ -296,7 +299,8 @@ fn heartbeat(from: NodeIdentity, cluster: ClusterState) -> Heartbeat {
     }
 }
 
-/// Returns the peer list for these nodes, none of them removed.
+/// Returns the peer list that `Broadcaster` should receive for these nodes if none of them is
+/// removed.
 fn links_to(nodes: &[u8]) -> Vec<(Address, bool)> {
     addresses(nodes).into_iter().map(|it| (it, false)).collect()
 }

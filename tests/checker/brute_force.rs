@@ -10,8 +10,8 @@ use proptest::prelude::*;
 
 use crate::shorthand::{absent, delete, deleted, get, history, put, with};
 
-/// True if the history is causally convergent for some choice of which DELETEs that returned
-/// "absent" have written.
+/// True if the history is causally convergent. A DELETE that returned "absent" may or may not have
+/// written a tombstone, so every combination is tried.
 fn explained(operations: &[Operation]) -> bool {
     let may_have_written = |o: &Operation| {
         o.action == Action::Delete && o.outcome == Outcome::Absent(Absence::Unnamed)
@@ -30,8 +30,8 @@ fn explained(operations: &[Operation]) -> bool {
     })
 }
 
-/// Marks a DELETE that wrote although it returned "absent". No other operation in these histories
-/// has this outcome.
+/// Marks a DELETE that wrote a tombstone although it returned "absent". No other operation in these
+/// histories has this outcome.
 const OVERTAKEN: Outcome = Outcome::Acknowledged { identity: None };
 
 /// True if some total order, and some causal order within it, explain the history.

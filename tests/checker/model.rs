@@ -1,4 +1,4 @@
-//! A small in-memory causal store with injectable bugs, and clients that roam among its replicas.
+//! A small in-memory causal store with injectable bugs, and clients that move between its replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,7 @@ pub(crate) struct Plan {
     /// operations.
     pub(crate) delivery: f64,
     pub(crate) bug: Bug,
-    /// True if a response for an absent key identifies the delete.
+    /// True if the response for a deleted key says which DELETE removed it.
     pub(crate) identifies_deletes: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Tests each bad pattern and each identity error with the smallest history that has it.
+//! Tests each bad pattern (a kind of consistency violation) and each error in the reported write
+//! IDs, using the smallest history that shows it.
 
 use causet::checker::{
     Absence, Action, Guarantee, History, Kind, Operation, OperationId, Outcome, check,
@@ -95,7 +96,8 @@ fn an_absence_that_no_delete_explains_is_a_write_co_init_read() {
     reject(&history(&operations), Kind::WriteCoInitRead, &[2, 3]);
 }
 
-/// A DELETE that returned "absent" can have written only if another DELETE is concurrent with it.
+/// A DELETE that returned "absent" can have written a tombstone only if another DELETE is
+/// concurrent with it.
 #[test]
 fn a_delete_that_found_nothing_does_not_by_itself_explain_an_absence() {
     let found_nothing = |id| with(delete(id, "x"), Outcome::Absent(Absence::Unnamed));

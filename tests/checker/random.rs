@@ -23,8 +23,8 @@ proptest! {
     }
 }
 
-/// Runs each seed twice, with two hot keys and with many keys. Returns the failing reports of each
-/// seed.
+/// Runs each seed twice: once with two heavily used keys and once with many keys. Returns, for each
+/// seed, the reports that contain a violation.
 fn caught(bug: Bug, identifies_deletes: bool) -> Vec<Vec<Report>> {
     let report = |seed, keys, delivery| {
         check(&run(Plan {

@@ -22,7 +22,7 @@ pub(crate) fn absent(id: u64, key: &str, absence: Absence) -> Operation {
     Operation::new(id, key, Action::Get, Outcome::Absent(absence))
 }
 
-/// Returns an absent read that identifies the delete with operation ID `by`.
+/// Returns a read that found `key` absent and names operation `by` as the DELETE that removed it.
 pub(crate) fn deleted(id: u64, key: &str, by: u64) -> Operation {
     absent(id, key, Absence::By(format!("A#{by}")))
 }

@@ -1,6 +1,7 @@
 //! Conditional writes that one node forwards are all decided by the same owner.
 //!
-//! In these clusters node 0 is the entry node, and nodes 1, 3 and 5 own the other shard.
+//! In these clusters node 0 receives the requests, and nodes 1, 3 and 5 own the shard that node 0
+//! does not own.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ fn put_if(key: &str, read: &str) -> TestRequest {
     request(KvsMethod::Put, key, "null").set_payload(body)
 }
 
-/// Four clients race to create each of 20 keys of the other shard; exactly one must win each race.
+/// Four clients race to create each of 20 keys that node 0 must forward to another shard. Exactly
+/// one client must win each race.
 async fn race(cluster: &Cluster) {
     let topology = cluster.nodes[0].handle().topology();
     let is_remote = |key: &String| !topology.owns(topology.map.shard_of(&Key::new(key).unwrap()));

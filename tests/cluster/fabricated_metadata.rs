@@ -10,8 +10,8 @@ use crate::simulation::{Cluster, run};
 const MEMBER: &str = "10.10.0.3:8090";
 const NON_MEMBER: &str = "10.10.9.9:8090";
 
-/// Returns metadata that depends on a write in the second shard, `ahead_ms` in the future, while
-/// its own timestamp claims to have seen nothing that late.
+/// Returns forged metadata that depends on a write in the second shard, dated `ahead_ms` in the
+/// future. The `stamp` field, which should be at least as late as every dependency, is only 1.
 fn fabricated(cluster: &Cluster, writer: &str, ahead_ms: u64) -> String {
     let timestamp = Timestamp::from_ms(cluster.clocks[0].now_ms() + ahead_ms);
     format!(r#"{{"stamp":1,"clocks":{{"1/2":{{"{writer}@1":{timestamp}}}}}}}"#)

@@ -51,7 +51,8 @@ pub(crate) async fn restart(cluster: &mut Cluster, at: usize) {
     sleep(Duration::from_secs(5)).await;
 }
 
-/// Sleeps long enough in virtual time for views, links and watermarks to settle.
+/// Sleeps in virtual time until views are up to date, links carry writes and watermarks have caught
+/// up.
 pub(crate) async fn settle() {
     sleep(Duration::from_secs(10)).await;
 }
@@ -82,8 +83,9 @@ pub(crate) async fn overwrite(cluster: &Cluster, at: usize, keys: &[String]) -> 
     metadata
 }
 
-/// Returns two forms of the same metadata: as given, with one entry per writer, and after the
-/// stable watermark has replaced these entries with `base`.
+/// Returns two forms of the same metadata: the given form, with one entry per writer, and the
+/// compact form, in which one `base` timestamp replaces the entries once no node awaits those
+/// writes.
 pub(crate) async fn metadata_forms(cluster: &Cluster, with_entries: String) -> [String; 2] {
     settle().await;
     let (_, with_base) = cluster
@@ -96,12 +98,12 @@ pub(crate) async fn metadata_forms(cluster: &Cluster, with_entries: String) -> [
     [with_entries, with_base]
 }
 
-/// The response to a GET, in summary.
+/// The kind of response that a GET received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadResult {
     Value(u64),
     Absent,
-    /// A 200 or 404 with a `"lost"` member.
+    /// A 200 or 404 with a `"lost"` field.
     Lost,
     /// A 503.
     Refused,

@@ -18,7 +18,8 @@ const ENTRY: usize = 0;
 /// The shard counts of successive reshards.
 type ShardCounts = &'static [usize];
 
-/// Kills each node at each of several delays after the request, to hit every stage of a reshard.
+/// Requests a reshard and kills one node after a delay. Repeats this for each node and several
+/// delays, to hit every stage of the reshard.
 #[test]
 fn a_reshard_interrupted_by_any_crash_completes_when_repeated_and_loses_no_key() {
     for (before, after) in [(2, 3), (3, 2)] {

@@ -9,10 +9,10 @@ use tokio::time::{Duration, Instant};
 
 use crate::simulation::paused;
 
-/// The real time spent on fresh seeds.
+/// The real time to spend on seeds that differ from one test run to the next.
 const FRESH_SEEDS_BUDGET: Duration = Duration::from_secs(20);
 
-/// Runs the plans of these seeds, and asserts that none has a violation.
+/// Simulates the plan that `plan` builds from each seed, and asserts that no run has a violation.
 fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {

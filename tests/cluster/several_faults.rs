@@ -18,14 +18,15 @@ use crate::simulation::{Cluster, run};
 
 const ALL: &[usize] = &[0, 1, 2, 3, 4, 5];
 
-/// Returns a settled cluster of two shards, and the metadata of clients that have seen all keys.
+/// Returns a cluster of two shards that has finished replicating, and the metadata of clients that
+/// have seen all keys.
 async fn two_shards() -> (Cluster, [String; 2]) {
     let (cluster, metadata) = with_keys(2).await;
     let clients = metadata_forms(&cluster, metadata).await;
     (cluster, clients)
 }
 
-/// Like [`two_shards`], after a reshard to three shards has settled.
+/// Like [`two_shards`], but the cluster has then completed a reshard to three shards.
 async fn resharded() -> (Cluster, [String; 2]) {
     let (cluster, clients) = two_shards().await;
     reshard_at(&cluster, 0, 3).await;

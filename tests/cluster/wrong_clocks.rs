@@ -1,4 +1,5 @@
-//! One clock of three is wrong by a day: no key expires early, and later TTLs work.
+//! One of three nodes has a clock that is wrong by a day. No key expires early, and keys written
+//! later expire after their TTL.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::simulation::{Cluster, request_with, run};
 const DAY_MS: i64 = 86_400_000;
 const ALL: &[usize] = &[0, 1, 2];
 
-/// Writes 1 with a TTL, and returns the writer's metadata.
+/// Writes the value 1 with a TTL of `seconds`, and returns the writing client's metadata.
 async fn put_for(cluster: &Cluster, at: usize, key: &str, seconds: u64) -> String {
     let value = format!(r#"1,"ttl":{seconds}"#);
     let put = request_with(KvsMethod::Put, key, Some(&value), "null");
@@ -91,7 +92,8 @@ fn a_node_that_starts_with_a_wrong_clock_is_overruled() {
     });
 }
 
-/// No majority can overrule this clock, so the node believes it and writes a day ahead.
+/// An isolated node has no peers to compare clocks with, so it trusts its wrong clock and dates its
+/// writes a day ahead.
 #[test]
 fn an_isolated_node_with_a_wrong_clock_removes_no_value_and_hides_none_elsewhere() {
     run(async {

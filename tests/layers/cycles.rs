@@ -92,8 +92,8 @@ fn no_modules_import_each_other_in_a_cycle() {
     crate::assert_none(&cyclic_dependencies(&SOURCES));
 }
 
-/// Returns the cyclic dependencies of `x`, its children `a` and `b`, and `b`'s child `c`, if these
-/// have the given code.
+/// Returns the cyclic dependencies in a test tree of the modules `x`, `x::a`, `x::b` and `x::b::c`.
+/// Each argument is the code of the module with that name.
 fn cycles_in(x: &str, a: &str, b: &str, c: &str) -> Vec<String> {
     let files = [
         ("x.rs", x),

@@ -20,7 +20,7 @@ pub(crate) struct Source {
     tokens: Vec<String>,
 }
 
-/// A path that a file imports or spells out.
+/// A path that a file imports or uses directly in its code.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Reference {
     pub(crate) target: ItemPath,
@@ -105,7 +105,7 @@ impl Source {
     }
 
     /// Reads a path or `use` tree relative to `path`, and adds each leaf with its local name to
-    /// `leaves`. Returns the position after it.
+    /// `leaves`. Returns the position of the first token after the path or tree.
     fn read_tree(
         &self,
         mut at: usize,

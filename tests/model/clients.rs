@@ -61,7 +61,8 @@ pub(crate) struct RecordedWrite {
     pub(crate) causes: WriteSet,
     /// True if a crash has destroyed the last copy of the write.
     pub(crate) lost: bool,
-    /// True if, at some time, a node had no member that held the write. The write may return.
+    /// True if, at some time, some node could not get the write because no member of its cluster
+    /// held it. The write may become available again.
     pub(crate) missing: bool,
     pub(crate) at: u64,
 }

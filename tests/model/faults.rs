@@ -15,7 +15,7 @@ use causet::core::sharding::map::{MapOrigin, ShardMap};
 pub(crate) struct Faults {
     /// The cluster may be sharded, and is resharded.
     shards: bool,
-    /// Members that are down may be forgotten.
+    /// Nodes may forget (stop waiting for) members that are down.
     forgets: bool,
     /// The nodes start as two separate clusters, which are later introduced to each other.
     separate_clusters: bool,
@@ -129,8 +129,9 @@ impl World {
         }
     }
 
-    /// Makes a random node forget members that it considers down. An operator may forget any number
-    /// of them; a node on its own forgets one, and only if it reaches a majority.
+    /// Makes a random node forget (stop waiting for) members that it considers down. On an
+    /// operator's request it may forget any number of them. On its own it forgets one, and only if
+    /// it reaches a majority.
     fn forget_some(&mut self) {
         let at = self.rng.random_range(0..self.nodes.len());
         let (now, wall_ms) = (self.now, self.wall(at));

@@ -24,8 +24,8 @@ fn covers(node: &Node, write: &RecordedWrite) -> bool {
 }
 
 impl World {
-    /// Marks the writes from index `first` on as lost if no node has them, and as missing if some
-    /// node has no member that has them.
+    /// Checks the writes from index `first` on. Marks a write as lost if no node holds it, and as
+    /// missing if some node knows no member that holds it.
     pub(crate) fn find_lost(&mut self, first: usize) {
         let nodes: Vec<&Node> = self.nodes.iter().flatten().collect();
         for write in &mut self.writes[first..] {
@@ -37,8 +37,9 @@ impl World {
         }
     }
 
-    /// True if a node that has applied `write` may hold `found` for its key. An earlier version is
-    /// allowed only if it was missing and has undone a later delete.
+    /// True if a node that has applied `write` may hold the version `found` for that key. A version
+    /// older than `write` is allowed only if it was missing (unreachable for some node) and
+    /// reappeared after a later delete.
     fn may_hold(&self, node: &Node, write: &RecordedWrite, found: Option<WriteId>) -> bool {
         let mut of_key = self.writes.iter().filter(|it| it.key == write.key);
         let later_delete = |it: &RecordedWrite| it.deletes && it.id >= write.id && covers(node, it);
@@ -51,8 +52,8 @@ impl World {
         }
     }
 
-    /// Checks that a clock covers only applied writes, and that a watermark passes an unapplied
-    /// write only if that write is missing.
+    /// Checks that each vector clock covers only applied writes, and that a node's watermark stops
+    /// awaiting an unapplied write only if that write is missing (was unreachable for some node).
     pub(crate) fn check_coverage(&mut self) {
         let mut failures = Vec::new();
         for node in self.nodes.iter().flatten() {
@@ -76,8 +77,8 @@ impl World {
         }
     }
 
-    /// Checks that a read returns nothing older than the client has seen, apart from missing
-    /// writes.
+    /// Checks that a read returns nothing older than the client has seen, except where a write is
+    /// missing (was unreachable for some node).
     pub(crate) fn check_read(
         &mut self,
         at: usize,
@@ -102,7 +103,8 @@ impl World {
         }
     }
 
-    /// Counts the reports of lost writes that name a write which was never missing.
+    /// Counts the false reports of lost writes: those that name a write which every node could
+    /// always reach.
     pub(crate) fn count_loss_reports(&mut self, lost: &LostWrites, has_losses: bool) {
         if has_losses {
             self.count("loss reports");
@@ -118,8 +120,9 @@ impl World {
         }
     }
 
-    /// Checks that the nodes have converged after the quiet phase, and that no tombstones, handoff
-    /// copies or unstable clock entries remain.
+    /// Checks that the nodes have converged after the phase without faults. No tombstones, no
+    /// copies of slots kept for new owners, and no clock entries that still await compaction may
+    /// remain.
     pub(crate) fn check_convergence(&mut self) {
         self.check_coverage();
         let mut failures = Vec::new();

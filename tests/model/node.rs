@@ -52,7 +52,7 @@ pub(crate) struct Node {
     /// When each peer's last heartbeat arrived.
     last_heard: BTreeMap<Member, Millis>,
     page: PageLimits,
-    /// The number of times that the node has moved to a later generation.
+    /// The number of times that the node has taken a new generation (run ID) without restarting.
     pub(crate) renewals: u64,
 }
 
@@ -142,7 +142,8 @@ impl Node {
             .collect()
     }
 
-    /// Merges a peer's membership state, and returns whether the peer's generation is current.
+    /// Merges a peer's membership state. Returns true if the message is from the peer's current
+    /// generation (run), and not from an outdated one.
     fn merge_cluster(
         &mut self,
         from: NodeIdentity,

@@ -1,5 +1,6 @@
-//! Vector clocks and watermarks behave as the sets of writes that they stand for, however a clock
-//! is split into its recent and stable parts.
+//! Operations on vector clocks and watermarks match the same operations on the sets of writes that
+//! they cover. This holds for any split of a clock into its recent part and its stable part (the
+//! entries of writers that have ended).
 
 use std::collections::BTreeSet;
 
@@ -35,7 +36,7 @@ fn any_coverage() -> impl Strategy<Value = Coverage> {
     })
 }
 
-/// Returns the writes that satisfy `predicate`, out of all that a generated case can refer to.
+/// Returns every write ID that the generated test cases can contain and that satisfies `predicate`.
 fn writes_where(predicate: impl Fn(&WriteId) -> bool) -> BTreeSet<WriteId> {
     let writes = (0..WRITERS).map(writer).flat_map(|writer| {
         let timestamps = (1..=END_MS).map(Timestamp::from_ms);

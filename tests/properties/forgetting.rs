@@ -1,5 +1,5 @@
-//! Nodes that know the same decisions agree on which members are forgotten and removed, and every
-//! forgotten node can return (protocol §8).
+//! Nodes that know the same decisions agree on which members are forgotten (no longer waited for)
+//! and which are removed. Every forgotten node can rejoin (protocol §8).
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
@@ -12,7 +12,7 @@ use crate::strategies::member;
 
 const MEMBERS: u8 = 6;
 
-/// A decision by member `by` about member `about`.
+/// A decision by member `by` to forget (stop waiting for), remove or add member `about`.
 #[derive(Debug, Clone, Copy)]
 struct Decision {
     by: u8,
@@ -93,8 +93,8 @@ proptest! {
         prop_assert_eq!(combined, expected);
     }
 
-    /// In particular, a decision counts even if the node that made it is forgotten, and a further
-    /// decision never restores a member.
+    /// A decision to forget (stop waiting for) a member counts even if the node that made it is
+    /// itself forgotten. A further decision never restores a member.
     #[test]
     fn exactly_the_members_that_some_decision_names_are_forgotten(
         decisions in vec(any_decision(), 0..20),
@@ -108,7 +108,8 @@ proptest! {
         }
     }
 
-    /// This covers two sides of a partition that have forgotten each other.
+    /// Includes the case in which the two sides of a partition have forgotten (stopped waiting for)
+    /// each other.
     #[test]
     fn every_node_returns_with_a_later_generation_even_if_its_clock_is_behind(
         decisions in vec(any_decision(), 0..20),

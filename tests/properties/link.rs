@@ -1,5 +1,6 @@
 //! Checks [`Link`] against a naive model of protocol §5: data flows only if the peer has responded
-//! recently, and the settling period of every outage of its current generation is over.
+//! recently, and the wait (settling period) after every outage since the peer's last restart is
+//! over.
 
 use causet::core::Millis;
 use causet::core::id::writer::Generation;
@@ -22,14 +23,14 @@ const RULES: LinkRules = LinkRules {
 enum PeerEvent {
     /// The peer responds to a call.
     Response,
-    /// A new generation of the peer responds to a call.
+    /// The peer has restarted and responds to a call.
     ResponseAfterRestart,
-    /// A heartbeat arrives from a new generation of the peer.
+    /// The peer has restarted, and a heartbeat from it arrives.
     HeartbeatAfterRestart,
 }
 
-/// Generates events with the gaps before them: mostly a heartbeat interval, sometimes near or
-/// beyond the thresholds of an outage.
+/// Generates events, each with the time since the previous event. That time is mostly one heartbeat
+/// interval, and sometimes near or above the thresholds for an outage.
 fn any_history() -> impl Strategy<Value = Vec<(Millis, PeerEvent)>> {
     let gap = prop_oneof![
         4 => 1_u64..300,
@@ -46,7 +47,7 @@ fn any_history() -> impl Strategy<Value = Vec<(Millis, PeerEvent)>> {
     vec((gap, event), 1..40)
 }
 
-/// The times at which the peer's current generation has responded.
+/// The times at which the peer has responded since its last restart.
 #[derive(Debug, Default)]
 struct Responses(Vec<Millis>);
 
@@ -136,7 +137,8 @@ proptest! {
         }
     }
 
-    /// The five seconds count from the first response, and restart after each long outage.
+    /// The five seconds until repairs are allowed count from the peer's first response after an
+    /// outage, and start again after each long outage.
     #[test]
     fn a_flapping_link_allows_repairs_after_five_seconds(gaps in vec(500_u64..1_030, 1..30)) {
         let mut link = Link::new(RULES);

@@ -9,7 +9,8 @@ use proptest::prelude::*;
 
 use crate::strategies::member;
 
-/// Generates the state of a node that has seen generations of some members and forgotten others.
+/// Generates the cluster state of a node that knows the generations (run IDs) of some members and
+/// has forgotten (stopped waiting for) others.
 fn any_cluster() -> impl Strategy<Value = ClusterState> {
     vec((0..4_u8, 1..5_u64, 0..4_u8), 0..6).prop_map(|events| {
         let (own, generation) = (member(0), Generation::new(1, 0));

@@ -10,7 +10,8 @@ use proptest::prelude::*;
 
 use crate::strategies::{any_json, any_member, any_metadata, any_timestamp, any_write};
 
-/// Merges two metadata and clears the read token, which is not part of the merge.
+/// Merges two metadata values and clears the read token (a hash of the version last read or
+/// written), which the merge rules do not cover.
 fn merged(a: &Metadata, b: &Metadata) -> Metadata {
     let mut merged = a.clone();
     merged.merge(b);

@@ -1,4 +1,5 @@
-//! The parking lot and the causal buffer, compared with naive models.
+//! Compares two queues with naive models: the parking lot, where requests wait for their
+//! dependencies, and the causal buffer, where pushed writes do.
 
 use causet::core::Millis;
 use causet::core::causality::buffer::{BufferLimits, CausalBuffer, PushedWrite};
@@ -14,9 +15,10 @@ const LOT_SIZE: usize = 8;
 
 #[derive(Debug, Clone)]
 enum LotStep {
-    /// Parks a request for this many milliseconds.
+    /// Adds a request that waits for this write for at most this many milliseconds.
     Park(AwaitedWrite, Millis),
-    /// The writer's writes, or the watermark, arrive up to the timestamp.
+    /// Everything awaited from this writer, or from the watermark, has arrived up to this
+    /// timestamp.
     Arrive(AwaitedWrite),
     Elapse(Millis),
 }

@@ -1,5 +1,6 @@
-//! Stores that exchange repair pages and collect tombstones in any order hold the current version
-//! of every write that their clocks cover, and their change logs reproduce them.
+//! Stores exchange repair pages and collect tombstones in any order. Each store must hold the
+//! latest version of every key among the writes that its clock covers, and replaying its change log
+//! must reproduce its contents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -124,7 +125,8 @@ impl Cluster {
         }
     }
 
-    /// Checks that each store has the latest covered write of each key, and no deleted value.
+    /// Checks that each store has, for each key, the latest write that its clock covers, and no
+    /// deleted value.
     fn check(&self) -> Result<(), TestCaseError> {
         for node in &self.nodes {
             let covered = self

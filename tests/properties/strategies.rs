@@ -17,7 +17,8 @@ pub(crate) fn member(n: u8) -> Member {
     Member::new(format!("10.0.0.{}:8090", n + 1).parse().unwrap())
 }
 
-/// Returns unsharded test writer `n`. Writers `n` and `n + 4` are generations of the same member.
+/// Returns test writer `n` for a cluster without shards. Writers `n` and `n + 4` are different
+/// generations (runs) of the same member.
 pub(crate) fn writer(n: u8) -> Writer {
     Writer {
         range: ShardRange::ALL,
@@ -47,7 +48,8 @@ pub(crate) fn any_writer() -> impl Strategy<Value = Writer> {
     })
 }
 
-/// Generates non-zero timestamps: mostly small ones that tie, sometimes any that has a successor.
+/// Generates non-zero timestamps. Most are small, so that they are often equal; the rest are
+/// arbitrary but below the maximum.
 pub(crate) fn any_timestamp() -> impl Strategy<Value = Timestamp> {
     let number = prop_oneof![3 => 1..5_u64, 1 => 1..Timestamp::MAX.as_u64()];
     number.prop_map(|number| Timestamp::try_from(number).unwrap())
@@ -66,7 +68,8 @@ fn any_deps() -> impl Strategy<Value = Arc<Dependencies>> {
     (base, any_clock()).prop_map(|(base, clock)| Arc::new(Dependencies { base, clock }))
 }
 
-/// Generates metadata as replicas issue it: its timestamp bounds all its entries.
+/// Generates metadata as replicas issue it: the metadata's timestamp is at least as late as every
+/// entry.
 pub(crate) fn any_metadata() -> impl Strategy<Value = Metadata> {
     let read_token = prop_oneof![Just(0), 1..1_u64 << 53];
     (any_timestamp(), any_deps(), read_token).prop_map(|(timestamp, deps, read_token)| Metadata {

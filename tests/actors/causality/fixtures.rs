@@ -15,8 +15,8 @@ use causet::messages::causality::{
     ClientOutcome, ClientRefusal, ClientResponse, ClientWrite, Operation,
 };
 
-/// The wall time at which every test starts. It is a whole minute, so the scope of a digest does
-/// not change during a test.
+/// The wall time at which every test starts. It is a whole minute, because the set of expiring
+/// values that a digest leaves out changes each minute and must not change during a test.
 pub(super) const START_MS: u64 = 1_800_000_000_000;
 
 pub(super) const HOUR_MS: u64 = 3_600_000;
@@ -38,12 +38,13 @@ pub(super) fn generation(n: u8) -> Generation {
     Generation::new(START_MS - 1_000 + u64::from(n), 0)
 }
 
-/// Returns a generation that is later than every [`generation`].
+/// Returns a generation (the ID of one run of a node) that is later than any that [`generation`]
+/// returns.
 pub(super) fn later_generation() -> Generation {
     Generation::new(START_MS + 100, 0)
 }
 
-/// Returns node `n` as a writer in a cluster without shards.
+/// Returns the writer ID that node `n` puts on its writes in a cluster without shards.
 pub(super) fn writer(n: u8) -> Writer {
     Writer {
         range: ShardRange::ALL,
@@ -52,7 +53,8 @@ pub(super) fn writer(n: u8) -> Writer {
     }
 }
 
-/// Returns the state of a cluster of nodes 1 to `size`, all of whose generations are known.
+/// Returns a cluster state that lists nodes 1 to `size` as members, each with its generation (the
+/// ID of its current run).
 pub(super) fn cluster(size: u8, map: ShardMap) -> ClusterState {
     let mut cluster = ClusterState::new(member(1), generation(1), &[], map);
     for n in 2..=size {

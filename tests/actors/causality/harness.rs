@@ -1,4 +1,5 @@
-//! Starts the actor among probes, and sends it what clients, peers and `View` would send.
+//! Starts `Causality` with probes (actors that only record messages) as its neighbours, and sends
+//! it the messages that clients, peers and `View` would send.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -46,8 +47,8 @@ sum_of_messages! {
 }
 
 sum_of_messages! {
-    /// The messages to `Store` that heartbeat ticks send. They are recorded apart from the others,
-    /// so that tests can assert the exact sequence of those.
+    /// The messages that the actor sends to `Store` on heartbeat ticks. They are recorded
+    /// separately, so that tests can assert the exact sequence of the other messages to `Store`.
     Periodic: CollectGarbage, ComputeDigest
 }
 
@@ -61,7 +62,7 @@ sum_of_messages! {
     ToView: BootstrapChanged, MapReady, ForgetLongestDown
 }
 
-/// The product's default times, with small queues.
+/// The actor's configuration in these tests: the default intervals and timeouts, with small queues.
 pub(super) const CONFIG: CausalityConfig = CausalityConfig {
     replica: ReplicaConfig {
         margin_ms: 2_000,
@@ -198,8 +199,8 @@ impl Setup {
         harness
     }
 
-    /// Starts the actor and waits until it has found no peer and serves, 501 ms after the start.
-    /// The next heartbeat tick is due at 750 ms.
+    /// Starts the actor and waits 501 ms, by which time it has stopped waiting for a peer to copy
+    /// data from and serves clients. The next heartbeat tick is due at 750 ms.
     pub(super) async fn serve(self) -> Harness {
         let harness = self.start();
         pass(CONFIG.replica.bootstrap_ms + 1).await;
@@ -210,7 +211,7 @@ impl Setup {
     }
 }
 
-/// The running actor and the records of its probes.
+/// The running actor, and the messages that it has sent to the probes that replace its neighbours.
 pub(super) struct Harness {
     pub(super) actor: Mailbox<Causality>,
     /// The cluster state that `View` and the peers report.
@@ -221,14 +222,15 @@ pub(super) struct Harness {
     pub(super) broadcaster: Received<ToBroadcaster>,
     pub(super) broadcaster_mailbox: Mailbox<Probe<ToBroadcaster>>,
     pub(super) view: Received<ToView>,
-    /// The ticks that the actor addresses to itself. They reach it only if a test passes them on.
+    /// The `PersistTick` messages that the actor has sent to itself. They are intercepted, and
+    /// reach the actor only if a test passes them on.
     pub(super) persist_ticks: Received<PersistTick>,
     pub(super) wall: Arc<RunningClock>,
     pub(super) metrics: Metrics,
 }
 
 impl Harness {
-    /// Returns a serving actor with the default [`Setup`].
+    /// Starts an actor with the default [`Setup`], and waits until it serves clients.
     pub(super) async fn serving() -> Self {
         Setup::default().serve().await
     }
@@ -278,13 +280,15 @@ impl Harness {
         refusal(response.expect("the request is answered at once"))
     }
 
-    /// Sends a PUT that must be accepted, and takes its write from the store's record.
+    /// Sends a PUT that must be accepted. Removes and returns the write that the actor sent to
+    /// `Store`.
     pub(super) async fn put(&self, deps: &[WriteId]) -> Write {
         let _response = self.submit(put(), deps).await;
         only(take!(self.store, ToStore::ApplyLocalWrite)).write
     }
 
-    /// Delivers a batch of one writer's writes; `after` is the timestamp of its previous write.
+    /// Delivers a batch of writes from one writer. `after` is the timestamp of that writer's last
+    /// write before the batch.
     pub(super) async fn push_after(
         &self,
         after: Timestamp,
@@ -305,7 +309,7 @@ impl Harness {
         self.push_after(Timestamp::ZERO, vec![write]).await
     }
 
-    /// Returns the IDs of the local and pushed writes in the store's record, in order.
+    /// Returns the IDs of the local and pushed writes that the actor has sent to `Store`, in order.
     pub(super) fn applied(&self) -> Vec<WriteId> {
         let record = self.store.borrow();
         let applied = record.iter().flat_map(|message| match message {
@@ -329,14 +333,14 @@ impl Harness {
         }
     }
 
-    /// Changes the cluster state and reports it, with every member up.
+    /// Changes the cluster state and sends the new state to the actor, with every member up.
     pub(super) async fn change_cluster(&mut self, change: impl FnOnce(&mut ClusterState)) {
         change(&mut self.cluster);
         let membership = self.membership();
         self.send(ViewChanged { membership }).await;
     }
 
-    /// Reports that exactly these nodes are down.
+    /// Tells the actor that exactly these nodes are down.
     pub(super) async fn set_down(&self, down: &[u8]) {
         let mut membership = self.membership();
         let is_down = |address| down.iter().any(|n| member(*n).address() == address);
@@ -344,7 +348,8 @@ impl Harness {
         self.send(ViewChanged { membership }).await;
     }
 
-    /// Reports that an operator has removed this node, or has added it again.
+    /// Tells the actor that an operator has removed its node from the cluster, or has added it
+    /// again.
     pub(super) async fn set_removed(&self, removed: bool) {
         let membership = MembershipSnapshot {
             removed,
@@ -353,8 +358,9 @@ impl Harness {
         self.send(ViewChanged { membership }).await;
     }
 
-    /// Returns the report of a healthy peer `n` that has applied these writes. Its closed timestamp
-    /// and its watermark follow the true time by the margin.
+    /// Returns the progress report of a healthy peer `n` that has applied these writes. The peer
+    /// neither makes nor awaits writes older than the true time minus `margin_ms`: that time is its
+    /// closed timestamp and its watermark.
     pub(super) fn report(&self, n: u8, applied: &[WriteId]) -> ProgressReport {
         let wall_ms = self.wall.true_ms();
         let closed_timestamp = Timestamp::from_ms(wall_ms - CONFIG.replica.margin_ms);
@@ -393,8 +399,8 @@ impl Harness {
         }
     }
 
-    /// Delivers a heartbeat as it arrives from the network, where the stable part of a clock is
-    /// only named by its ID.
+    /// Encodes and decodes a heartbeat as the network would, and delivers it. The encoding replaces
+    /// the stable part of each clock (the entries of writers that have ended) with an ID.
     pub(super) async fn receive(&self, heartbeat: &Heartbeat) {
         let heartbeat = Arc::new(wire::decode(&wire::encode(heartbeat)).unwrap());
         self.send(PeerReported { heartbeat }).await;
@@ -406,7 +412,8 @@ impl Harness {
         self.receive(&heartbeat).await;
     }
 
-    /// Runs `rounds` heartbeat periods, at the start of which each of `peers` reports these writes.
+    /// Runs `rounds` heartbeat periods. At the start of each period, every one of `peers` reports
+    /// that it has applied these writes.
     pub(super) async fn hear_for(&self, rounds: u32, peers: &[u8], applied: &[WriteId]) {
         for _ in 0..rounds {
             for peer in peers {
@@ -434,14 +441,16 @@ impl Harness {
         take!(self.broadcaster, ToBroadcaster::FetchRepair)
     }
 
-    /// Lets peer `n` report these writes twice, and takes the repair request that this causes.
+    /// Delivers two heartbeats in which peer `n` reports these writes, and takes the repair request
+    /// that the actor sends as a result.
     pub(super) async fn provoke_repair(&self, n: u8, applied: &[WriteId]) -> FetchRepair {
         self.hear(n, applied).await;
         self.hear(n, applied).await;
         only(self.fetches())
     }
 
-    /// Returns the page with which a peer `n` that has applied `applied` sends `writes`.
+    /// Returns a repair page from peer `n` that carries `writes` and reports that the peer has
+    /// applied the writes in `applied`.
     pub(super) fn page(&self, n: u8, applied: &[WriteId], writes: Vec<Write>) -> RepairPage {
         let part = RepairPart {
             range_state: only(self.report(n, applied).range_states),

@@ -1,4 +1,5 @@
-//! Merges of returning data, and the comparison of digests (protocol §4 and §8).
+//! Merging of writes that arrive after the node has stopped waiting for them, and the comparison of
+//! digests (protocol §4 and §8).
 
 use causet::core::causality::clock::Clock;
 use causet::core::sharding::slots::SlotSet;
@@ -18,8 +19,8 @@ async fn read_digest(node: &Harness) -> ReadSummary {
     only(take!(node.store, ToStore::ReadSummary))
 }
 
-/// Returns a two-node cluster in which a repair has just brought `id(2, 1)`, a write below the
-/// watermark.
+/// Returns an actor in a two-node cluster that has just received the write `id(2, 1)` by repair.
+/// The write is below the watermark, so the actor had stopped waiting for it.
 async fn after_a_late_write() -> Harness {
     let node = Setup::of_size(2).serve().await;
     node.hear_for(12, &[2], &[]).await;

@@ -12,7 +12,7 @@ use super::fixtures::{
 use super::harness::{CONFIG, Harness, Setup, ToStore};
 use crate::support::{in_virtual_time, pass};
 
-/// Returns a serving actor with a disk, whose first checkpoint is complete.
+/// Returns an actor that serves clients, has a disk, and has persisted its first checkpoint.
 async fn serving_with_disk(policy: SyncPolicy) -> Harness {
     let setup = Setup {
         sync: Some(policy),
@@ -23,7 +23,8 @@ async fn serving_with_disk(policy: SyncPolicy) -> Harness {
     node
 }
 
-/// Passes the actor's one pending tick back to it, and takes the request that follows.
+/// Delivers the one `PersistTick` that the actor has scheduled, and takes the `Persist` request
+/// that the actor then sends to `Store`.
 async fn tick(node: &Harness) -> Persist {
     only(node.persist_ticks.take());
     node.send(PersistTick).await;

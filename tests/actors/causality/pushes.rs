@@ -1,4 +1,5 @@
-//! Batches that peers push, and the causal buffer (protocol §3).
+//! Batches that peers push, and the causal buffer, which holds pushed writes until their
+//! dependencies arrive (protocol §3).
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::wire::{PushRefusal, PushResponse};

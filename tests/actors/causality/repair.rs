@@ -1,4 +1,5 @@
-//! Bootstraps and repairs, in both directions (protocol §4).
+//! Repairs that the actor requests or answers, including bootstraps, which fill an empty node
+//! (protocol §4).
 
 use causet::core::causality::clock::Clock;
 use causet::core::id::timestamp::Timestamp;
@@ -27,7 +28,7 @@ pub(super) fn writes_query(clock: Clock, full: bool) -> RepairQuery {
     RepairQuery::Writes { ranges, full }
 }
 
-/// Sends a repair request of node 2, and lets the actor handle it.
+/// Sends the actor a repair request from node 2, and lets the actor handle it.
 pub(super) async fn request_repair(
     node: &Harness,
     query: RepairQuery,

@@ -24,12 +24,12 @@ fn two_shards() -> ShardMap {
     ShardMap::initial((1..=4).map(member), 2).unwrap()
 }
 
-/// Returns the range of one of two shards. Nodes 1 and 3 own shard 0.
+/// Returns the slot range of shard `shard` in a cluster of two shards. Nodes 1 and 3 own shard 0.
 fn range(shard: u32) -> ShardRange {
     ShardRange::new(ShardId(shard), 2).unwrap()
 }
 
-/// Returns a key that belongs to one of two shards.
+/// Returns a key that belongs to shard `shard` in a cluster of two shards.
 fn key_in(shard: u32) -> Key {
     let (map, mut keys) = (two_shards(), (0..100).map(|n| key(&format!("k{n}"))));
     keys.find(|key| map.shard_of(key) == ShardId(shard))
@@ -54,7 +54,8 @@ async fn serving_with_shards(shards: usize) -> Harness {
     setup.serve().await
 }
 
-/// Reports a pending map with this number of shards, and returns its ID.
+/// Tells the actor about a proposed, not yet active shard map with `shards` shards, and returns the
+/// map's ID.
 async fn propose(node: &mut Harness, shards: usize) -> MapId {
     let origin = MapOrigin {
         author: member(2),
@@ -67,7 +68,8 @@ async fn propose(node: &mut Harness, shards: usize) -> MapId {
     map.id()
 }
 
-/// Reports a split of one shard into two as proposed and then as active.
+/// Tells the actor that a reshard from one shard to two is proposed, and then that the new map is
+/// active.
 async fn split(node: &mut Harness) -> MapId {
     let map = propose(node, 2).await;
     node.change_cluster(|it| it.activate_map(map)).await;

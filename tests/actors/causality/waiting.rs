@@ -1,4 +1,4 @@
-//! Requests that wait for the peers: for a condition on all of them, or for copies of a write.
+//! Requests that wait until a condition holds on all peers, or until peers have copies of a write.
 
 use causet::core::id::writer::WriteId;
 use causet::messages::causality::{
@@ -43,7 +43,8 @@ async fn acknowledge(node: &Harness, peer: u8, write: WriteId) {
     node.send(acknowledged).await;
 }
 
-/// Returns the number of copies, and whether the wait has ended.
+/// Returns how many copies of the write have been counted, and whether the wait for copies has
+/// ended.
 fn progress(count: &watch::Receiver<usize>) -> (usize, bool) {
     (*count.borrow(), count.has_changed().is_err())
 }

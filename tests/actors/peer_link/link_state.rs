@@ -1,4 +1,6 @@
-//! Broken, settling and steady links (contract §3), and the inbound batches that each state admits.
+//! The states of a link (contract §3), and the inbound batches that each state accepts. A link is
+//! broken (the peer does not respond), settling (waiting after an outage) or steady (carrying
+//! writes).
 
 use causet::core::wire::PushRefusal::{NotServing, Unsteady};
 use causet::core::wire::PushResponse;

@@ -20,8 +20,8 @@ impl Fixture {
     }
 }
 
-/// Checks that a push that `end` ends badly is counted under `result` and drops the backlog, and
-/// that only later writes are pushed afterwards.
+/// Starts a push and lets `end` make it fail. Checks that the metrics count the push under
+/// `result`, that the queued writes are dropped, and that only later writes are pushed afterwards.
 async fn check_failed_push(link: &Fixture, result: &str, end: impl AsyncFnOnce(PendingCall)) {
     link.push([1, 2]).await;
     end(link.take_push().1).await;

@@ -1,4 +1,5 @@
-//! Expiry, collection of tombstones, and release of slots that were handed off.
+//! Expiry of values, collection of tombstones, and removal of slots that their new owners have
+//! copied.
 
 use causet::messages::store::{CollectGarbage, ReleaseSlots};
 

@@ -58,7 +58,7 @@ fn store_with_disk() -> (Fixture, Rc<FakeDisk>) {
     (Fixture::start(setup), disk)
 }
 
-/// Returns a checkpoint that `number` distinguishes from others.
+/// Returns a checkpoint that is marked with `number`, so that tests can tell checkpoints apart.
 fn checkpoint(number: u64) -> ReplicaCheckpoint {
     let cluster = ClusterState::new(member(1), generation(1), &[], ShardMap::unsharded());
     ReplicaCheckpoint {

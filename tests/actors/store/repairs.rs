@@ -13,7 +13,7 @@ use super::{Fixture, Setup, collect_upto, put_bytes};
 use crate::builders::{at, delete, put, times_of, writer};
 use crate::support::in_virtual_time;
 
-/// The time up to which the replica that serves a page has applied node 1's writes.
+/// The replica that serves a repair page has applied node 1's writes up to this time.
 const APPLIED_MS: u64 = 9;
 
 /// Returns a vector clock that covers node 1's writes up to `ms`.

@@ -31,7 +31,8 @@ impl Fixture {
         })
     }
 
-    /// Returns the response to the client, or `None` if the write was confirmed to `Causality`.
+    /// Asks the store to check the condition of a write. Returns the response if the store answers
+    /// the client itself, or `None` if it tells `Causality` to go ahead with the write.
     async fn check(&self, change: ClientWrite) -> Option<Outcome> {
         let mut response = self.begin_check(change);
         pass(1).await;

@@ -13,7 +13,7 @@ fn two_shards() -> ShardMap {
     ShardMap::initial((1..=4).map(member), 2).unwrap()
 }
 
-/// Returns the successor of [`two_shards`] in which node 2 has added `node` to shard 0.
+/// Returns the shard map that node 2 creates from [`two_shards`] by adding `node` to shard 0.
 fn two_shards_with(node: u8) -> ShardMap {
     let origin = MapOrigin {
         author: member(2),
@@ -31,7 +31,8 @@ fn add_to_shard(node: u8, shard: u32) -> MapChange {
 }
 
 impl Fixture {
-    /// Starts five connected nodes under [`two_shards`], in which node 5 owns no shard.
+    /// Starts five connected nodes with the shard map [`two_shards`], in which node 5 owns no
+    /// shard.
     async fn sharded() -> Self {
         let setup = Setup {
             map: two_shards(),

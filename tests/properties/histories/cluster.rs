@@ -55,7 +55,7 @@ pub(super) enum Step {
         content: Option<Content>,
         wall_ms: u64,
     },
-    /// A node receives one of the earlier writes of another.
+    /// One node receives a write that another node made earlier.
     Push {
         from: usize,
         to: usize,
@@ -96,7 +96,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Returns node `index`, bootstrapped and empty.
+    /// Returns node `index` with no data, ready to serve clients.
     pub(super) fn new(index: usize) -> Self {
         let own = writer(u8::try_from(index).unwrap());
         let members = [0, 1, 2, 3].map(member);
@@ -125,7 +125,7 @@ impl Node {
         (clock.clone(), current.collect())
     }
 
-    /// Returns the batch with these positions of the node's log.
+    /// Returns a batch of the node's own writes at the positions `range` in its log.
     pub(super) fn batch(&self, range: std::ops::Range<usize>) -> WriteBatch {
         let previous = self.log[..range.start].last();
         WriteBatch {
