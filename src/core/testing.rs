@@ -75,7 +75,8 @@ pub(crate) fn write_after(n: u16, ms: u64, deps: &[WriteId]) -> Write {
     }
 }
 
-/// Returns the newly started replica of test member `n`, which knows the generations of `others`.
+/// Returns the newly started replica of test member `n`, in a cluster whose other members are
+/// `others`.
 pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
     let members: Vec<Member> = others.iter().copied().map(member).collect();
     let mut cluster = ClusterState::new(
@@ -96,7 +97,8 @@ pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
     )
 }
 
-/// Returns a [`replica`] that has found no peer to bootstrap from by 10 ms, and so serves empty.
+/// Returns a [`replica`] that serves with no data, because it found no peer to copy from within 10
+/// ms.
 pub(crate) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
     let mut replica = replica(n, others);
     assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
@@ -108,7 +110,8 @@ pub(crate) fn heartbeat(replica: &Replica, wall_ms: u64) -> Arc<Heartbeat> {
     Arc::new(replica.heartbeat(ServingStatus::Serving, wall(wall_ms)))
 }
 
-/// Returns a batch of one writer's writes that follows its write at `after_ms` (0 for none).
+/// Returns a batch of one writer's writes. `after_ms` is the time of that writer's previous write,
+/// or 0 if there is none.
 pub(crate) fn batch(after_ms: u64, writes: Vec<Write>) -> WriteBatch {
     WriteBatch {
         writer: writes[0].id().writer,

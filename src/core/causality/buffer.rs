@@ -20,7 +20,7 @@ pub struct BufferLimits {
     pub bytes: usize,
 }
 
-/// A pushed write, with a link to its writer's previous write so that gaps can be detected.
+/// A pushed write, with the timestamp of its writer's previous write so that gaps can be detected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushedWrite {
     /// The write to apply.
@@ -89,8 +89,8 @@ impl CausalBuffer {
         self.queues.retain(|_, queue| !queue.is_empty());
     }
 
-    /// Drops the writes at the front of each queue that are at or below the closed timestamp, since
-    /// they may no longer be applied. Returns the number of dropped writes.
+    /// Drops the writes at the front of each queue that are at or below `closed_timestamp`, the
+    /// limit up to which this node accepts no more pushes. Returns the number of dropped writes.
     pub fn discard_upto(&mut self, closed_timestamp: Timestamp) -> usize {
         let before = self.writes;
         for queue in self.queues.values_mut() {

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, Writer};
 
-/// A clock: for each writer, the timestamp up to which all of its writes are covered.
+/// A clock: for each writer, a timestamp. The clock covers (includes) all of that writer's writes
+/// up to the timestamp.
 pub type Clock = TimestampMap<Writer>;
 
 /// A watermark: for each member, the timestamp up to which none of its writes is awaited.

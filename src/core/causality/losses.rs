@@ -14,8 +14,8 @@ use crate::core::id::writer::Writer;
 /// For each writer, the interval `(after, upto]` of timestamps in which its writes are lost.
 pub type LostWrites = BTreeMap<Writer, (Timestamp, Timestamp)>;
 
-/// Formats the `"lost"` member of a response: the first and last lost timestamp of each writer. If
-/// `base` is given, the key `*` reports all writes up to it as lost.
+/// Formats the `"lost"` field of a response: the first and last lost timestamp of each writer. If
+/// `base` is given, the key `*` reports all writes up to `base` as lost.
 pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
     let base = base.map(|base| format!(r#""*":[0,{base}]"#));
     let lost = lost.iter().map(|(writer, (after, upto))| {
@@ -28,24 +28,27 @@ pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
     )
 }
 
-/// How far back a range state's record of writes reaches, which decides what it reports as lost.
+/// How far back the record of writes reaches for a set of slots. This decides which writes are
+/// reported to clients as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HistoryBounds {
-    /// The first watermark after the slots started empty; zero while there has been none.
+    /// Marks when the slots started empty: the first value that their watermark took afterwards, or
+    /// zero until it has one.
     pub origin: Timestamp,
-    /// The clock may lack writers that ended up to this timestamp, because it was rebuilt from a
-    /// format-1 directory. Zero otherwise.
+    /// The vector clock may lack writers that ended at or before this timestamp, because it was
+    /// rebuilt from a data directory in the old format 1. Zero otherwise.
     pub untracked_upto: Timestamp,
 }
 
 impl HistoryBounds {
-    /// True if a client's `base` was issued before the slots started empty.
+    /// True if the writes up to `base`, a timestamp from client metadata, are lost because the
+    /// slots started empty after it.
     pub fn is_base_lost(self, base: Timestamp) -> bool {
         base > Timestamp::ZERO && base <= self.origin
     }
 
-    /// Merges another replica's bounds for the same slots. The earlier origin wins, so data that
-    /// returns after an empty start is not reported as lost.
+    /// Merges another replica's bounds for the same slots. The earlier `origin` (time of the empty
+    /// start) wins, so data that returns after an empty start is not reported as lost.
     pub fn merge(&mut self, other: Self) {
         let origins = [self.origin, other.origin].into_iter();
         let earliest = origins.filter(|origin| *origin > Timestamp::ZERO).min();
@@ -53,7 +56,8 @@ impl HistoryBounds {
         self.untracked_upto = self.untracked_upto.max(other.untracked_upto);
     }
 
-    /// Merges the bounds of other slots. The later origin wins, so that no loss goes unreported.
+    /// Merges the bounds of other slots. The later `origin` (time of the empty start) wins, so that
+    /// no loss goes unreported.
     pub fn unite(&mut self, other: Self) {
         self.origin = self.origin.max(other.origin);
         self.untracked_upto = self.untracked_upto.max(other.untracked_upto);

@@ -17,7 +17,7 @@
 //! `"stamp":[MILLISECONDS,COUNT]` with incompatible clocks; that timestamp is used as `base`.
 //!
 //! A client's JSON library may re-encode the metadata. The parser therefore accepts integers as
-//! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent member.
+//! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent field.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -40,7 +40,8 @@ pub struct Metadata {
     pub timestamp: Timestamp,
     /// The observed writes. The versions that the client writes share this allocation.
     pub deps: Arc<Dependencies>,
-    /// The [`read_token`] of the key that the client last read or wrote, or 0 if there is none.
+    /// A hash of the key and version that the client last read or wrote (see [`read_token`]), or 0
+    /// if there is none.
     pub read_token: u64,
 }
 
@@ -104,8 +105,9 @@ impl Metadata {
         deps.clock.raise(version.id.writer, version.id.timestamp);
     }
 
-    /// Drops the entries that are at or below the `stable` watermark or that `is_lost` selects. If
-    /// any entry is dropped, `base` rises to the watermark in its place.
+    /// Drops the entries for writes that all owners have (those at or below the `stable` watermark)
+    /// and the entries that `is_lost` selects. If any entry is dropped, `base` is raised to the
+    /// watermark.
     pub fn prune(&mut self, stable: &Watermark, is_lost: impl Fn(&Writer, Timestamp) -> bool) {
         let is_dropped = |writer: &Writer, timestamp| {
             timestamp <= stable.get(&writer.member) || is_lost(writer, timestamp)
@@ -124,8 +126,9 @@ impl Metadata {
     }
 }
 
-/// Formats missing dependencies as JSON, in the form of the metadata's `clocks`. If the base is
-/// missing, only the base is reported, under the wildcard range and writer `*`.
+/// Formats missing dependencies as JSON, in the form of the metadata's `clocks`. If the writes up
+/// to the `base` timestamp are missing, only that timestamp is reported, with `*` as the range and
+/// the writer.
 pub fn deps_to_json(deps: &Dependencies) -> String {
     if deps.base > Timestamp::ZERO {
         return format!(r#"{{"*":{{"*":{}}}}}"#, deps.base);
@@ -154,7 +157,7 @@ fn push_clock(json: &mut String, clock: &Clock) {
     json.push_str(if range.is_none() { "}" } else { "}}" });
 }
 
-/// The members of the JSON form, before validation. `Deserialize` is implemented manually because
+/// The fields of the JSON form, before validation. `Deserialize` is implemented manually because
 /// the derived implementation would also accept an array of positional fields.
 #[derive(Default)]
 struct RawMetadata {
@@ -164,13 +167,13 @@ struct RawMetadata {
     read: Option<JsonInteger>,
 }
 
-/// The `stamp` member: a timestamp, or the legacy pair of milliseconds and counter.
+/// The `stamp` field: a timestamp, or the legacy pair of milliseconds and counter.
 enum RawTimestamp {
     Timestamp(JsonInteger),
     Legacy(JsonInteger, JsonInteger),
 }
 
-/// The name of a top-level member of the JSON form.
+/// The name of a top-level field of the JSON form.
 #[derive(Deserialize)]
 #[serde(field_identifier, rename_all = "lowercase")]
 enum Field {
@@ -181,7 +184,7 @@ enum Field {
     Read,
 }
 
-/// The members of a JSON object in input order. Duplicates are kept so that they can be rejected.
+/// The fields of a JSON object in input order. Duplicates are kept so that they can be rejected.
 struct Pairs<V>(Vec<(String, V)>);
 
 impl<V> Default for Pairs<V> {
@@ -241,7 +244,8 @@ impl RawMetadata {
     }
 }
 
-/// Converts legacy metadata. If it named any writes, its timestamp becomes the base.
+/// Converts metadata from an earlier version of causet. If it named any writes, the result depends
+/// on all writes up to `timestamp`.
 fn from_legacy(timestamp: Timestamp, is_empty: bool) -> Metadata {
     let base = if is_empty { Timestamp::ZERO } else { timestamp };
     let clock = Clock::default();

@@ -15,15 +15,17 @@ use crate::core::sharding::slots::SlotSet;
 /// A vector clock and a watermark, which together decide whether a write is still awaited.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// The writes that are no longer awaited. This does not prove that a write was applied: the
-    /// watermark also passes writes that are on a forgotten node or on an unmounted disk.
+    /// For each member, the timestamp up to which its writes are no longer awaited. This does not
+    /// prove that a write was applied: the write may exist only on an unmounted disk, or on a node
+    /// that the cluster has stopped waiting for.
     pub watermark: Watermark,
     /// The writes that were applied.
     pub clock: VectorClock,
 }
 
 impl Coverage {
-    /// True if the write was not applied and the watermark has not passed it.
+    /// True if the replica still waits for the write: it was not applied, and it is above the
+    /// watermark.
     pub fn awaits(&self, write: &WriteId) -> bool {
         !self.clock.covers(write) && self.watermark.get(&write.writer.member) < write.timestamp
     }
@@ -38,7 +40,7 @@ pub struct RangeState {
     pub coverage: Coverage,
     /// The GC horizon: tombstones at or below it may have been collected.
     pub gc_horizon: Watermark,
-    /// True once the slots are bootstrapped, or no peer was found that has them.
+    /// True once the slots have been copied from a peer, or no peer was found that has them.
     pub bootstrapped: bool,
     /// How far back the history of the slots reaches, which decides what is reported as lost.
     pub history: HistoryBounds,
@@ -63,7 +65,8 @@ impl RangeState {
                 )
     }
 
-    /// Returns the last write of each writer that is still above the GC horizon.
+    /// Returns the last write of each writer, if that write is above the GC horizon (the limit of
+    /// tombstone collection).
     pub fn unstable_writes(&self) -> impl Iterator<Item = WriteId> + '_ {
         let entries = self.coverage.clock.recent().iter();
         let writes = entries.map(|(writer, timestamp)| WriteId { timestamp, writer });
@@ -86,8 +89,8 @@ impl RangeState {
         }
     }
 
-    /// True if one range state can describe both: each clock may be ahead only for writers that
-    /// cannot have written to the other's slots.
+    /// True if the two states can be combined into one. Their vector clocks may differ only where
+    /// one is ahead for a writer that cannot have written to the other state's slots.
     fn can_unite_with(&self, other: &Self) -> bool {
         let (ours, theirs) = (&self.coverage, &other.coverage);
         (&ours.watermark, &self.gc_horizon, self.bootstrapped)
@@ -103,7 +106,8 @@ impl RangeState {
     }
 }
 
-/// A node's range states. No slot belongs to more than one of them.
+/// The replication state of a node's slots, as one range state for each group of slots in the same
+/// state. No slot belongs to more than one group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RangeStates(Vec<RangeState>);
 
@@ -182,7 +186,7 @@ impl RangeStates {
         self.update(&other.slots, |range_state| range_state.merge(other));
     }
 
-    /// Marks `slots` as bootstrapped.
+    /// Marks `slots` as bootstrapped: they need no first copy from a peer any more.
     pub fn mark_bootstrapped(&mut self, slots: &SlotSet) {
         self.update(slots, |range_state| range_state.bootstrapped = true);
     }

@@ -22,7 +22,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::sharding::slots::SlotSet;
 
-/// Identifies the stable part of a vector clock by its contents. The default is the empty part.
+/// A content-based ID for the stable part of a vector clock (the entries of ended writers). The
+/// default is the ID of the empty part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct StableId {
     hash: u64,
@@ -32,7 +33,8 @@ pub struct StableId {
     highest: Timestamp,
 }
 
-/// The stable part of a vector clock. Cheap to clone and to compare.
+/// The stable part of a vector clock: the entries of writers that have ended and whose writes all
+/// members have. Cheap to clone and to compare.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(from = "StableId", into = "StableId")]
 pub struct StableClock {
@@ -57,7 +59,7 @@ impl StableClock {
         Self { id, entries }
     }
 
-    /// Returns the ID that stands for the entries in messages.
+    /// Returns the ID that messages carry instead of the entries.
     pub fn id(&self) -> StableId {
         self.id
     }
@@ -149,7 +151,8 @@ impl VectorClock {
         }
     }
 
-    /// Returns the entries that have not been moved into the stable part.
+    /// Returns the entries that may still change: those not yet moved into the stable part, which
+    /// holds ended writers.
     pub fn recent(&self) -> &Clock {
         &self.recent
     }
@@ -159,7 +162,7 @@ impl VectorClock {
         &self.stable
     }
 
-    /// Returns the number of entries in both parts.
+    /// Returns the number of entries in the recent and the stable part together.
     pub fn len(&self) -> usize {
         self.recent.len() + self.stable.id.len
     }
@@ -187,7 +190,8 @@ impl VectorClock {
         self.behind_on(entries, slots).next().is_none()
     }
 
-    /// True if this clock covers every write in `slots` that a stable part covers.
+    /// True if this clock covers every write in `slots` that `stable`, the ended writers' part of
+    /// another clock, covers.
     pub fn covers_stable(&self, stable: &StableClock, slots: &SlotSet) -> bool {
         self.stable == *stable
             || stable.is_resolved() && self.covers_entries(&stable.entries, slots)
@@ -198,7 +202,8 @@ impl VectorClock {
         self.covers_entries(&other.recent, slots) && self.covers_stable(&other.stable, slots)
     }
 
-    /// Merges `other` by taking the larger entry of each writer. Both clocks must be resolved.
+    /// Merges `other` by taking the larger entry of each writer. Both clocks must be resolved: the
+    /// entries of their stable parts must be known, not only the IDs.
     pub fn merge(&mut self, other: &Self) {
         debug_assert!(self.stable.is_resolved() && other.stable.is_resolved());
         self.stable.merge(&other.stable);
@@ -207,7 +212,8 @@ impl VectorClock {
         self.recent.retain(|writer, to| to > stable.get(writer));
     }
 
-    /// Moves the recent entries that `is_stable` selects into the stable part.
+    /// Moves the recent entries that `is_stable` selects into the stable part, which messages carry
+    /// only as an ID.
     pub fn stabilize(&mut self, is_stable: impl Fn(&Writer, Timestamp) -> bool) {
         let moved = self.recent.iter();
         let moved: Clock = moved.filter(|(it, to)| is_stable(it, *to)).collect();
@@ -231,8 +237,9 @@ impl VectorClock {
         }
     }
 
-    /// Returns a lower bound of this clock for `slots` that the owner of `peer` can resolve: its
-    /// stable part is the peer's, or empty if this clock does not cover the peer's.
+    /// Returns a lower bound of this clock for `slots`, to send to the node whose clock is `peer`.
+    /// That node must know the result's stable part, so the result uses the stable part of `peer`
+    /// if this clock covers it, and otherwise an empty one.
     #[must_use]
     pub fn relative_to(&self, peer: &Self, slots: &SlotSet) -> Self {
         let mut relative = Self::default();
@@ -245,8 +252,9 @@ impl VectorClock {
         relative
     }
 
-    /// Tries to compute the stable part of `peer` from this clock's entries. This succeeds if the
-    /// two clocks differ only in recent writes and in which entries they have made stable so far.
+    /// Tries to compute the stable part of `peer`, which arrived only as an ID, from this clock's
+    /// entries. This succeeds if the two clocks differ only in recent writes and in which entries
+    /// they have moved into their stable parts so far.
     pub fn derive_stable_of(&self, peer: &Self) -> Option<StableClock> {
         let mut entries = Clock::clone(&self.stable.entries);
         entries.merge(&self.recent);
@@ -255,8 +263,8 @@ impl VectorClock {
         Some(StableClock::new(entries)).filter(|derived| *derived == peer.stable)
     }
 
-    /// Supplies the entries of the stable part from `lookup`, if they are missing. Returns whether
-    /// the clock is resolved afterwards.
+    /// Fills in the entries of the stable part from `lookup`, if only their ID is known. Returns
+    /// true if the entries are known afterwards.
     pub fn resolve(&mut self, lookup: impl FnOnce(StableId) -> Option<StableClock>) -> bool {
         if !self.stable.is_resolved()
             && let Some(stable) = lookup(self.stable.id)
@@ -268,7 +276,8 @@ impl VectorClock {
     }
 }
 
-/// Caches the last result of `test`. Entries are sorted by shard range, so it runs once for each.
+/// Wraps `test` so that it caches its last result. Clock entries are sorted by shard range, so
+/// `test` runs once for each range.
 fn cache_last(test: impl Fn(ShardRange) -> bool) -> impl FnMut(ShardRange) -> bool {
     let mut last: Option<(ShardRange, bool)> = None;
     move |range| {

@@ -13,14 +13,16 @@ use std::collections::BTreeMap;
 use crate::core::Millis;
 use crate::core::id::writer::Member;
 
-/// The longest time for which the wall time stays pending. Client requests wait meanwhile.
+/// The longest time that a node waits for peers to check its wall clock after a start or a clock
+/// jump. Client requests wait meanwhile.
 pub const PENDING_MAX_MS: Millis = 500;
 
 /// A delayed heartbeat looks like a clock that was set back. A peer's clock therefore counts as set
 /// back only after all its heartbeats have shown the earlier time for this long.
 const SET_BACK_AFTER_MS: Millis = 1_000;
 
-/// A silent peer keeps its vote for an hour. Beyond that, monotonic clocks may have drifted apart.
+/// How long the last clock reading from a silent peer counts in the vote on the wall time. Beyond
+/// an hour, the monotonic clocks may have drifted apart.
 const SAMPLE_MAX_AGE_MS: Millis = 3_600_000;
 
 /// Whether other members' clocks confirm a [`WallTime`].
@@ -39,7 +41,8 @@ pub enum TimeSupport {
 pub struct WallTime {
     /// Milliseconds since the Unix epoch.
     pub ms: u64,
-    /// The node's own clock. It differs from `ms` while it is overruled or has just jumped.
+    /// The node's own clock. It differs from `ms` while a majority of members disagrees with it, or
+    /// just after it has jumped.
     pub raw_ms: u64,
     /// Whether other members confirm `ms`.
     pub support: TimeSupport,
@@ -71,7 +74,8 @@ struct Sample {
 enum Verdict {
     NoMajority,
     Confirmed,
-    /// The majority's median, as an offset from the monotonic clock.
+    /// A majority disagrees with this node's clock. Holds the majority's median time, as an offset
+    /// from the monotonic clock.
     Overruled(i64),
 }
 
@@ -83,14 +87,17 @@ pub struct ClockVote {
     samples: BTreeMap<Member, Sample>,
     /// The cached result of the vote, or `None` if it has to be computed again.
     verdict: Option<Verdict>,
-    /// The offsets of the local clock and of the time in use at the last reading.
+    /// The local wall clock and the wall time in use at the last reading, both as offsets from the
+    /// monotonic clock.
     last: Option<(i64, i64)>,
-    /// When the pending state ends at the latest, or `None` if the time is not pending.
+    /// The deadline for peers to check the local clock after a start or a jump, or `None` if no
+    /// check is pending.
     pending_until: Option<Millis>,
 }
 
 impl ClockVote {
-    /// Creates a vote among `members` nodes, including this one. The time starts as pending.
+    /// Creates a vote on the wall time among `members` nodes, including this one. The time starts
+    /// as pending: not yet checked against the peers.
     pub fn new(max_drift_ms: u64, members: usize, now: Millis) -> Self {
         Self {
             max_drift_ms,
@@ -155,13 +162,15 @@ impl ClockVote {
         }
     }
 
-    /// Returns the time of the last reading, carried forward to `now`.
+    /// Returns the wall time of the last reading plus the monotonic time that has passed until
+    /// `now`.
     pub fn extrapolated_ms(&self, now: Millis) -> u64 {
         let in_use = self.last.map_or(0, |(_, in_use)| in_use);
         now.saturating_add_signed(in_use)
     }
 
-    /// Returns when the time stops being pending at the latest, if it is pending.
+    /// If the time is pending (not yet checked against the peers after a start or a clock jump),
+    /// returns the deadline for that check.
     pub fn pending_until(&self) -> Option<Millis> {
         self.pending_until
     }

@@ -93,7 +93,7 @@ pub enum Content {
     Value(Value),
     /// The result of a DELETE: the key is absent.
     Tombstone,
-    /// A value with a deadline. The key reads as absent from the deadline on.
+    /// A value with an expiry deadline. The key reads as absent at and after the deadline.
     Expiring(Value, Timestamp),
     /// The tombstone that replaces an expired value. It keeps the deadline.
     Expired(Timestamp),
@@ -112,9 +112,10 @@ impl Content {
 /// A set of writes that a client has observed or that a write depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Dependencies {
-    /// Stands for all writes up to this timestamp, which the stable watermark has passed.
+    /// The set includes all observed writes up to this timestamp without listing them, because
+    /// every owner already has them.
     pub base: Timestamp,
-    /// The last observed write of each writer, apart from those that `base` stands for.
+    /// The last observed write of each writer, except for the old writes that `base` summarizes.
     pub clock: Clock,
 }
 
@@ -145,8 +146,8 @@ pub struct Version {
 }
 
 impl Version {
-    /// Returns the time from which the key is absent: that of the delete, or the value's deadline.
-    /// Returns `None` for a value that never expires.
+    /// Returns when the key was deleted, or when its value expires. Returns `None` for a value that
+    /// never expires.
     pub fn absent_from(&self) -> Option<Timestamp> {
         match self.content {
             Content::Value(_) => None,

@@ -57,8 +57,9 @@ impl Address {
         }
     }
 
-    /// Parses an address in the form in which nodes print it. The host name is not interned,
-    /// because the text comes from clients, which could otherwise fill the table of names.
+    /// Parses an address in the form in which nodes print it. The host name is not added to the
+    /// process-wide table of names, because the text comes from clients, which could otherwise fill
+    /// that table.
     pub(super) fn parse_canonical(text: &str) -> Result<Self, ParseIdError> {
         let error = || ParseIdError::new(text, EXPECTED_ADDRESS);
         let parsed = match text.strip_prefix(HOST_ID_PREFIX) {

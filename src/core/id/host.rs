@@ -63,7 +63,7 @@ impl HostId {
         Some(host)
     }
 
-    /// Returns the host name, if this process has interned it.
+    /// Returns the host name, if it is in this process's table of names.
     pub(super) fn name(self) -> Option<Arc<str>> {
         let names = NAMES.read().unwrap_or_else(PoisonError::into_inner);
         names.get(&self).cloned()

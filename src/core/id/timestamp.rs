@@ -40,8 +40,8 @@ impl Timestamp {
     pub const MAX: Self = Self((1 << 53) - 1);
     const COUNT_BITS: u32 = 10;
 
-    /// Returns the first timestamp of a wall-clock millisecond, or [`Self::MAX`] if it is too
-    /// large.
+    /// Returns the first timestamp of the wall-clock millisecond `ms`, or [`Self::MAX`] if `ms` is
+    /// too large.
     pub fn from_ms(ms: u64) -> Self {
         Self(ms.saturating_mul(1 << Self::COUNT_BITS)).min(Self::MAX)
     }

@@ -80,7 +80,7 @@ impl TryFrom<u64> for Generation {
 }
 
 impl Generation {
-    /// Stands for the generation of a node that has not been heard from.
+    /// The placeholder generation for a node that has not been heard from.
     pub const UNKNOWN: Self = Self(0);
     const RANDOM_BITS: u32 = 12;
     /// The exclusive upper bound of a start time (the year 73,000).
@@ -110,7 +110,8 @@ impl Generation {
     }
 
     /// Returns a later generation that starts no earlier than `wall_ms`. It skips at least 4,096
-    /// values, which the old run may have used for its writers through [`next`](Self::next).
+    /// values, because the old run may have used them: each change of shard range takes one with
+    /// [`next`](Self::next).
     #[must_use]
     pub fn successor(self, wall_ms: u64, random: u64) -> Self {
         Self::new(wall_ms.max(self.wall_ms() + 2), random)
@@ -216,19 +217,22 @@ impl FromStr for ShardRange {
     }
 }
 
-/// One generation of a node in one shard range. A node that changes range becomes a new writer.
+/// The author of a write: one generation (run) of a node in one shard range. A node that changes
+/// range becomes a new writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Writer {
     /// The shard range that contains all keys of this writer's writes.
     pub range: ShardRange,
     /// The node that makes the writes.
     pub member: Member,
-    /// The node's generation, plus one for each change of shard range within that generation.
+    /// The node's generation (the ID of its run), plus one for each change of shard range during
+    /// that run.
     pub generation: Generation,
 }
 
 impl Writer {
-    /// Formats the writer as `ADDRESS@GENERATION`, its key within a shard range in client metadata.
+    /// Formats the writer as `ADDRESS@GENERATION`. Client metadata uses this text as the writer's
+    /// JSON key.
     pub fn label(&self) -> impl fmt::Display {
         struct Label(Writer);
         impl fmt::Display for Label {
@@ -263,7 +267,7 @@ impl fmt::Display for Writer {
 /// Identifies one write. Write IDs order all writes: by timestamp, with ties broken by writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct WriteId {
-    /// The writer's HLC reading when it made the write.
+    /// The reading of the writer's hybrid logical clock when it made the write.
     pub timestamp: Timestamp,
     /// The writer that made the write.
     pub writer: Writer,

@@ -20,13 +20,13 @@ use crate::core::id::writer::Generation;
 pub struct LinkRules {
     /// A link is broken after this long without a response.
     pub break_ms: u64,
-    /// After an outage of at least this length, a link settles for the full `settle_ms`. After a
-    /// shorter one it settles for twice the outage.
+    /// After an outage of at least this length, a link waits the full `settle_ms` before it carries
+    /// writes again. After a shorter outage, it waits twice the length of the outage.
     pub outage_long_ms: u64,
-    /// The maximum settling time after one outage.
+    /// The maximum time that a link waits after one outage before it carries writes again.
     pub settle_ms: u64,
-    /// Repairs may use a link that has been settling for this long, even if short outages keep it
-    /// from becoming steady. A long outage restarts this period.
+    /// Repairs may use a link that has been settling (waiting after an outage) for this long, even
+    /// if short outages keep extending the wait. A long outage restarts this period.
     pub settle_at_most_ms: u64,
 }
 
@@ -35,8 +35,8 @@ pub struct LinkRules {
 pub enum LinkState {
     /// The peer has never responded, or not recently. The link carries only heartbeats.
     Broken,
-    /// The peer responds again, but not for long enough. The link carries heartbeats, and repairs
-    /// only after [`LinkRules::settle_at_most_ms`].
+    /// The peer responds again after an outage, but has not done so for long enough. The link
+    /// carries heartbeats. It carries repairs only after [`LinkRules::settle_at_most_ms`].
     Settling,
     /// The link carries heartbeats, pushes and repairs.
     Steady,
@@ -47,10 +47,11 @@ pub enum LinkState {
 pub enum LinkChange {
     /// The link was not broken, so the response only keeps it alive.
     None,
-    /// This is the first response from the peer's current generation. The link is steady at once.
+    /// This is the first response from the peer's current generation (run). The link may carry
+    /// writes at once.
     Fresh,
     /// This is the first response after an outage of this many milliseconds. The link starts
-    /// settling.
+    /// settling: it waits before it carries writes again.
     Recovered(Millis),
 }
 
@@ -59,13 +60,13 @@ pub enum LinkChange {
 pub struct Link {
     rules: LinkRules,
     peer_generation: Generation,
-    /// The time of the last response from the peer's current generation.
+    /// The time of the last response from the peer's current generation (run).
     last_response: Option<Millis>,
     last_response_of_any_generation: Option<Millis>,
-    /// The time at which the current settling period ends.
+    /// When the waiting period after the latest outage ends, and the link may carry writes again.
     steady_from: Millis,
-    /// The time of the first response since the link was last steady, or since the last long
-    /// outage.
+    /// When the link began to recover: the time of the first response after it stopped being steady
+    /// (healthy and carrying writes), or after the last long outage.
     settling_since: Option<Millis>,
     /// The end of the latest outage of at least `outage_long_ms`.
     long_outage_until: Option<Millis>,
@@ -85,7 +86,7 @@ impl Link {
         }
     }
 
-    /// Records that this generation of the peer has responded to a call.
+    /// Records that the peer, in this generation (run), has responded to a call.
     pub fn record_response(&mut self, now: Millis, generation: Generation) -> LinkChange {
         let is_fresh = self.record_generation(generation);
         let last = self.last_response.replace(now);
@@ -112,9 +113,9 @@ impl Link {
         LinkChange::Recovered(outage)
     }
 
-    /// Records a generation of the peer, and returns true if it is later than the known one. A
-    /// later generation resets the link, which is then broken until the first response and steady
-    /// at once after it.
+    /// Records the peer's generation (the ID of its run), and returns true if it is later than the
+    /// known one. A later generation resets the link: it is broken until the first response, and
+    /// then carries writes at once.
     pub fn record_generation(&mut self, generation: Generation) -> bool {
         let is_new = generation > self.peer_generation;
         if is_new {
@@ -145,8 +146,8 @@ impl Link {
         }
     }
 
-    /// True if a repair may use the link: it is steady, or has been settling for
-    /// `settle_at_most_ms`.
+    /// True if a repair may use the link: it is steady (healthy and carrying writes), or has been
+    /// recovering from outages for `settle_at_most_ms`.
     pub fn may_repair(&self, now: Millis) -> bool {
         let is_overdue = |since: Millis| now - since >= self.rules.settle_at_most_ms;
         match self.state(now) {
@@ -158,7 +159,7 @@ impl Link {
 
     /// True if an outage of at least `outage_long_ms` has ended since `sent_at`, or is in progress.
     /// The response to a request sent at that time must then be discarded: the kernel may have held
-    /// it through a partition, and it would bypass the settling period.
+    /// the response through a partition, and using it would bypass the wait after an outage.
     ///
     /// Shorter outages are tolerated although they break the link, because a peer that is busy with
     /// the request responds to nothing else meanwhile.
@@ -168,8 +169,8 @@ impl Link {
         has_ended || self.last_response.is_none_or(is_long)
     }
 
-    /// True if any generation of the peer has responded within `break_ms`. A peer that has just
-    /// restarted therefore still receives forwarded requests.
+    /// True if the peer has responded within `break_ms`, even if it has restarted since. A peer
+    /// that has just restarted therefore still receives forwarded requests.
     pub fn is_reachable(&self, now: Millis) -> bool {
         let last = self.last_response_of_any_generation;
         last.is_some_and(|last| now - last < self.rules.break_ms)
@@ -183,7 +184,7 @@ impl Link {
         is_known.then(|| self.is_reachable(now))
     }
 
-    /// Returns the latest known generation of the peer.
+    /// Returns the peer's latest known generation (the ID of its run).
     pub fn peer_generation(&self) -> Generation {
         self.peer_generation
     }

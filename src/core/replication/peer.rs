@@ -30,8 +30,8 @@ pub struct PeerChannel {
     last_state: LinkState,
 }
 
-/// A counter that increases whenever the backlog is dropped. It identifies responses to batches
-/// that were dropped while in flight.
+/// A counter that increases whenever a peer's backlog (its queued and in-flight writes) is dropped.
+/// It identifies responses to batches that were dropped while in flight.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PushEpoch(u64);
 
@@ -40,9 +40,11 @@ pub struct PushEpoch(u64);
 pub enum LinkTransition {
     /// No change requires action.
     None,
-    /// The link has broken and the backlog was dropped. The caller must close its connections.
+    /// The peer has stopped responding, and its queued and in-flight writes were dropped. The
+    /// caller must close the connections to the peer.
     Broke,
-    /// The link has finished settling and is steady.
+    /// The waiting period after an outage is over, so the link is steady: it may carry writes
+    /// again.
     Settled,
 }
 
@@ -51,7 +53,8 @@ pub enum LinkTransition {
 pub enum PublishOutcome {
     /// The write is in the outbox.
     Queued,
-    /// The write was not queued, because the peer is removed or the link is not steady.
+    /// The write was not queued, because the peer is removed or the link is not steady (it is down,
+    /// or still in its waiting period after an outage).
     Skipped,
     /// The outbox was full. All queued writes were dropped, including this one.
     Overflow,
@@ -64,7 +67,7 @@ pub enum PushOutcome {
     Stale,
     /// The peer has accepted the batch. Its response had this effect on the link.
     Admitted(LinkChange),
-    /// The push failed or was refused, and the backlog was dropped.
+    /// The push failed or was refused, and the peer's queued and in-flight writes were dropped.
     Failed,
 }
 
@@ -117,8 +120,8 @@ impl PeerChannel {
         !self.link.had_long_outage_since(sent_at, now)
     }
 
-    /// Returns the change of the link's state since the last call. Drops the backlog if the link
-    /// has broken.
+    /// Returns the change of the link's state since the last call. If the link has broken, drops
+    /// the queued and in-flight writes.
     pub fn poll_transition(&mut self, now: Millis) -> LinkTransition {
         let state = self.link_state(now);
         match (std::mem::replace(&mut self.last_state, state), state) {
@@ -132,7 +135,7 @@ impl PeerChannel {
     }
 
     /// Records the peer's response to a heartbeat. Returns `None`, and ignores the response, if it
-    /// comes from a superseded generation.
+    /// comes from an earlier generation (run) of the peer.
     pub fn record_heartbeat_response(
         &mut self,
         generation: Generation,
@@ -152,8 +155,9 @@ impl PeerChannel {
     /// Records a heartbeat from the peer. This does not keep the link alive, because it does not
     /// prove that this node can reach the peer.
     ///
-    /// Returns true if the generation is new. The backlog is then dropped, and the caller should
-    /// send a heartbeat at once, since only a response makes the link steady.
+    /// Returns true if the generation (run) of the peer is new. The queued and in-flight writes are
+    /// then dropped, and the caller should send a heartbeat at once, since only a response lets the
+    /// link carry writes again.
     pub fn record_inbound_heartbeat(&mut self, generation: Generation) -> bool {
         let is_new = self.link.record_generation(generation);
         if is_new {
@@ -162,7 +166,8 @@ impl PeerChannel {
         is_new
     }
 
-    /// Records whether an operator has removed the peer from the view. A removal drops the backlog.
+    /// Records whether an operator has removed the peer from the view. A removal drops the queued
+    /// and in-flight writes.
     pub fn set_removed(&mut self, removed: bool) {
         self.removed = removed;
         if removed {
@@ -170,7 +175,8 @@ impl PeerChannel {
         }
     }
 
-    /// Queues a local write for the peer, unless the peer is removed or the link is not steady.
+    /// Queues a local write for the peer, unless the peer is removed or the link is not steady
+    /// (healthy and carrying writes).
     pub fn publish(&mut self, pushed: PushedWrite, now: Millis) -> PublishOutcome {
         if self.removed || self.link_state(now) != LinkState::Steady {
             PublishOutcome::Skipped
@@ -211,8 +217,8 @@ impl PeerChannel {
         }
     }
 
-    /// Returns the reason to refuse a batch from the peer now, if any. On a link that is not
-    /// steady, the batch may have waited in the kernel's queues through a partition.
+    /// Returns the reason to refuse a batch from the peer now, if any. During or shortly after an
+    /// outage, the batch may be old: the kernel may have queued it through a partition.
     pub fn batch_refusal(&self, now: Millis) -> Option<PushRefusal> {
         if self.removed {
             Some(PushRefusal::NotServing)
@@ -221,7 +227,8 @@ impl PeerChannel {
         }
     }
 
-    /// Drops the queued writes and abandons the batch in flight. The peer must then repair.
+    /// Drops the queued writes and abandons the batch in flight. The peer must fetch these writes
+    /// by a repair.
     fn drop_backlog(&mut self) {
         self.push_epoch.0 += 1;
         self.outbox.clear();

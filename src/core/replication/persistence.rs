@@ -15,8 +15,8 @@ pub enum SyncPolicy {
     Never,
 }
 
-/// The interval between checkpoints while no data changes. Progress changes with every heartbeat,
-/// so it does not trigger checkpoints by itself.
+/// The interval between checkpoints while no data changes. The replica's progress timestamps change
+/// with every heartbeat, so they do not trigger a checkpoint by themselves.
 const PROGRESS_EVERY_MS: Millis = 1_000;
 
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
@@ -77,7 +77,8 @@ impl PersistSchedule {
     }
 
     /// Records that the checkpoint is written. Returns `(durable, dirty)`: whether the node may
-    /// report its contents to peers as persisted, and whether data has changed since it began.
+    /// report the checkpoint to peers as persisted, and whether data has changed since the
+    /// checkpoint began.
     pub fn finish(&mut self) -> (bool, bool) {
         let synced = self.in_progress.take().unwrap_or_default();
         self.is_unsynced = !synced;

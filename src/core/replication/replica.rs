@@ -58,10 +58,11 @@ pub use self::repair::{RepairOutcome, RepairPlan};
 /// The timeouts and limits of a [`Replica`]. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaConfig {
-    /// How far the closed timestamp trails the slowest wall clock, and so how late a push may
-    /// arrive.
+    /// How far the closed timestamp trails the slowest member's wall clock. Pushed writes at or
+    /// below the closed timestamp are dropped, so this limits how late a push may arrive.
     pub margin_ms: u64,
-    /// How long a bootstrap waits for a peer that has the slots, before they start empty.
+    /// How long a node that needs a first copy of some slots waits for a peer that has them. After
+    /// this time, the slots start empty.
     pub bootstrap_ms: Millis,
     /// How long after its last heartbeat a peer counts as unreachable.
     pub silence_ms: Millis,
@@ -69,9 +70,11 @@ pub struct ReplicaConfig {
     pub repair_timeout_ms: Millis,
     /// The maximum difference between wall clocks that still counts as agreement.
     pub max_drift_ms: u64,
-    /// The maximum number of entries of a stable clock part in one response; at least 1.
+    /// The maximum number of entries in one response when a peer fetches the stable part of a
+    /// vector clock (the entries of ended writers). At least 1.
     pub clock_page_entries: usize,
-    /// The capacity of the causal buffer.
+    /// The capacity of the causal buffer, where pushed writes wait for the writes that precede
+    /// them.
     pub buffer: BufferLimits,
 }
 
@@ -91,10 +94,12 @@ pub struct Replica {
     stability: StabilityTracker,
     buffer: CausalBuffer,
     stable_clocks: StableClocks,
-    /// True if the clocks may name writers that cannot have written to this replica's slots.
+    /// True if the vector clocks may have entries for writers whose shard range contains none of
+    /// this replica's slots.
     has_foreign_writers: bool,
     merge_marks: MergeMarks,
-    /// The merge mark whose full repairs are in progress, if any.
+    /// The merge mark (the time at which old data returned to the cluster) for which full repairs
+    /// are in progress, if any.
     settling: Option<Timestamp>,
     /// For each peer, the slots that are still to be repaired in full.
     full_repairs: BTreeMap<Member, SlotSet>,
@@ -103,24 +108,29 @@ pub struct Replica {
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
     closed_timestamp: Timestamp,
-    /// The stable watermark, shared with admitted requests.
+    /// The stable watermark: all owners have the writes at or below it. Requests that pass the
+    /// dependency check share this allocation.
     stable: Arc<Watermark>,
-    /// The writer of this node's new writes, or `None` if the active map gives it no shard.
+    /// The writer identity that this node puts into new write IDs, or `None` if the active shard
+    /// map gives the node no shard.
     writer: Option<Writer>,
-    /// The generation field of the next writer, which is used when the shard range changes.
+    /// The `generation` field for the writer that this node will start when its shard range next
+    /// changes.
     next_writer_generation: Generation,
     last_written: Timestamp,
     /// A cache of the slots of recently used shard ranges.
     range_slots: BTreeMap<ShardRange, Arc<SlotSet>>,
-    /// True once a peer has confirmed this generation, or no peer was found that could. Until then
-    /// the node must not write, because the peers' watermarks may not wait for it.
+    /// True once a peer has confirmed this node's generation (its current run), or no peer was
+    /// found that could confirm it. Until then the node must not write, because the peers might
+    /// raise their watermarks without waiting for its writes.
     is_acknowledged: bool,
     /// When the node started or its slots last changed. The bootstrap timeout counts from here.
     bootstrap_started_at: Millis,
     repair_in_flight: Option<RepairInFlight>,
     /// The number of the latest repair request. It also rotates requests among the eligible peers.
     repair_number: u64,
-    /// When this node last received a repair request. Handoff copies stay while it may be running.
+    /// When this node last received a repair request. Slots that the node has given up are kept
+    /// while that repair may still be reading them.
     last_repair_served_at: Option<Millis>,
     /// For each peer, the timestamp up to which it has acknowledged the pushes of a local writer.
     push_acks: BTreeMap<Member, (Writer, Timestamp)>,
@@ -131,7 +141,7 @@ pub struct Replica {
 }
 
 impl Replica {
-    /// Creates an empty replica that still has to bootstrap its slots.
+    /// Creates an empty replica that still has to bootstrap: to copy its slots from the peers.
     pub fn new(
         own: Member,
         generation: Generation,
@@ -181,7 +191,8 @@ impl Replica {
         replica
     }
 
-    /// Continues in a later generation as a new writer, keeping all data.
+    /// Switches this node to a later generation, as a restart would, and starts a new writer. All
+    /// data is kept.
     pub fn renew(&mut self, generation: Generation) {
         debug_assert!(generation > self.generation, "generations only grow");
         (self.generation, self.next_writer_generation) = (generation, generation);
@@ -203,7 +214,8 @@ impl Replica {
     }
 
     /// Updates the membership state and the set of members that are up. Slots that the node loses
-    /// become handoff copies, and slots that it gains start to bootstrap.
+    /// are kept as handoff copies until their new owners have them. Slots that it gains start to
+    /// bootstrap from the peers.
     pub fn set_cluster(&mut self, cluster: Arc<ClusterState>, up: BTreeSet<Member>, now: Millis) {
         self.up = up;
         if self.cluster == cluster {
@@ -235,8 +247,8 @@ impl Replica {
         }
     }
 
-    /// Processes a peer's heartbeat. The caller must have checked that the sender's generation is
-    /// current.
+    /// Processes a peer's heartbeat. The caller must have checked that it comes from the sender's
+    /// current generation (run).
     pub fn receive_heartbeat(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
         // The watermark must not wait for a report whose clocks this replica cannot read.
         let is_resolved = self.resolve_heartbeat(&mut heartbeat, now);
@@ -262,7 +274,8 @@ impl Replica {
     }
 
     /// True once the node may serve and write: it has bootstrapped all its slots under the active
-    /// map, and its generation is acknowledged.
+    /// shard map, and a peer has confirmed the node's generation (run) or no peer was found to do
+    /// so.
     pub fn is_bootstrapped(&self) -> bool {
         let mut unbootstrapped = self.range_states.iter().filter(|it| !it.bootstrapped);
         self.is_acknowledged && unbootstrapped.all(|it| !it.slots.intersects(&self.owned_slots()))
@@ -289,7 +302,8 @@ impl Replica {
         self.next_writer_generation = self.next_writer_generation.next();
     }
 
-    /// Returns the writer of this node's new writes, or `None` if the node owns no shard.
+    /// Returns the writer identity that this node puts into new write IDs, or `None` if the node
+    /// owns no shard.
     pub fn writer(&self) -> Option<Writer> {
         self.writer
     }
@@ -299,7 +313,8 @@ impl Replica {
         &self.range_states
     }
 
-    /// Returns the range states of the owned slots, followed by those of the handoff copies.
+    /// Returns the replication state of the owned slots, followed by that of the handoff copies
+    /// (slots kept until their new owners have them).
     pub fn held_states(&self) -> impl Iterator<Item = &RangeState> {
         self.range_states.iter().chain(self.handoff_copies.iter())
     }
@@ -309,7 +324,8 @@ impl Replica {
         &self.stable
     }
 
-    /// Returns the timestamp that the watermarks of all members have passed, for all writers.
+    /// Returns the stable watermark as one timestamp, the least of its entries: all owners have
+    /// every member's writes up to it.
     fn stable_watermark(&self) -> Timestamp {
         let watermarks = self.cluster.members().map(|it| self.stable.get(&it));
         watermarks.min().unwrap_or_default()
@@ -323,7 +339,7 @@ impl Replica {
         sizes.max().unwrap_or_default()
     }
 
-    /// Returns the causal buffer.
+    /// Returns the causal buffer, where pushed writes wait for the writes that precede them.
     pub fn buffer(&self) -> &CausalBuffer {
         &self.buffer
     }
@@ -340,8 +356,8 @@ impl Replica {
     }
 }
 
-/// Returns the status that a node reports. Stopping takes precedence over removed, and both over
-/// the bootstrap state.
+/// Returns the status that a node reports. The first that applies wins: stopping, removed, then the
+/// bootstrap state.
 pub fn status_of(is_bootstrapped: bool, is_removed: bool, is_stopping: bool) -> ServingStatus {
     match (is_stopping, is_removed, is_bootstrapped) {
         (true, ..) => ServingStatus::Stopping,

@@ -24,7 +24,7 @@ pub struct StabilityTracker {
     stable: Watermark,
 }
 
-/// The reports received from the current generation of one peer.
+/// The reports received from one peer during its current generation (run).
 #[derive(Debug)]
 pub struct PeerReports {
     /// The peer's latest heartbeat.
@@ -36,10 +36,11 @@ pub struct PeerReports {
     pub previous: Option<Arc<ProgressReport>>,
     /// The latest report that was sent with the same membership state as this node's.
     agreed: Option<Arc<ProgressReport>>,
-    /// The report that this node is catching up with. It stays fixed until it is covered, so the
-    /// watermark advances even if the node is always behind the peer's latest report.
+    /// The report that this node is catching up with. It stays fixed until this node has all writes
+    /// in it, so the watermark advances even if the node is always behind the peer's latest report.
     target: Option<Arc<ProgressReport>>,
-    /// The closed timestamp of the latest report that this node's clocks have covered.
+    /// The peer's closed timestamp (up to which it makes no more writes), taken from the latest
+    /// report whose writes this node has all applied.
     covered_upto: Timestamp,
 }
 
@@ -88,13 +89,15 @@ impl StabilityTracker {
         }
     }
 
-    /// Returns a member's reports, unless they are from another generation than `cluster` records.
+    /// Returns a member's reports, unless they are from a different generation (run) of the member
+    /// than the one in `cluster`.
     pub fn peer(&self, member: Member, cluster: &ClusterState) -> Option<&PeerReports> {
         let reports = self.peers.get(&member);
         reports.filter(|reports| reports.latest.from.generation == cluster.generation(member))
     }
 
-    /// True if each of `members` has reported in its current generation and satisfies `predicate`.
+    /// True if each of `members` has sent a report in its current generation (run), and its reports
+    /// satisfy `predicate`.
     pub fn all(
         &self,
         members: impl IntoIterator<Item = Member>,
@@ -105,9 +108,10 @@ impl StabilityTracker {
         members.all(|member| self.peer(member, cluster).is_some_and(&predicate))
     }
 
-    /// Returns the timestamp to which the watermark may rise: the least closed timestamp of all
-    /// members. A peer's closed timestamp counts only once `range_states` covers the writes that
-    /// the peer reported with it. `own` is this node and its closed timestamp.
+    /// Returns the timestamp to which the watermark may rise: the least of all members' closed
+    /// timestamps (up to which they make no more writes). A peer's closed timestamp counts only
+    /// once `range_states` includes the writes in the same report. `own` is this node and its
+    /// closed timestamp.
     pub fn closed_and_covered(
         &mut self,
         own: (Member, Timestamp),
@@ -162,7 +166,8 @@ impl StabilityTracker {
 }
 
 impl PeerReports {
-    /// Returns the closed timestamp of the peer's latest report that `range_states` has covered.
+    /// Returns the peer's closed timestamp (up to which it makes no more writes), taken from the
+    /// latest report whose writes `range_states` all includes.
     fn advance_covered(&mut self, range_states: &RangeStates) -> Timestamp {
         let covers =
             |report: &ProgressReport| includes_all(range_states.iter(), &report.range_states);
@@ -213,7 +218,7 @@ mod tests {
         range_states
     }
 
-    /// A heartbeat of member `n` whose closed timestamp and watermark are at `closed_ms`.
+    /// Returns a heartbeat from member `n`, with its closed timestamp and watermark at `closed_ms`.
     fn heartbeat(n: u16, closed_ms: u64, applied_ms: u64) -> Arc<Heartbeat> {
         let mut heartbeat = replica(n, &[]).heartbeat(ServingStatus::Serving, wall(closed_ms));
         let report = Arc::make_mut(&mut heartbeat.report);
@@ -223,7 +228,8 @@ mod tests {
         Arc::new(heartbeat)
     }
 
-    /// Returns the watermark bound of member 1, which has closed 1,000 ms, in milliseconds.
+    /// Returns the millisecond to which member 1 may raise its watermark, if its own closed
+    /// timestamp is at 1,000 ms.
     fn bound(tracker: &mut StabilityTracker, peers: &[u16], applied_ms: u64) -> u64 {
         let (own, replica) = ((member(1), at(1_000)), replica(1, peers));
         tracker

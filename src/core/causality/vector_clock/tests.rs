@@ -2,7 +2,8 @@ use super::*;
 use crate::core::testing::{write_id, writer};
 use crate::core::wire::{decode, encode};
 
-/// A clock with these entries, by member and millisecond; those up to `stable_ms` are stable.
+/// Returns a clock with these `(member, millisecond)` entries. The entries up to `stable_ms` are in
+/// the clock's stable part.
 fn clock(entries: &[(u16, u64)], stable_ms: u64) -> VectorClock {
     let mut clock = VectorClock::default();
     for (n, ms) in entries {

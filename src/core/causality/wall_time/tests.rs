@@ -6,20 +6,21 @@ const DAY_MS: u64 = 86_400_000;
 /// The true wall time when the monotonic clock reads zero.
 const EPOCH_MS: u64 = 100 * DAY_MS;
 
-/// Records heartbeats of members 2, 3, … whose clocks show this at monotonic time zero.
+/// Records heartbeats from members 2, 3 and so on. `clocks` holds what their wall clocks showed at
+/// monotonic time zero.
 fn record_peers(vote: &mut ClockVote, clocks: &[u64], now: Millis) {
     for (n, clock) in (2..).zip(clocks) {
         vote.record(member(n), clock + now, now);
     }
 }
 
-/// Returns the time in use, counted back to monotonic time zero, and its support.
+/// Returns the wall time that the vote chooses, minus `now`, and whether other members confirm it.
 fn read(vote: &mut ClockVote, own: u64, now: Millis) -> (u64, TimeSupport) {
     let wall = vote.read(own + now, now);
     (wall.ms - now, wall.support)
 }
 
-/// One of three members, all with the right time.
+/// Returns the vote of one node in a three-member cluster in which all clocks are correct.
 fn confirmed() -> ClockVote {
     let mut vote = ClockVote::new(DRIFT_MS, 3, 0);
     record_peers(&mut vote, &[EPOCH_MS, EPOCH_MS], 0);

@@ -25,23 +25,24 @@ use crate::core::wire::{ProgressReport, ServingStatus};
 pub struct ReplicaCheckpoint {
     /// The member that wrote the checkpoint.
     pub member: Member,
-    /// The member's generation at the time of the checkpoint.
+    /// The member's generation (the ID of its run) at the time of the checkpoint.
     pub generation: Generation,
     /// The latest reading of the hybrid logical clock.
     pub hlc: Timestamp,
-    /// The range states, the watermark and the closed timestamp.
+    /// The replica's progress as it reports it to peers: its range states, watermark and closed
+    /// timestamp.
     pub report: Arc<ProgressReport>,
-    /// The stable watermark.
+    /// The stable watermark: all owners have the writes at or below it.
     pub stable: Arc<Watermark>,
     /// The membership state and the shard maps.
     pub cluster: Arc<ClusterState>,
-    /// The pending and the settled merge mark.
+    /// The timestamps that record whether full repairs are still due because old data returned.
     pub merge_marks: MergeMarks,
 }
 
 impl Replica {
-    /// Restores a replica from a checkpoint. It runs in a new generation, so it cannot reuse the ID
-    /// of a write that was not persisted.
+    /// Restores a replica from a checkpoint. The replica takes a new generation (run ID), so it
+    /// cannot reuse the ID of a write that was not persisted.
     pub fn resume(
         checkpoint: &ReplicaCheckpoint,
         (own, generation): (Member, Generation),
@@ -99,8 +100,8 @@ impl Replica {
         }
     }
 
-    /// True if every applied write is at or below the GC horizon, so that only timestamps still
-    /// advance.
+    /// True if every applied write is at or below the GC horizon (the limit of tombstone
+    /// collection). Only the replica's timestamps then change until the next write.
     pub fn is_fully_stable(&self) -> bool {
         let mut held = self.held_states();
         held.all(|range_state| range_state.unstable_writes().next().is_none())

@@ -26,15 +26,18 @@ pub enum AdmitError {
     Unmet(Dependencies),
 }
 
-/// The result of admitting a request, with everything needed to build the response's metadata.
+/// The result of a request's successful dependency check, with everything needed to build the
+/// response's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admission {
-    /// The stable watermark. Entries at or below it are dropped from the response's metadata.
+    /// The stable watermark. All owners have the writes at or below it, so the response's metadata
+    /// omits their entries.
     pub stable: Arc<Watermark>,
-    /// The writes in the request's metadata that are lost.
+    /// The writes in the request's metadata that are lost: the replica lacks them and no longer
+    /// waits for them.
     pub lost: LostWrites,
-    /// True if the writes up to the metadata's base are lost, because the slots started empty
-    /// since.
+    /// True if the writes up to the metadata's `base` timestamp are lost, because the slots started
+    /// empty after the client got that metadata.
     pub base_is_lost: bool,
     /// The time against which the request checks expiry. [`Replica::admit`] leaves it at zero for
     /// the caller to set from [`Replica::time_for`].
@@ -59,7 +62,7 @@ impl Admission {
     }
 
     /// Returns the metadata for the response: the request's metadata `sent` plus the version `seen`
-    /// that was read or written, without the stable and the lost entries.
+    /// that was read or written. It omits the writes that are lost or that all owners already have.
     #[must_use]
     pub fn response_metadata(&self, sent: Metadata, seen: Option<&Version>) -> Metadata {
         let mut metadata = sent;
@@ -129,8 +132,8 @@ impl Replica {
         is_held.then_some(admission).ok_or(AdmitError::NotOwner)
     }
 
-    /// Returns the range states that a request accesses, each with the slot if only one is
-    /// accessed.
+    /// Returns the replication state of the slots that a request accesses. If the request accesses
+    /// only one slot, that slot is returned with the state.
     fn states_in_scope(
         &self,
         scope: RequestScope,
@@ -193,8 +196,9 @@ impl Replica {
         }
     }
 
-    /// True if a request need not wait for this write: it was applied or the watermark has passed
-    /// it. A write of a non-member counts as passed once the entries of all members have passed it.
+    /// True if a request need not wait for this write, because the write was applied or the
+    /// watermark has passed it. If its writer is not a member, the watermark entries of all members
+    /// must have passed it.
     fn is_write_met(&self, range_state: &RangeState, id: &WriteId) -> bool {
         let has_watermark_passed = || {
             let watermark = &range_state.coverage.watermark;
@@ -205,7 +209,8 @@ impl Replica {
         !range_state.coverage.awaits(id) || has_watermark_passed()
     }
 
-    /// True if the write or watermark that a parked request waits for has arrived.
+    /// True if a waiting request can stop waiting for this dependency: a write or, without a
+    /// writer, the watermark reaching the timestamp.
     pub fn is_met(&self, scope: RequestScope, (writer, timestamp): &AwaitedWrite) -> bool {
         self.states_in_scope(scope)
             .all(|(range_state, _)| match *writer {
@@ -234,9 +239,9 @@ impl Replica {
         metadata.timestamp.ms().saturating_sub(wall_ms)
     }
 
-    /// Creates a write and covers it in the vector clocks; the caller must pass it to the store.
-    /// Returns the write and the timestamp of the writer's previous write, or `None` if the key is
-    /// outside this node's shard range.
+    /// Creates a write and records it in the vector clocks; the caller must pass the write to the
+    /// store. Returns the write and the timestamp of the writer's previous write, or `None` if the
+    /// key is outside this node's shard range.
     pub fn write(
         &mut self,
         key: Key,

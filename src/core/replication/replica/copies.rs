@@ -7,8 +7,8 @@ use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::sharding::placement::slot_of;
 
 impl Replica {
-    /// Returns the timestamp up to which this replica has applied the writer's writes in all slots
-    /// that it owns of the writer's shard range, or zero if it owns none.
+    /// Returns the timestamp up to which this replica has applied the writer's writes. Only the
+    /// owned slots within the writer's shard range count; the result is zero if there are none.
     pub fn applied_upto(&mut self, writer: Writer) -> Timestamp {
         let range_slots = self.slots_of(writer.range);
         let overlapping = self

@@ -15,21 +15,24 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::wire::{Digest, DigestScope};
 
-/// A digest is computed only after the clocks have not changed for this long: under load they would
-/// hardly ever equal a peer's.
+/// A digest is computed only after the vector clocks have not changed for this long. Digests can be
+/// compared only at equal clocks, and under load the clocks are hardly ever equal.
 const QUIET_MS: Millis = 1_000;
 
-/// Digests omit values that expire in this period or the next. Replicas whose wall clocks are in
-/// the same period therefore use the same cutoff, which is later than both clocks.
+/// Digests divide wall time into periods of this length, and omit values that expire in the current
+/// period or the next. Replicas whose wall clocks are in the same period therefore use the same
+/// cutoff, which is later than both clocks.
 const PERIOD_MS: u64 = 60_000;
 
 /// The minimum time between two full repairs with a peer whose digest differs.
 const REPAIR_EVERY_MS: Millis = 60_000;
 
-/// A replica's own digest and the results of comparing it.
+/// A replica's own digest (a hash of its values) and the results of comparing it with the peers'
+/// digests.
 #[derive(Debug, Default)]
 pub(super) struct Comparisons {
-    /// The replica's current scope, and since when it has been the same.
+    /// The state that a digest would describe now (vector clocks and expiry cutoff), and when that
+    /// state last changed.
     scope: Option<(DigestScope, Millis)>,
     own: Option<Digest>,
     differing: BTreeSet<Member>,
@@ -41,7 +44,8 @@ impl Comparisons {
         self.own
     }
 
-    /// A repair may change values without changing a clock, which outdates the digest.
+    /// Discards this replica's digest. A repair may change values without changing a vector clock,
+    /// which makes the digest outdated.
     pub(super) fn discard_own_digest(&mut self) {
         (self.scope, self.own) = (None, None);
     }
@@ -50,7 +54,8 @@ impl Comparisons {
         self.differing.remove(&peer);
     }
 
-    /// Drops the results for peers that have restarted or no longer share slots with `own`.
+    /// Drops the comparison results for peers that have restarted or no longer share slots with
+    /// `own`.
     pub(super) fn prune(&mut self, own: Member, before: &ClusterState, after: &ClusterState) {
         let peers = after.shard_peers(own);
         let stays = |peer: &Member| {
@@ -62,7 +67,8 @@ impl Comparisons {
 }
 
 impl Replica {
-    /// Returns the scope for which the store is to compute a digest now, if any.
+    /// If the store should compute a digest now, returns the state that the digest will describe:
+    /// the vector clocks and the expiry cutoff.
     pub(super) fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<DigestScope> {
         // Replicas may differ until a merge has settled.
         if self.pending_merge().is_some() || !self.unbootstrapped_slots().is_empty() {
@@ -96,8 +102,8 @@ impl Replica {
         }
     }
 
-    /// Compares a peer's digest with the local one, if they have the same scope. A mismatch
-    /// schedules a full repair.
+    /// Compares a peer's digest with the local one, if both were computed for the same vector
+    /// clocks and expiry cutoff. A mismatch schedules a full repair.
     pub(super) fn compare(&mut self, peer: Member, theirs: Digest, now: Millis) {
         let comparisons = &mut self.comparisons;
         let Some(own) = comparisons.own.filter(|own| own.scope == theirs.scope) else {

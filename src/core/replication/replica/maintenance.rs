@@ -24,15 +24,18 @@ use crate::core::wire::{DigestScope, Heartbeat, ProgressReport, ServingStatus};
 pub struct Maintenance {
     /// Values whose deadline is at most this time can be removed.
     pub expire_upto: Timestamp,
-    /// The writers whose collected tombstones the store has to remember.
+    /// The writers in the recent part of the vector clocks. The store has to remember the latest
+    /// collected tombstone of each.
     pub recent_writers: BTreeSet<Writer>,
-    /// If set, the store has to compute a digest of these slots for this scope.
+    /// If set, the store has to compute a digest (a hash of the values) of these slots, with this
+    /// scope's expiry cutoff.
     pub digest: Option<(DigestScope, SlotSet)>,
-    /// True if the full repairs of a merge have just completed.
+    /// True if the replica has just completed the full repairs that follow a return of old data.
     pub has_merged: bool,
     /// Tombstones at or below this timestamp can be collected.
     pub collect_upto: Timestamp,
-    /// Handoff copies that the store can drop, because their new owners have them.
+    /// Slots that this node no longer owns and that the store can drop, because their new owners
+    /// have them.
     pub released_slots: SlotSet,
     /// The slots that the store must keep until their new owners have them.
     pub handoff_copies: SlotSet,
@@ -41,8 +44,9 @@ pub struct Maintenance {
 }
 
 impl Replica {
-    /// Advances the closed timestamp and the watermarks as far as the peers' reports allow, and
-    /// returns the maintenance that is due. Call this once per heartbeat interval.
+    /// Advances the closed timestamp (up to which this node makes no more writes) and the
+    /// watermarks (up to which it awaits none) as far as the peers' reports allow. Returns the
+    /// maintenance that is due. Call this once per heartbeat interval.
     pub fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
         self.update_voters(now);
         self.advance_closed_timestamp(wall);
@@ -92,7 +96,8 @@ impl Replica {
         }
     }
 
-    /// Raises the stable watermark, and the GC horizons with it.
+    /// Raises the stable watermark (up to which all owners have all writes) and the GC horizons (up
+    /// to which tombstones may be collected).
     fn raise_horizons(&mut self) {
         let own = (self.own, self.watermark());
         let stable = self.stability.stable(own, &self.cluster);
@@ -113,8 +118,9 @@ impl Replica {
         }
     }
 
-    /// Moves ended writers below the GC horizon into the stable part of each clock, and unites the
-    /// range states that have become alike.
+    /// Compacts the vector clocks: an ended writer moves to a clock's stable part once the GC
+    /// horizon (the limit of tombstone collection) has passed its last write. Then combines the
+    /// range states that have become equivalent.
     fn compact_clocks(&mut self) {
         if std::mem::take(&mut self.has_foreign_writers) {
             let slots = self.range_states.slots();
@@ -143,8 +149,9 @@ impl Replica {
         self.handoff_copies.unite();
     }
 
-    /// Returns the least watermark of the owned slots. A node without slots awaits no writes, so it
-    /// reports its closed timestamp.
+    /// Returns the least watermark of the owned slots: the node awaits no write at or below it. A
+    /// node without slots has no watermark of its own, and returns its closed timestamp (up to
+    /// which it makes no more writes) instead.
     fn watermark(&self) -> Watermark {
         let watermarks = self
             .range_states
@@ -171,8 +178,9 @@ impl Replica {
         horizons.min().unwrap_or_default()
     }
 
-    /// Drops the handoff copies whose new owners are all reachable and have all their writes, and
-    /// returns their slots. Nothing is dropped while a peer may still be reading a repair page.
+    /// Drops the handoff copies (slots that this node no longer owns) whose new owners are all
+    /// reachable and have all writes in them. Returns the dropped slots. Nothing is dropped while a
+    /// peer may still be reading a repair page.
     fn release_handoff_copies(&mut self, now: Millis) -> SlotSet {
         let may_be_in_progress = |served_at| now - served_at < self.config.repair_timeout_ms;
         let mut released = self.handoff_copies.slots();
@@ -197,7 +205,8 @@ impl Replica {
         released
     }
 
-    /// Returns the slots of the handoff copies for which the peer has not reported all writes.
+    /// Returns the slots that this node keeps for their new owners, and in which the peer has not
+    /// yet reported having all of this node's data.
     fn handoff_slots_missing_at(&self, reports: &PeerReports) -> SlotSet {
         let mut missing = self.handoff_copies.slots();
         for copy in self.handoff_copies.iter() {
@@ -209,8 +218,8 @@ impl Replica {
         missing
     }
 
-    /// Returns the pending map, if all members that are up have copied the slots that it gives
-    /// them.
+    /// Returns the pending shard map, if every member that is up has copied the slots that this map
+    /// assigns to it.
     fn map_to_activate(&self) -> Option<MapId> {
         let next = self.cluster.newest_map().id();
         let is_ready = |reports: &PeerReports| {

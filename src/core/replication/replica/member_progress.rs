@@ -15,7 +15,8 @@ pub struct MemberProgress {
     pub member: Member,
     /// True if the failure detector considers the member up.
     pub up: bool,
-    /// The member's active shard map, or `None` if its current generation has sent no heartbeat.
+    /// The member's active shard map, or `None` if the member has sent no heartbeat in its current
+    /// generation (run).
     pub map: Option<MapId>,
     /// True once the member has copied all slots that its newest shard map assigns to it.
     pub ready: bool,
@@ -34,8 +35,8 @@ impl Replica {
         self.cluster.active_map().id() >= map && self.all_up(has_activated)
     }
 
-    /// True if every peer that is up has reported all of this node's writes in the slots they
-    /// share.
+    /// True if every peer that is up has reported having all writes that this node has, in the
+    /// slots that both hold.
     pub fn is_replicated_everywhere(&self) -> bool {
         let range_states: Vec<_> = self.held_states().cloned().collect();
         self.all_up(|reports| {
@@ -50,7 +51,8 @@ impl Replica {
         range.map(ShardRange::shard)
     }
 
-    /// Returns the down member with the earliest closed timestamp: tombstones wait for it.
+    /// Returns the down member that holds back tombstone collection the most: the one whose last
+    /// reported closed timestamp is the earliest.
     pub fn held_back_by(&self) -> Option<Member> {
         let closed_timestamp_of = |member: &Member| {
             let reports = self.stability.peer(*member, &self.cluster);
@@ -63,8 +65,8 @@ impl Replica {
         down.min_by_key(closed_timestamp_of)
     }
 
-    /// Returns the progress of each member, sorted by address. This node is listed even if it is
-    /// forgotten.
+    /// Returns each member's progress towards the newest shard map, sorted by address. This node is
+    /// listed even if the cluster has forgotten it (stopped waiting for it).
     pub fn member_progress(&self) -> Vec<MemberProgress> {
         let progress_of = |member: Member| {
             let reports = self.stability.peer(member, &self.cluster);
@@ -96,7 +98,8 @@ mod tests {
     use super::*;
     use crate::core::testing::{batch, bootstrapped, heartbeat, member, wall, write_after};
 
-    /// Member 1 of three, which considers these members up.
+    /// Returns the replica of member 1 in a three-member cluster. It considers the members in `up`
+    /// to be up.
     fn with_up(up: &[u16]) -> Replica {
         let mut replica = bootstrapped(1, &[2, 3]);
         let up = up.iter().copied().map(member).collect();

@@ -20,25 +20,29 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{RepairPage, RepairPart};
 
-/// The timestamps that record whether a replica still has to settle a merge of returning data. They
-/// are part of the checkpoint.
+/// The timestamps that record whether a replica still has to make full repairs because old data
+/// returned to the cluster, for example from a disk. They are part of the checkpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MergeMarks {
-    /// The latest mark that the replica has set or received; zero if there is none.
+    /// The latest merge mark (a time at which old data returned) that the replica has set or
+    /// received; zero if there is none.
     pub latest: Timestamp,
-    /// The latest mark whose full repairs the replica has completed.
+    /// The latest merge mark (a time at which old data returned) for which the replica has
+    /// completed its full repairs.
     pub settled: Timestamp,
 }
 
 impl Replica {
-    /// Returns the merge mark, if its full repairs are not complete. A settled mark is not passed
-    /// on: a replica that copies settled data has nothing to settle.
+    /// Returns the merge mark (the time at which old data returned), if the full repairs for it are
+    /// not complete. After those repairs, the mark is not passed on: a replica that copies the
+    /// repaired data need not repeat them.
     pub fn pending_merge(&self) -> Option<Timestamp> {
         let MergeMarks { latest, settled } = self.merge_marks;
         (latest > settled).then_some(latest)
     }
 
-    /// Updates the merge mark for a page that is about to be applied and holds only new writes.
+    /// Updates the merge mark (the time at which old data last returned) before a repair page is
+    /// applied. The page must hold only writes that are new to this replica.
     pub(super) fn update_merge_mark(&mut self, page: &RepairPage, now: Millis) {
         let mut mark = self.merge_marks.latest.max(page.merge_mark);
         if page.writes.iter().any(|write| self.is_late(write))
@@ -69,8 +73,9 @@ impl Replica {
             })
     }
 
-    /// Schedules the full repairs of a mark that the stable watermark has passed. Returns true when
-    /// the last of them has completed.
+    /// Schedules the full repairs that follow a return of old data, once the stable watermark has
+    /// passed the time of that return (the merge mark). Returns true when the last of these repairs
+    /// has completed.
     pub(super) fn settle_merge(&mut self) -> bool {
         let own = self.range_states.slots();
         self.full_repairs.retain(|owner, slots| {

@@ -15,8 +15,8 @@ pub struct Delivery {
     pub ready: Vec<Write>,
     /// The number of the batch's writes that were put into the causal buffer.
     pub waiting: usize,
-    /// The number of writes that were dropped because they were at or below the closed timestamp or
-    /// the buffer was full. A repair fetches them later.
+    /// The number of writes that were dropped because they arrived too late (at or below the closed
+    /// timestamp) or the buffer was full. A repair fetches them later.
     pub dropped: usize,
 }
 
@@ -61,8 +61,9 @@ impl Replica {
         ready
     }
 
-    /// Covers the write in each range state of its shard range where its predecessor and its
-    /// dependencies allow that. Adds it to `ready` when its own slot covers it. Returns false if
+    /// Records the write in the vector clock of each range state (group of slots) that overlaps its
+    /// shard range, provided that the writer's previous write is applied there and no dependency is
+    /// awaited. Adds the write to `ready` when it is recorded for its key's slot. Returns false if
     /// any range state still awaits the write.
     fn try_apply(&mut self, pushed: &PushedWrite, ready: &mut Vec<Write>) -> bool {
         let (id, previous) = (pushed.write.id(), pushed.previous());
@@ -90,7 +91,7 @@ impl Replica {
     }
 }
 
-/// True if none of the write's dependencies in its own shard range is awaited.
+/// True if `range_state` awaits none of the write's dependencies from the write's own shard range.
 fn has_causes(range_state: &RangeState, write: &Write) -> bool {
     let range = write.id().writer.range;
     let causes = write.version.deps.clock.iter();

@@ -25,7 +25,8 @@ use crate::core::wire::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RepairInFlight {
     peer: Member,
-    /// The peer's generation. The response of an ended generation is discarded.
+    /// The generation (run) of the peer that was asked. The response is discarded if that
+    /// generation has ended.
     generation: Generation,
     sent_at: Millis,
     number: u64,
@@ -36,7 +37,8 @@ pub(super) struct RepairInFlight {
 /// How a replica responds to a repair request.
 #[derive(Debug)]
 pub enum RepairPlan {
-    /// The store has to read a page for these range states.
+    /// The store has to read one page of versions for these queries before the response can be
+    /// sent.
     ReadPage(Vec<PageQuery>),
     /// The response is ready and needs nothing from the store.
     Respond(RepairResponse),
@@ -45,9 +47,11 @@ pub enum RepairPlan {
 /// The result of processing the response to a repair request.
 #[derive(Debug)]
 pub enum RepairOutcome {
-    /// The request failed, or the response was late, superseded or from an ended generation.
+    /// The request failed, or the response was ignored: it was late, a newer request was sent, or
+    /// the peer has begun a later generation (run).
     Discarded,
-    /// The replica is fetching the peer's stable clock part. The next request may follow at once.
+    /// The replica is still fetching the stable part of the peer's vector clock (the entries of
+    /// ended writers). The next request may follow at once.
     ClockFetch,
     /// The store has to apply the page, then the writes that left the causal buffer.
     Apply(RepairPage, Vec<Write>),
@@ -93,7 +97,8 @@ impl Replica {
         (!ranges.is_empty()).then_some((peer, RepairQuery::Writes { ranges, full }))
     }
 
-    /// Describes what this replica has of `slots`, in terms that the peer can resolve.
+    /// Returns this replica's vector clocks for `slots`, for a repair request. Each clock refers
+    /// only to a stable part (the entries of ended writers) that the peer already knows.
     fn requested_ranges(&self, slots: &SlotSet, peer: &PeerReports) -> Vec<RequestedRange> {
         let mut ranges = Vec::new();
         for theirs in self.resolved(&peer.latest.report.range_states) {
@@ -108,14 +113,16 @@ impl Replica {
         ranges
     }
 
-    /// True while a repair may have brought a write in one slot before its causes in another.
+    /// True while a repair may have delivered a write to one slot but not yet the write's
+    /// dependencies to another slot.
     pub fn is_repairing(&self) -> bool {
         let is_split = self.range_states.iter().nth(1).is_some();
         self.repair_in_flight
             .is_some_and(|it| !it.is_scheduled || is_split)
     }
 
-    /// Picks a peer that has writes, or a stable clock, that this replica lacks, and their slots.
+    /// Picks a peer that has writes or stable vector clock entries that this replica lacks. Returns
+    /// the peer and the slots to request from it.
     fn repair_source(&mut self, now: Millis) -> Option<(Member, SlotSet)> {
         let unbootstrapped = self.unbootstrapped_slots();
         let has_waited = now - self.bootstrap_started_at >= self.config.bootstrap_ms;
@@ -154,7 +161,8 @@ impl Replica {
             .slots_where(|range_state| !range_state.bootstrapped)
     }
 
-    /// Returns the slots in which a peer's range states have something that is missing here.
+    /// Returns the slots in which a peer, according to its reported state `theirs`, has something
+    /// that this replica lacks.
     fn missing_slots(&self, theirs: &[RangeState]) -> SlotSet {
         let mut missing = SlotSet::empty();
         for theirs in self.resolved(theirs) {

@@ -18,10 +18,12 @@ use crate::core::id::writer::Member;
 use crate::core::replication::stability::PeerReports;
 use crate::core::wire::{Heartbeat, RepairQuery, RepairRefusal, RepairResponse};
 
-/// A stable part that no message has named for this long is dropped, and fetched again if needed.
+/// How long the cache keeps a vector clock's stable part (the entries of ended writers) that no
+/// message refers to. A dropped part is fetched again if needed.
 const UNUSED_MAX_MS: Millis = 10_000;
 
-/// A cache of recently used stable clock parts, including those of this replica.
+/// A cache of the recently used stable parts of vector clocks (the entries of ended writers),
+/// including this replica's own.
 #[derive(Debug, Default)]
 pub(super) struct StableClocks {
     /// The stable parts by ID, each with the time of its last use.
@@ -29,7 +31,8 @@ pub(super) struct StableClocks {
     fetch: Option<Fetch>,
 }
 
-/// The progress of fetching a stable clock part from a peer.
+/// The progress of fetching the stable part of a peer's vector clock: the entries of ended writers,
+/// which messages name only by an ID.
 #[derive(Debug)]
 struct Fetch {
     from: Member,
@@ -56,7 +59,8 @@ impl StableClocks {
 }
 
 impl Replica {
-    /// Caches the stable parts that this replica names in its messages, so peers can fetch them.
+    /// Caches the stable parts of this replica's vector clocks. Its messages carry only their IDs,
+    /// so peers may need to fetch the entries.
     pub(super) fn register_own_clocks(&mut self, now: Millis) {
         let persisted = self
             .persisted_report
@@ -69,8 +73,8 @@ impl Replica {
         }
     }
 
-    /// Fills in the stable part of a peer's clock from the cache or from this replica's clocks.
-    /// Returns false if the part has to be fetched.
+    /// Fills in the stable part of a peer's vector clock, which arrives only as an ID, from the
+    /// cache or from this replica's clocks. Returns false if the part has to be fetched.
     pub(super) fn resolve(&mut self, clock: &mut VectorClock, now: Millis) -> bool {
         if clock.stable().is_resolved() {
             return true;
@@ -84,8 +88,8 @@ impl Replica {
         clock.resolve(|_| found)
     }
 
-    /// Resolves the clocks of a heartbeat that concern this replica's slots. Returns whether all of
-    /// them are resolved.
+    /// Fills in the stable parts, which arrive only as IDs, of a heartbeat's vector clocks for this
+    /// replica's slots. Returns true if all of these parts were found.
     pub(super) fn resolve_heartbeat(
         &mut self,
         heartbeat: &mut Arc<Heartbeat>,
@@ -109,7 +113,8 @@ impl Replica {
                 .any(|own| own.slots.intersects(&theirs.slots))
     }
 
-    /// Returns a range state of the peer's last heartbeat whose stable part has to be fetched.
+    /// Returns a range state from the peer's last heartbeat whose vector clock is incomplete here,
+    /// because the entries of its stable part have to be fetched.
     pub(super) fn unknown_clock<'a>(&self, peer: &'a PeerReports) -> Option<&'a RangeState> {
         peer.latest.report.range_states.iter().find(|theirs| {
             let id = theirs.coverage.clock.stable().id();
@@ -117,7 +122,8 @@ impl Replica {
         })
     }
 
-    /// Returns those of a peer's range states whose clocks can be resolved, with resolved clocks.
+    /// Returns a peer's range states with the stable parts of their vector clocks filled in. Skips
+    /// a state if this replica knows only the ID of that part.
     pub(super) fn resolved<'a>(
         &'a self,
         theirs: &'a [RangeState],
@@ -142,7 +148,8 @@ impl Replica {
         });
     }
 
-    /// Returns the request for the next page of the stable part that is being fetched, if any.
+    /// Returns the request for the next page of entries, if the stable part of a peer's vector
+    /// clock is being fetched.
     pub(super) fn next_clock_query(&mut self) -> Option<(Member, RepairQuery)> {
         let fetch = self.stable_clocks.fetch.take();
         let fetch = fetch.filter(|fetch| fetch.may_continue)?;
@@ -152,7 +159,8 @@ impl Replica {
         Some((fetch.from, RepairQuery::StableClock { id, skip }))
     }
 
-    /// Responds with the entries of a stable part that follow the first `skip`.
+    /// Responds with one page of entries from the stable vector clock part `id`, skipping the first
+    /// `skip` entries.
     pub(super) fn clock_page(&mut self, id: StableId, skip: usize, now: Millis) -> RepairResponse {
         let Some(stable) = self.stable_clocks.get(id) else {
             return RepairResponse::Refused(RepairRefusal::UnknownClock);

@@ -1,5 +1,6 @@
 //! Tests of repairs and merges between a few replicas with their stores. Messages are encoded and
-//! decoded, so that stable clock parts have to be resolved.
+//! decoded, so a receiver gets only the ID of a vector clock's stable part and has to look up the
+//! entries.
 
 mod time;
 
@@ -108,8 +109,8 @@ impl Node {
         Some(request.query)
     }
 
-    /// Receives two heartbeats of `peer` and repairs from it until nothing is due. Returns the
-    /// requests.
+    /// Receives two heartbeats from `peer`, then requests repairs from `peer` until none is due.
+    /// Returns the requests.
     fn repair_from(&mut self, peer: &mut Self, now: Millis) -> Vec<RepairQuery> {
         self.receive_heartbeat(peer, now);
         self.receive_heartbeat(peer, now);
@@ -120,7 +121,8 @@ impl Node {
         requests
     }
 
-    /// Moves to a later generation, in a cluster with these other members.
+    /// Switches the node to a later generation (run), in a cluster whose other members are
+    /// `others`.
     fn renew(&mut self, others: &[u16], now: Millis) {
         let (own, generation) = (self.replica.own, Generation::new(10_000 + now, 0));
         let mut cluster = ClusterState::clone(replica(9, others).cluster());
@@ -280,8 +282,9 @@ fn a_replica_that_missed_a_collected_tombstone_drops_the_key_and_does_not_spread
     assert_eq!((stale.keys(), deleter.keys()), (set(&["y"]), set(&["y"])));
 }
 
-/// Member 3 wrote `x` while it was forgotten. Member 1 deleted `x` later and still has the
-/// tombstone, which member 2 has collected. Both have now taken the old write.
+/// Returns three nodes that disagree about `x`. Member 3 wrote `x` while the others had stopped
+/// waiting for it. Member 1 deleted `x` later and still has the tombstone, which member 2 has
+/// collected. Members 1 and 2 have since fetched the old write from member 3.
 fn diverged() -> [Node; 3] {
     let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
     let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));

@@ -16,7 +16,8 @@ impl Replica {
         self.clock_vote.read(raw_ms, now)
     }
 
-    /// Returns when the wall time stops being pending at the latest, if it is pending.
+    /// If the wall time is pending (not yet checked against the peers after a start or a clock
+    /// jump), returns the deadline for that check.
     pub fn wall_time_pending_until(&self) -> Option<Millis> {
         self.clock_vote.pending_until()
     }
@@ -27,9 +28,9 @@ impl Replica {
         self.clock_vote.set_members(&members, now);
     }
 
-    /// Returns the time at which a request is evaluated: values whose deadline it has reached are
-    /// hidden, and new deadlines count from it. It is not before anything that the client has seen
-    /// or the replica has closed, so a client that saw a key expire never sees that value again.
+    /// Returns the time at which a request is evaluated: values that expire by then are hidden, and
+    /// new TTLs count from then. This time is not before the client's timestamp or the replica's
+    /// closed timestamp, so a client that saw a key expire never sees that value again.
     ///
     /// Two majorities overlap, so the clocks that they confirm are at most twice the drift apart. A
     /// timestamp further ahead stems from a wrong clock and is ignored.
@@ -45,8 +46,9 @@ impl Replica {
         plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
     }
 
-    /// Advances the closed timestamp to the slowest member's wall clock, less the margin. It never
-    /// goes back, so a clock that no other member has checked does not advance it.
+    /// Advances the closed timestamp (up to which this node makes no more writes) to the slowest
+    /// member's wall clock minus the margin. This cannot be undone, so nothing happens while no
+    /// other member has checked this node's clock.
     pub(super) fn advance_closed_timestamp(&mut self, wall: WallTime) {
         let mut others = self.cluster.members().filter(|it| *it != self.own);
         let is_checked = match wall.support {
@@ -70,8 +72,8 @@ impl Replica {
         slowest.map_or(own_ms, |slowest| slowest.min(own_ms))
     }
 
-    /// Returns the time up to which expired values may be removed: the stable watermark, or the
-    /// slowest clock of the reachable members if these are a majority.
+    /// Returns the time up to which expired values may be removed. This is the later of the stable
+    /// watermark and, if a majority of the members is reachable, the slowest wall clock among them.
     pub(super) fn expired_upto(&self, now: Millis, wall: WallTime) -> Timestamp {
         if wall.support == TimeSupport::Pending {
             return Timestamp::ZERO;
