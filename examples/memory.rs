@@ -5,8 +5,8 @@
 //! cargo run --release --example memory -- --keys 1000000
 //! ```
 //!
-//! A version is stored with its dependencies, so the result is given for two kinds of writes:
-//! without metadata, and each depending on the previous one.
+//! A version is stored with its dependencies, so the result is given for two kinds of writes: those
+//! without dependencies, and those that each depend on the previous write.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! Any client request gets a response that the contract allows, and a value reads back unchanged.
 //!
 //! Each input line is one request, with tab-separated fields: method, path, `Causal-Metadata`
-//! header, `Prefer` header, and body. An empty header is omitted. `$V` stands for the metadata of
-//! the latest response.
+//! header, `Prefer` header, and body. An empty header is omitted. `$V` is replaced by the metadata
+//! of the latest response.
 
 #![no_main]
 
@@ -124,7 +124,7 @@ fn substitute(text: &[u8], newest: &str) -> Vec<u8> {
     result
 }
 
-/// Checks a response's status and error text, and returns the members of its body.
+/// Checks a response's status and error text, and returns the JSON fields of its body.
 fn check_response(path: &str, status: StatusCode, body: &Bytes) -> Members {
     let text = matches!(path, "/metrics") || path.starts_with("/internal/v1/");
     if status.is_success() && text {
@@ -156,7 +156,8 @@ fn sent_metadata(request: &Request) -> Option<Metadata> {
     Some(metadata)
 }
 
-/// Checks that the returned metadata covers the metadata sent, by its entries or its base.
+/// Checks that the returned metadata includes every dependency that was sent, either in a clock
+/// entry or in its base timestamp, which applies to all writers.
 fn check_metadata(request: &Request, returned: &str) {
     let returned = Metadata::from_json(returned).expect("returned metadata parses");
     if let Some(sent) = sent_metadata(request) {

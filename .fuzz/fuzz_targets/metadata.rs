@@ -1,5 +1,5 @@
-//! Any text either parses as client metadata or is rejected. Parsed metadata survives printing, and
-//! merging is commutative and idempotent.
+//! Any text either parses as client metadata or is rejected. Parsed metadata is unchanged by
+//! printing and parsing it again, and merging is commutative and idempotent.
 //!
 //! The input is two texts, separated by a newline.
 

@@ -1,4 +1,5 @@
-//! Any bytes either decode as a peer message or are rejected. A decoded message survives encoding.
+//! Any bytes either decode as a peer message or are rejected. A decoded message is unchanged by
+//! encoding and decoding it again.
 //!
 //! The first byte of the input selects the message type.
 
@@ -51,7 +52,7 @@ fn check_write(write: Write) {
     }
 }
 
-/// The sender of a rejected message can read the rejection.
+/// Checks that the sender of a rejected message can decode the rejection.
 fn check_envelope(bytes: &[u8]) {
     let address = "10.0.0.1:8090".parse().expect("an address");
     if let Ok(OpenedPacket::Rejected(rejection)) =

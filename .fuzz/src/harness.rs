@@ -40,8 +40,8 @@ impl WallClock for FrozenClock {
     }
 }
 
-/// A transport that answers each call with the next scripted response of its kind. Without one, the
-/// peer is unreachable.
+/// A transport that answers each call with the next response scripted for that kind of call. If
+/// none is left, the peer is unreachable.
 #[derive(Debug, Default)]
 pub struct ScriptedPeers(RefCell<[VecDeque<Bytes>; Call::ALL.len()]>);
 
@@ -52,7 +52,8 @@ impl ScriptedPeers {
     }
 }
 
-/// Opens a packet's envelope as its receiver would, and returns the payload.
+/// Removes a packet's envelope (the header that names sender and receiver) as the receiver would,
+/// and returns the payload.
 fn payload(to: Address, bytes: &[u8]) -> &[u8] {
     match EnvelopeIdentity::new(None, to).open(bytes) {
         Ok(OpenedPacket::Accepted(payload)) => payload,

@@ -16,19 +16,21 @@ use super::render;
 use super::report::{Guarantee, Kind, Violation};
 use super::traced::TracedHistory;
 
-/// The union of the causal order and the conflict order, over ranks.
+/// The union of the causal order and the conflict order (which concurrent write wins). Operations
+/// are identified by rank, their position in a topological order.
 pub(super) struct ConflictOrder {
-    /// The immediate predecessors of each rank.
+    /// The immediate predecessors of each operation, indexed by rank (topological position).
     before: Graph,
-    /// For the rank of each write, the ranks of the reads that returned it, except stale reads.
+    /// For each write, the reads that returned it, except stale reads. All are given as ranks
+    /// (topological positions).
     readers: Vec<Vec<usize>>,
     /// The number of edges that the conflict order adds to the causal order.
     pub(super) steps: u64,
 }
 
 impl ConflictOrder {
-    /// Builds the order. The reads whose nodes are in `stale` are already reported and add no
-    /// edges.
+    /// Builds the order. `stale` holds the graph nodes of reads that were already reported as
+    /// stale; they add no edges.
     pub(super) fn new(
         traced: &TracedHistory<'_>,
         order: &CausalOrder,
@@ -98,7 +100,8 @@ impl ConflictOrder {
         after
     }
 
-    /// Returns the read that saw `later` win over `earlier`, or `None` if their edge is causal.
+    /// Returns the read that shows that write `later` wins over write `earlier`, or `None` if the
+    /// edge between them comes from the causal order.
     fn witness(&self, order: &CausalOrder, earlier: usize, later: usize) -> Option<usize> {
         if order.before[later].iter().any(|(rank, _)| *rank == earlier) {
             return None;
@@ -157,8 +160,8 @@ impl ConflictOrder {
     }
 }
 
-/// Returns the latest writes that `reads` saw lose to `write`, except those that causally precede
-/// `write` anyway.
+/// Returns the latest writes that `write` wins over: the other writes of its key in the causal past
+/// of `reads`, except those that causally precede `write` anyway.
 fn losers(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,

@@ -104,8 +104,8 @@ pub(super) fn check_final_values(
     violations
 }
 
-/// Returns the nodes of the writes known to have taken effect, because they were acknowledged or
-/// read.
+/// Returns the graph nodes of the writes known to have taken effect, because they were acknowledged
+/// or read.
 fn confirmed_writes(traced: &TracedHistory<'_>) -> HashSet<usize> {
     let mut confirmed = HashSet::new();
     for (index, node) in traced.nodes.iter().enumerate() {
@@ -167,13 +167,15 @@ impl FinalCell<'_, '_> {
         }
     }
 
-    /// True if some DELETE of the key has an unknown identity, and so may be the final tombstone.
+    /// True if the write ID of some DELETE of the key is unknown, so that this DELETE may have
+    /// written the final tombstone.
     fn has_anonymous_delete(&self, key: usize) -> bool {
         let mut nodes = self.traced.nodes.iter().enumerate();
         nodes.any(|(index, node)| node.key == key && self.traced.is_anonymous_delete(index))
     }
 
-    /// Returns the ranks of the key's writes that took effect and are not forgiven.
+    /// Returns the ranks (topological positions) of the key's writes that took effect and that the
+    /// store was not allowed to lose.
     fn required_writes(&self, key: usize) -> FixedBitSet {
         let is_confirmed = |rank| self.confirmed.contains(&self.order.node[rank]);
         let mut writes = filtered(&self.order.writes[key], is_confirmed);
@@ -207,8 +209,9 @@ impl FinalCell<'_, '_> {
         Some(self.lost(by, &[by], "which was acknowledged or read", &trace))
     }
 
-    /// Checks an absence of unknown cause. It is valid if the key has no required write, or if some
-    /// delete, confirmed or not, is not overwritten by a required write.
+    /// Checks a key that ended up absent for an unknown reason. This is valid if the key has no
+    /// required write (one that took effect and must not be lost), or if some delete, even an
+    /// unacknowledged one, is not overwritten by a required write.
     fn lost_unless_deleted(&self, key: usize) -> Option<Violation> {
         let required = self.required_writes(key);
         let mut deletes = self.order.deletes[key].ones();

@@ -50,8 +50,8 @@ pub(super) fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
     found
 }
 
-/// Repeatedly removes the edges that leave nodes without predecessors, since no cycle contains
-/// them.
+/// Repeatedly removes the outgoing edges of nodes that have no predecessors, since no cycle
+/// contains these edges.
 fn remove_sources(graph: &mut Graph) {
     loop {
         let is_source: Vec<bool> = graph.iter().map(Vec::is_empty).collect();

@@ -32,7 +32,7 @@ pub enum Action {
 pub enum Absence {
     /// The replica knew of no write of the key.
     Initial,
-    /// The delete with this identity removed the key.
+    /// The delete with this write ID removed the key.
     By(String),
     /// The response gives no reason: any delete or the initial state may be the cause.
     /// [`check`](super::check) describes how such reads are explained. For a DELETE, this also
@@ -114,7 +114,7 @@ impl Operation {
         }
     }
 
-    /// Sets the operation's parents by their IDs.
+    /// Sets the IDs of the operation's parents: the operations whose response metadata it carried.
     #[must_use]
     pub fn after(mut self, parents: &[u64]) -> Self {
         self.parents = parents.iter().copied().map(OperationId).collect();
@@ -201,15 +201,16 @@ pub struct FinalState {
 
 /// The record of one run.
 ///
-/// It must contain every write to its keys. A read of an unrecorded write would be reported as a
-/// value out of thin air.
+/// It must contain every write to its keys. Otherwise a read of an unrecorded write is reported as
+/// returning a value that was never written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct History {
-    /// The operations, each after its parents. Sorting by start time or by end time satisfies this.
+    /// The operations, each listed after those whose metadata it carried. Sorting by start time or
+    /// by end time satisfies this.
     pub operations: Vec<Operation>,
     /// The replicas' final contents. If empty, the final state is not checked.
     pub final_states: Vec<FinalState>,
     /// Writes that the store may legitimately have lost, for example because every replica that had
-    /// them lost its memory. Missing them is not a violation.
+    /// them lost its memory. A read or final state that misses them is not a violation.
     pub forgiven: BTreeSet<OperationId>,
 }

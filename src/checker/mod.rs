@@ -34,9 +34,9 @@ use traced::{ReadSource, Role, TracedHistory};
 pub use history::{Absence, Action, FinalState, Held, History, Operation, OperationId, Outcome};
 pub use report::{Counts, Guarantee, Kind, Report, Violation};
 
-/// The most rounds in which the sources inferred for absent reads are added to the causal order.
-/// Each round may resolve reads that the previous one left open. Stopping early can miss a
-/// violation, but never reports a false one.
+/// The most rounds of inferring which delete each read of an absent key saw, and adding these edges
+/// to the causal order. Each round may resolve reads that the previous one left open. Stopping
+/// early can miss a violation, but never reports a false one.
 const ABSENCE_ROUNDS: usize = 4;
 
 /// Checks a history and returns all violations found.
@@ -78,7 +78,8 @@ pub fn check(history: &History) -> Report {
     report
 }
 
-/// Builds the causal order, including the sources that can be inferred for absent reads.
+/// Builds the causal order, including an edge to each read of an absent key from the delete that it
+/// must have seen, where that can be inferred.
 fn causal_order(traced: &mut TracedHistory<'_>) -> Result<CausalOrder, Vec<Vec<usize>>> {
     let mut order = CausalOrder::new(traced)?;
     for _ in 0..ABSENCE_ROUNDS {

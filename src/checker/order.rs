@@ -21,25 +21,25 @@ pub(super) enum Step {
 /// The causal order of a history without causal cycles.
 #[derive(Debug)]
 pub(super) struct CausalOrder {
-    /// The node index of each rank.
+    /// Maps each rank (position in the topological order) to the index of its graph node.
     pub(super) node: Vec<usize>,
-    /// The rank of each node index.
+    /// Maps the index of each graph node to its rank (position in the topological order).
     pub(super) rank: Vec<usize>,
-    /// The immediate predecessors of each rank.
+    /// The immediate predecessors of each operation, indexed by rank (topological position).
     pub(super) before: Vec<Vec<(usize, Step)>>,
-    /// For each rank, all ranks that causally precede it.
+    /// For each operation, all operations that causally precede it, by rank (topological position).
     pub(super) past: Vec<FixedBitSet>,
-    /// For each rank, all ranks that causally follow it.
+    /// For each operation, all operations that causally follow it, by rank (topological position).
     pub(super) future: Vec<FixedBitSet>,
-    /// For each key, the ranks of its writes.
+    /// For each key, the ranks (topological positions) of its writes.
     pub(super) writes: Vec<FixedBitSet>,
-    /// For each key, the ranks of its DELETEs, including those that returned "absent" but may have
-    /// written.
+    /// For each key, the ranks (topological positions) of its DELETEs, including those that
+    /// returned "absent" but may have written a tombstone.
     pub(super) deletes: Vec<FixedBitSet>,
 }
 
 impl CausalOrder {
-    /// Computes the causal order of a traced history.
+    /// Computes the causal order of a history whose reads are linked to the writes they returned.
     ///
     /// # Errors
     /// The causal cycles, as node indexes. Each node precedes the next, and the last precedes the
@@ -115,12 +115,13 @@ impl CausalOrder {
         !concurrent.is_clear()
     }
 
-    /// True if the first rank causally precedes the second.
+    /// True if the operation at rank `earlier` causally precedes the one at rank `later`.
     pub(super) fn precedes(&self, earlier: usize, later: usize) -> bool {
         self.past[later].contains(earlier)
     }
 
-    /// Returns the members of `set` that precede no other member, highest rank first.
+    /// Returns the operations in `set` that causally precede no other one in it, highest rank
+    /// (topological position) first.
     pub(super) fn maximal(&self, mut set: FixedBitSet) -> Vec<usize> {
         let mut maximal = Vec::new();
         while let Some(top) = set.maximum() {
@@ -131,7 +132,7 @@ impl CausalOrder {
         maximal
     }
 
-    /// Returns the node indexes of these ranks.
+    /// Converts ranks (topological positions) to the indexes of their graph nodes.
     pub(super) fn nodes(&self, ranks: &[usize]) -> Vec<usize> {
         ranks.iter().map(|r| self.node[*r]).collect()
     }
@@ -157,8 +158,8 @@ impl CausalOrder {
         Vec::new()
     }
 
-    /// Returns the rank of the write that the read at `rank` returned; `None` if `rank` is a write
-    /// or its source is not a known write.
+    /// Returns the rank (topological position) of the write that the read at `rank` returned;
+    /// `None` if the operation at `rank` is a write or did not return a known write.
     pub(super) fn source(&self, traced: &TracedHistory<'_>, rank: usize) -> Option<usize> {
         match traced.nodes[self.node[rank]].role {
             Role::Read(ReadSource::Write(writer)) => Some(self.rank[writer]),
@@ -176,7 +177,7 @@ fn steps(traced: &TracedHistory<'_>, node: usize) -> Vec<(usize, Step)> {
     steps
 }
 
-/// Returns the causal past and the causal future of each rank.
+/// Returns the causal past and the causal future of each operation.
 fn transitive_closure(before: &[Vec<(usize, Step)>]) -> (Vec<FixedBitSet>, Vec<FixedBitSet>) {
     let count = before.len();
     let mut past: Vec<FixedBitSet> = Vec::with_capacity(count);

@@ -8,21 +8,22 @@ use super::report::{Counts, Guarantee, Kind, Violation};
 use super::traced::{ReadSource, Role, TracedHistory};
 use super::{render, sessions};
 
-/// The possible causes of an absent read that identifies no delete.
+/// The possible causes when a read finds a key absent and the response identifies no delete.
 enum Explanation {
     /// The read's causal past has no write of the key, so the initial state explains it.
     Initial,
-    /// The ranks of the deletes that can explain the read; empty if nothing can.
+    /// The ranks (topological positions) of the deletes that can explain the read; empty if nothing
+    /// can.
     Deletes(Vec<usize>),
 }
 
-/// Assigns a source to each absent read that exactly one delete can explain. Returns true if it
-/// assigned any.
+/// Links each read of an absent key to a delete, if exactly one delete can explain it. Returns true
+/// if it linked any.
 ///
-/// Adding edges to the causal order only removes candidates, so a forced choice stays forced. A
-/// DELETE that returned "absent" must have written if it is the only explanation of some read. Such
-/// a DELETE gets a source of its own only if that source precedes it, because it may have written
-/// without seeing the other delete.
+/// Adding edges to the causal order only removes candidates, so a sole candidate never gains a
+/// rival. A DELETE that returned "absent" must have written a tombstone if it is the only
+/// explanation of some read. Such a DELETE is itself linked to another delete only if that one
+/// causally precedes it, because it may have written without seeing the other delete.
 pub(super) fn resolve_absences(traced: &mut TracedHistory<'_>, order: &CausalOrder) -> bool {
     let mut resolved = Vec::new();
     for (rank, node) in order.node.iter().enumerate() {
@@ -41,7 +42,7 @@ pub(super) fn resolve_absences(traced: &mut TracedHistory<'_>, order: &CausalOrd
     !resolved.is_empty()
 }
 
-/// Returns the node and a violation for each read that missed a write in its causal past.
+/// Returns the graph node and a violation for each read that missed a write in its causal past.
 pub(super) fn stale_reads(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,
@@ -69,7 +70,8 @@ pub(super) fn stale_reads(
     violations
 }
 
-/// Returns the ranks of the unforgiven writes of the read's key in the read's causal past.
+/// Returns the ranks (topological positions) of the writes that the read must not miss: those of
+/// its key in its causal past, except any that the store was allowed to lose.
 fn past_writes(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> FixedBitSet {
     let mut writes = order.writes[traced.nodes[order.node[read]].key].clone();
     writes.intersect_with(&order.past[read]);
@@ -77,7 +79,7 @@ fn past_writes(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> 
     writes
 }
 
-/// Removes the forgiven writes from a set of ranks.
+/// Removes the forgiven writes (those that the store was allowed to lose) from a set.
 pub(super) fn remove_forgiven(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,
@@ -88,7 +90,7 @@ pub(super) fn remove_forgiven(
     }
 }
 
-/// Returns the members of `set` for which `keep` is true, in a set of the same capacity.
+/// Returns the elements of `set` for which `keep` is true, in a set of the same capacity.
 pub(super) fn filtered(set: &FixedBitSet, keep: impl Fn(usize) -> bool) -> FixedBitSet {
     let mut kept = FixedBitSet::with_capacity(set.len());
     kept.extend(set.ones().filter(|member| keep(*member)));
@@ -109,7 +111,8 @@ fn explain(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Expl
     Explanation::Deletes(order.deletes[key].ones().filter(possible).collect())
 }
 
-/// True if the read is absent without a reason, and some delete can explain it but none is certain.
+/// True if the read found the key absent, the response gives no reason, and some delete could be
+/// the cause but none is certain.
 pub(super) fn is_ambiguous(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> bool {
     let is_unspecified = traced.nodes[order.node[read]].role == Role::Read(ReadSource::Unspecified);
     is_unspecified

@@ -9,7 +9,7 @@ use super::traced::{Role, TracedHistory};
 /// A longer chain is shortened to its first and last lines.
 const LINES_MAX: usize = 12;
 
-/// Formats a path of ranks, causes first.
+/// Formats a chain of operations, causes first. `path` holds their ranks (topological positions).
 pub(super) fn chain(traced: &TracedHistory<'_>, order: &CausalOrder, path: &[usize]) -> String {
     let mut links = Vec::with_capacity(path.len());
     for (position, rank) in path.iter().enumerate() {

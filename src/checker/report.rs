@@ -4,14 +4,15 @@ use std::fmt;
 
 use super::history::OperationId;
 
-/// The property that a violation breaks. The first six are patterns of causal convergence.
+/// The property that a violation breaks. The first six are the patterns that causal convergence
+/// forbids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// The causal order has a cycle: a read returned a write that depends on that read.
     CyclicCo,
     /// A read returned a value or a delete that was never written, or whose write was refused.
     ThinAirRead,
-    /// A read found a key never written, although its causal past has a write of that key.
+    /// A read reported a key as never written, although its causal past has a write of that key.
     WriteCoInitRead,
     /// A read returned a version that another write in its causal past had overwritten.
     WriteCoRead,
@@ -22,21 +23,22 @@ pub enum Kind {
     CyclicCf,
     /// A read of one key returned a write of another key.
     ForeignRead,
-    /// Two writes were acknowledged with the same identity.
+    /// Two writes were acknowledged with the same write ID.
     ReusedIdentity,
     /// Replicas ended with different values for a key.
     Divergence,
     /// A replica ended with a value that was never written to that key.
     ThinAirFinal,
-    /// A replica's final value is superseded by a write that was acknowledged or read, and is not
-    /// forgiven.
+    /// A replica's final value is superseded by a write that was acknowledged or read, and that the
+    /// store was not allowed to lose.
     LostWrite,
     /// The history was recorded incorrectly. Nothing else was checked.
     Malformed,
 }
 
 impl Kind {
-    /// Returns the name that reports print. The bad patterns keep their names from the paper.
+    /// Returns the name that reports print. The patterns from Bouajjani et al. (POPL 2017) keep the
+    /// names used in that paper.
     pub fn name(self) -> &'static str {
         match self {
             Self::CyclicCo => "CyclicCO",
@@ -146,12 +148,13 @@ pub struct Counts {
     /// Edges that reads imply between concurrent writes of one key. Edges that follow from the
     /// causal order and the other edges to the same write are not counted.
     pub conflict_steps: u64,
-    /// Absent reads explained by the initial state.
+    /// Reads that found a key absent and are explained by its initial, unwritten state.
     pub absent_initial: u64,
-    /// Absent reads explained by a delete that the response identified, or by the only possible
-    /// one.
+    /// Reads that found a key absent because of a known delete: the one that the response
+    /// identified, or the only possible one.
     pub absent_deleted: u64,
-    /// Absent reads that some delete explains but none for certain; nothing is concluded from them.
+    /// Reads that found a key absent, where some delete could be the cause but none is certain.
+    /// Nothing is concluded from them.
     pub absent_ambiguous: u64,
     /// Pairs of replica and key whose final state was checked.
     pub final_cells: u64,

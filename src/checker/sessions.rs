@@ -1,7 +1,8 @@
 //! Determines which session guarantee is broken when a read misses a write in its causal past.
 //!
-//! A session is a chain of operations, each a parent of the next. In the table, the read `r` missed
-//! the write `w`, and → stands for a session chain of any length.
+//! A session is a chain of operations in which each request carries the metadata of the previous
+//! response. In the table, the read `r` missed the write `w`, and → is a session chain of any
+//! length.
 //!
 //! | guarantee | pattern |
 //! |---|---|
@@ -20,8 +21,8 @@ use super::order::CausalOrder;
 use super::report::Guarantee;
 use super::traced::TracedHistory;
 
-/// Returns the broken guarantee, and the ranks on the path from the missed write to the read,
-/// including both.
+/// Returns the broken guarantee, and the path from the missed write to the read, including both, as
+/// ranks (topological positions).
 pub(super) fn classify(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,
@@ -105,15 +106,16 @@ impl MissedWrite<'_, '_> {
         earlier.ones().rfind(reads)
     }
 
-    /// Returns the (write, read) pairs of all reads in the sessions that lead to the stale read,
-    /// including that read, latest first.
+    /// Returns each read in the sessions that lead to the stale read, including the stale read
+    /// itself, as a pair (write returned, read). The latest comes first.
     fn seen_writes(&self) -> impl Iterator<Item = (usize, usize)> {
         let session: Vec<usize> = self.session(self.read).ones().collect();
         let seen = |rank: usize| Some((self.order.source(self.traced, rank)?, rank));
         session.into_iter().rev().filter_map(seen)
     }
 
-    /// Returns `end` and all ranks that reach it by metadata edges alone.
+    /// Returns `end` and all operations whose response metadata was passed on to it, directly or
+    /// through other operations.
     fn session(&self, end: usize) -> FixedBitSet {
         let mut seen = FixedBitSet::with_capacity(self.order.node.len());
         let mut pending = vec![end];

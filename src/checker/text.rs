@@ -95,8 +95,8 @@ impl<'a, 'h> TextWriter<'a, 'h> {
         self.traced.keys.len()
     }
 
-    /// Returns the value that a write node writes. It is above all initial values, which are
-    /// numbered by key from 1.
+    /// Returns the number that encodes the value of the write at `node`. It is above all initial
+    /// values, which are numbered by key from 1.
     fn value(&self, node: usize) -> usize {
         self.marker_key() + 2 + node
     }
@@ -151,8 +151,8 @@ impl<'a, 'h> TextWriter<'a, 'h> {
         self.transaction += 1;
     }
 
-    /// Returns the value number for a read without a valid source. If the value was written to
-    /// another key, this is the number of that write.
+    /// Returns the value number for a read that no write of its key explains. If the value was
+    /// written to another key, this is the number of that write.
     fn invalid_read_value(&mut self, node: usize) -> usize {
         let name = match self.traced.operation(node).map(|o| &o.outcome) {
             Some(Outcome::Found { value }) => match self.traced.put_of_value(value) {
@@ -188,9 +188,10 @@ impl<'a, 'h> TextWriter<'a, 'h> {
 
 /// A division of the metadata graph into linear sessions. Session 0 writes the initial state.
 struct Sessions {
-    /// For each node, its session and the parent whose session it continues, if any.
+    /// For each operation, its session and the preceding operation in that session, if any.
     by_node: Vec<(usize, Option<usize>)>,
-    /// The extra key of each node whose metadata is used outside its own session.
+    /// For each operation whose metadata is used in another session, the extra key that encodes
+    /// this dependency as a write and a read.
     link_keys: HashMap<usize, usize>,
 }
 

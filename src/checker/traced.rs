@@ -13,7 +13,7 @@ use super::report::{Kind, Violation};
 pub(super) enum ReadSource {
     /// The state before every write.
     Initial,
-    /// The write with this node index.
+    /// The write at this index among the graph's nodes.
     Write(usize),
     /// The key was absent, and the response does not identify a delete.
     Unspecified,
@@ -21,7 +21,7 @@ pub(super) enum ReadSource {
     Invalid,
 }
 
-/// The effect of a node on its key.
+/// The effect of an operation on its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     /// Writes a value.
@@ -34,8 +34,8 @@ pub(super) enum Role {
 
 /// A vertex of the causal graph: a read that got a response, or a write that was not refused.
 ///
-/// A read may identify a delete whose own response never arrived. Unless exactly one DELETE can be
-/// that delete, it becomes a node with no operation and no parents.
+/// A read may identify a delete whose own response never arrived. Unless exactly one recorded
+/// DELETE matches, that delete becomes a node with no operation and no parents.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     /// The operation's index in the history; `None` for a delete that is known only from reads.
@@ -43,7 +43,7 @@ pub(super) struct Node {
     /// The key's index in [`TracedHistory::keys`].
     pub(super) key: usize,
     pub(super) role: Role,
-    /// The nodes whose response metadata this operation's request carried.
+    /// The graph nodes of the operations whose response metadata this request carried.
     pub(super) parents: Vec<usize>,
 }
 
@@ -53,7 +53,7 @@ impl Node {
     }
 }
 
-/// A history as a graph of nodes, with each read linked to its source.
+/// A history as a graph of operations, with each read linked to the write that it returned.
 #[derive(Debug)]
 pub(super) struct TracedHistory<'h> {
     pub(super) history: &'h History,
@@ -61,14 +61,15 @@ pub(super) struct TracedHistory<'h> {
     /// The names of the keys, by key index.
     pub(super) keys: Vec<&'h str>,
     key_numbers: HashMap<&'h str, usize>,
-    /// The history index of the PUT of each value. A refused PUT counts only if no other PUT has
-    /// that value.
+    /// Maps each value to the history index of the PUT that wrote it. A refused PUT counts only if
+    /// no other PUT has that value.
     values: HashMap<&'h str, usize>,
     /// The history index of each operation.
     positions: HashMap<OperationId, usize>,
-    /// The node of each history index; `None` for an operation outside the causal order.
+    /// Maps each history index to its graph node; `None` for an operation outside the causal order.
     node_at: Vec<Option<usize>>,
-    /// The node of each write identity, from acknowledgements or from reads that identify a delete.
+    /// Maps each write ID to its graph node. The IDs come from acknowledgements or from reads that
+    /// identify a delete.
     identities: HashMap<&'h str, usize>,
 }
 
@@ -120,7 +121,7 @@ impl<'h> TracedHistory<'h> {
         self.node_at[*self.values.get(value)?]
     }
 
-    /// Returns the node of the write with this identity.
+    /// Returns the graph node of the write with this write ID.
     pub(super) fn write_with_identity(&self, identity: &str) -> Option<usize> {
         self.identities.get(identity).copied()
     }
@@ -141,7 +142,8 @@ impl<'h> TracedHistory<'h> {
             })
     }
 
-    /// True if the node is a DELETE that wrote, or may have written, under an unknown identity.
+    /// True if the node is a DELETE that wrote, or may have written, a tombstone whose write ID is
+    /// unknown.
     pub(super) fn is_anonymous_delete(&self, node: usize) -> bool {
         let has_no_identity = |o: &Operation| {
             matches!(
@@ -159,7 +161,8 @@ impl<'h> TracedHistory<'h> {
         self.nodes[node].role = Role::Delete;
     }
 
-    /// True if the node is a write that the history lists as forgiven.
+    /// True if the node is a write that the history lists as forgiven, meaning that the store was
+    /// allowed to lose it.
     pub(super) fn is_forgiven(&self, node: usize) -> bool {
         let forgiven = &self.history.forgiven;
         !forgiven.is_empty()
@@ -275,9 +278,9 @@ impl<'h> TracedHistory<'h> {
         }
     }
 
-    /// Accounts for delete identities that appear in reads but in no acknowledgement. Each DELETE
-    /// with an unknown identity made at most one write, so it can account for one such identity of
-    /// its key.
+    /// Matches the delete IDs that appear in reads but in no acknowledgement with the DELETEs whose
+    /// write IDs are unknown. Each such DELETE made at most one write, so it can explain at most
+    /// one ID of its key.
     fn match_anonymous_deletes(&mut self) {
         let mut anonymous: Vec<Vec<usize>> = vec![Vec::new(); self.keys.len()];
         let mut unclaimed: Vec<Vec<&'h str>> = vec![Vec::new(); self.keys.len()];
@@ -319,7 +322,8 @@ impl<'h> TracedHistory<'h> {
         });
     }
 
-    /// Sets the source of a read. Returns a violation if the read has no valid source.
+    /// Links a read to the write or initial state that it returned. Returns a violation if nothing
+    /// explains its result.
     fn trace(&mut self, node: usize) -> Option<Violation> {
         let Role::Read(_) = self.nodes[node].role else {
             return None;

@@ -27,7 +27,8 @@ const BASE_EVENTS: [&str; 14] = [
     "pushes result=\"unsteady\"",
 ];
 
-/// Events that must also occur if the batch has lifecycle faults.
+/// Events that must also occur if the batch has lifecycle faults (those that stress restarts,
+/// forgetting members and tombstone collection).
 const LIFECYCLE_EVENTS: [&str; 6] = [
     "responses that reported lost writes",
     "tombstones_collected",
@@ -52,7 +53,8 @@ const RESHARD_EVENTS: [&str; 1] = ["reshards completed"];
 /// Events that must also occur if the batch has disks.
 const DISK_EVENTS: [&str; 1] = ["requests_refused reason=\"store_full\""];
 
-/// Events that must also occur if the batch has accidents.
+/// Events that must also occur if the batch has accidents (faults after which old data returns, and
+/// wrong clocks).
 const ACCIDENT_EVENTS: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
 
 /// The totals of many runs.

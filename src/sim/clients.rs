@@ -87,7 +87,8 @@ pub struct Clients {
     issued: Vec<SessionState>,
     operations: Vec<checker::Operation>,
     acknowledged: BTreeMap<OperationId, AcknowledgedWrite>,
-    /// The successful conditional writes, by the read token that they expected and their writer.
+    /// The successful conditional writes, indexed by the version token that each one expected and
+    /// the writer (one run of a node) that made it.
     conditional_writes: BTreeMap<(u64, Writer), OperationId>,
     counts: BTreeMap<&'static str, u64>,
     /// The description of the first violation of each kind.
@@ -228,7 +229,8 @@ impl Clients {
         }
     }
 
-    /// Returns the cause of a key's absence. A response does not say which delete it reflects.
+    /// Returns why a key is absent: the initial state if the history has no delete of the key, and
+    /// otherwise an unnamed cause, because responses do not identify deletes.
     fn absence(&self, key: &str) -> Absence {
         let deletes = |o: &checker::Operation| o.key == key && o.action == checker::Action::Delete;
         if self.operations.iter().any(deletes) {
@@ -238,8 +240,8 @@ impl Clients {
         }
     }
 
-    /// Checks that the returned metadata survives its JSON form and covers the metadata sent, and
-    /// that a write's timestamp is above all of its dependencies.
+    /// Checks that the returned metadata is unchanged by a JSON round trip and still includes the
+    /// dependencies sent, and that a write's timestamp is above all of its dependencies.
     fn check_metadata(&mut self, sent: &PendingRequest, response: &KvsResponse) {
         let (before, after) = (&sent.request.metadata, &response.metadata);
         let describe = || {
@@ -330,8 +332,8 @@ impl Clients {
     }
 }
 
-/// Returns the operation with this ID, for the service and for the history. Each PUT writes a
-/// unique value.
+/// Builds the operation with this ID in two forms: one to send to a node, and one to record in the
+/// history. Each PUT writes a unique value.
 fn operation_for(action: Action, id: usize, key: Key) -> (KvsOperation, checker::Action) {
     match action {
         Action::Get => (KvsOperation::Get { key }, checker::Action::Get),
@@ -369,8 +371,8 @@ fn expiry_of(put: &checker::Operation) -> checker::Operation {
     expiry
 }
 
-/// Returns the write that a request made, if any. It is the entry of the returned metadata with the
-/// highest timestamp, because a write is later than all of its dependencies.
+/// Returns the write that a request made, if any. Its ID is the entry with the highest timestamp in
+/// the returned metadata, because a write is later than all of its dependencies.
 fn acknowledged_write(sent: &PendingRequest, response: &KvsResponse) -> Option<AcknowledgedWrite> {
     if !response.outcome.is_write() {
         return None;
@@ -394,8 +396,8 @@ pub(super) fn returned_value(response: &KvsResponse) -> Option<String> {
     }
 }
 
-/// True if the response reports this write as lost. The shard range is ignored, because the JSON
-/// that real clients get does not show it.
+/// True if the response reports this write as lost. The comparison ignores the writer's shard
+/// range, because the JSON that real clients get does not show it.
 pub(super) fn reports_lost(response: &KvsResponse, id: &WriteId) -> bool {
     response.lost.writes.iter().any(|(writer, (after, upto))| {
         (writer.member, writer.generation) == (id.writer.member, id.writer.generation)

@@ -122,14 +122,15 @@ impl Cluster {
         self.machines[index].set_disk_state(state);
     }
 
-    /// Gives a stopped node an empty disk, and keeps its own for [`Cluster::remount`].
+    /// Gives a stopped node an empty disk, and keeps the original for [`Cluster::remount`].
     pub fn unmount(&mut self, index: usize) {
         let empty = Machine::new(self.disk_seed(index));
         let own = std::mem::replace(&mut self.machines[index], empty);
         self.unmounted.entry(index).or_insert(own);
     }
 
-    /// Gives a stopped node its own disk back, if it was unmounted, and discards the other one.
+    /// Gives a stopped node its original disk back, if that was unmounted, and discards the
+    /// temporary one.
     pub fn remount(&mut self, index: usize) {
         if let Some(own) = self.unmounted.remove(&index) {
             self.machines[index] = own;
@@ -153,7 +154,7 @@ impl Cluster {
         self.seed ^ (self.generations << 40) ^ ((index as u64) << 32)
     }
 
-    /// Returns the nodes whose disks are unmounted.
+    /// Returns the nodes whose original disks are temporarily replaced by empty ones.
     pub(super) fn unmounted(&self) -> Vec<usize> {
         self.unmounted.keys().copied().collect()
     }
@@ -165,7 +166,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns the range states that the node would recover from its disk if it started now.
+    /// Returns the range states (sets of slots, each with its vector clock) that the node would
+    /// recover from its disk if it started now.
     pub(super) fn on_disk(&self, index: usize) -> Vec<RangeState> {
         self.machines[index].range_states()
     }
@@ -176,7 +178,7 @@ impl Cluster {
         nodes.filter_map(|(index, node)| node.as_ref().map(|node| (index, node)))
     }
 
-    /// Returns the node indexes of each shard, according to the first running node's map.
+    /// Returns the node indexes of each shard, according to the first running node's shard map.
     pub(super) fn shards(&self) -> Vec<Vec<usize>> {
         let Some((_, first)) = self.running().next() else {
             return Vec::new();
@@ -206,7 +208,8 @@ impl Cluster {
         self.clocks[index].jump(by_ms);
     }
 
-    /// Returns a node's digest, or `None` if the node is not running or does not respond.
+    /// Returns a node's digest (a summary of its data and clocks), or `None` if the node is not
+    /// running or does not respond.
     pub async fn digest(&self, index: usize) -> Option<DigestReport> {
         self.handle(index)?.digest().await.ok()
     }
@@ -229,7 +232,8 @@ mod tests {
     use crate::core::id::Key;
     use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
-    /// Generated plans almost never put a second write between a condition check and its write.
+    /// Sends two conditional creates of one key at once. Generated plans almost never put a second
+    /// write between a condition check and its write, so this case needs its own test.
     #[actix_rt::test]
     async fn of_two_simultaneous_conditional_creates_at_one_node_only_one_succeeds() {
         tokio::time::pause();

@@ -34,7 +34,8 @@ struct DiskImage {
     /// The save that is in progress or has failed.
     in_flight: Option<PersistBatch>,
     state: DiskState,
-    /// Increases whenever a process starts or ends, so that late saves of an ended process fail.
+    /// Increases whenever a process starts or ends, so that a save fails if its process has ended
+    /// in the meantime.
     process_number: u64,
     rng: ChaCha8Rng,
 }
@@ -141,7 +142,7 @@ impl Machine {
         self.0.borrow_mut().state = state;
     }
 
-    /// Returns the range states in the last synced checkpoint.
+    /// Returns the range states (sets of slots, each with its vector clock) last synced to disk.
     pub(super) fn range_states(&self) -> Vec<RangeState> {
         let image = self.0.borrow();
         let checkpoint = image.checkpoint.as_ref();

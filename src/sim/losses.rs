@@ -2,8 +2,9 @@
 //!
 //! - A write is *lost* if a fault destroyed its last copy: the memory of a process, the unsynced
 //!   tail of a log, or a disk. No other write may be absent at the end of a run.
-//! - A write is *missing* if at some time none of the members that a running node waits for had it.
-//!   Readers may miss such a write, and when it returns it may undo a later delete of its key.
+//! - A write is *missing* if, at some time, it was held only by members that some running node had
+//!   forgotten (stopped waiting for), or by none. Readers may miss such a write, and when it
+//!   returns it may undo a later delete of its key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,15 +16,17 @@ use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
 
-/// The indexes of the members that one running node waits for.
+/// The indexes of the nodes that one running node still counts as cluster members.
 type MemberSet = BTreeSet<usize>;
 
-/// The range states in the whole cluster at one moment.
+/// Records which writes each node holds at one moment, as range states (sets of slots, each with
+/// its vector clock).
 #[derive(Debug)]
 pub(super) struct CopyCensus {
-    /// The range states of each node: from its memory if it is running, otherwise from its disk.
+    /// The slots and vector clocks of each node: from its memory if it is running, otherwise from
+    /// its disk.
     by_node: Vec<Vec<RangeState>>,
-    /// The range states on unmounted disks, which will return.
+    /// The slots and vector clocks on disks that are unmounted now and will be remounted later.
     unmounted: Vec<RangeState>,
     member_sets: BTreeSet<MemberSet>,
 }
@@ -76,7 +79,7 @@ fn covers_in_slot<'a>(
     range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(write))
 }
 
-/// Returns the member sets of the running nodes, and the set of all nodes.
+/// Returns the set of members that each running node knows, plus the set of all nodes.
 async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
     let indexes = || 0..cluster.addresses.len();
     let mut sets = BTreeSet::from([indexes().collect()]);
@@ -96,32 +99,34 @@ async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
 #[derive(Debug)]
 struct Destruction {
     at_ms: u64,
-    /// For each member, the generation of its last writer that had ended by then.
+    /// For each member, the generation (run ID) of its last writer that had stopped by the time of
+    /// the fault.
     ended: BTreeMap<Member, Generation>,
     remaining: CopyCensus,
 }
 
-/// The lost and the missing writes of a run.
+/// Tracks the acknowledged writes whose last copy was destroyed (lost) or was at some time out of
+/// the cluster's reach (missing).
 #[derive(Debug, Default)]
 pub(super) struct LossTracker {
     lost: BTreeSet<OperationId>,
     missing: BTreeSet<OperationId>,
     /// True if some slot, empty or not, has lost all its copies since the first write.
     slot_lost: bool,
-    /// The member sets and the number of acknowledged writes at the last check.
+    /// The nodes' member lists and the number of acknowledged writes at the last check.
     checked: (BTreeSet<MemberSet>, usize),
     ended: BTreeMap<Member, Generation>,
     destructions: Vec<Destruction>,
 }
 
 impl LossTracker {
-    /// Records that a writer is about to end.
+    /// Records that a writer (one run of a node) is about to stop.
     pub(super) fn record_writer_end(&mut self, writer: Writer) {
         self.ended.insert(writer.member, writer.generation);
     }
 
-    /// Records the writes whose last copy a fault has just destroyed. A write that had no copy
-    /// before the fault is not excused: a node has destroyed it by itself.
+    /// Records the writes whose last copy a fault has just destroyed. A write that already had no
+    /// copy before the fault is left out, because that loss is a bug in a node.
     pub(super) fn record_destruction(
         &mut self,
         (before, after): (&CopyCensus, CopyCensus),
@@ -146,7 +151,8 @@ impl LossTracker {
         });
     }
 
-    /// Records the writes that are out of reach, and stops excusing lost ones that have returned.
+    /// Marks the writes that have no reachable copy as missing, and removes the lost mark from
+    /// writes that have a copy again.
     pub(super) fn check(
         &mut self,
         copies: &CopyCensus,
@@ -184,7 +190,8 @@ impl LossTracker {
         }
     }
 
-    /// True if a node is forgotten, and members or writes have changed since the last call.
+    /// True if some node has forgotten (stopped waiting for) a member, and the member lists or the
+    /// number of writes have changed since the last call.
     pub(super) async fn is_check_due(&mut self, cluster: &Cluster, writes: usize) -> bool {
         let now = (member_sets(cluster).await, writes);
         let is_due = now.0.len() > 1 && now != self.checked;
@@ -196,7 +203,7 @@ impl LossTracker {
         &self.lost
     }
 
-    /// Returns the writes that were ever missing; this includes all that were ever lost.
+    /// Returns the writes that at some time had no reachable copy, including all that were lost.
     pub(super) fn missing(&self) -> &BTreeSet<OperationId> {
         &self.missing
     }

@@ -1,5 +1,5 @@
-//! The simulated network. It delays, drops, duplicates and blocks messages by a seeded random
-//! generator, and hashes every transmission so that two runs can be compared.
+//! The simulated network. It uses a seeded random generator to delay, drop and duplicate messages,
+//! can block links, and hashes every transmission so that two runs can be compared.
 
 mod state;
 mod transport;
@@ -26,7 +26,8 @@ use crate::transport::{Call, CallError, PeerTransport};
 pub struct NetworkConditions {
     /// The shortest one-way delay, in microseconds.
     pub delay_min_us: u64,
-    /// The longest one-way delay, in microseconds, except for stragglers.
+    /// The longest one-way delay, in microseconds, except for the messages that
+    /// `straggler_permille` delays further.
     pub delay_max_us: u64,
     /// The messages per thousand that take up to 100 times as long, so that later ones overtake
     /// them.
@@ -34,7 +35,7 @@ pub struct NetworkConditions {
     /// The messages per thousand that are dropped.
     pub loss_permille: u32,
     /// The messages per thousand that arrive twice. Forwarded client requests are never duplicated,
-    /// just as they are not over HTTP.
+    /// because HTTP does not duplicate them either.
     pub duplicate_permille: u32,
 }
 
@@ -107,8 +108,8 @@ impl Network {
         state.nodes.remove(&address)
     }
 
-    /// Drops all nodes. Their transports refer back to the network, and that cycle would leak both,
-    /// together with the runtime of their timers.
+    /// Drops all nodes. Their transports refer back to the network, and that reference cycle would
+    /// leak the nodes, the network and the runtime that runs the nodes' timers.
     pub(super) fn clear(&self) {
         let mut state = self.0.borrow_mut();
         state.nodes.clear();
@@ -173,8 +174,8 @@ impl Network {
         self.0.borrow_mut().extra_delay.insert(node, by);
     }
 
-    /// Blocks the link of the next repair in both directions, after its first request is handled
-    /// and before the response arrives.
+    /// Interrupts the next repair: blocks the link between its two nodes in both directions, after
+    /// the first request is handled and before the response arrives.
     pub fn interrupt_next_repair(&self) {
         self.0.borrow_mut().interrupt_next_repair = true;
     }
@@ -234,7 +235,8 @@ impl Network {
     }
 
     /// Passes a call to the receiver's service layer and returns the response. `connected_to` is
-    /// the process that ran at the address when the call began; a call never reaches its successor.
+    /// the process that ran at the address when the call began; a later process at that address
+    /// never gets the call.
     async fn deliver(
         &self,
         (to, connected_to): (Address, Option<Rc<Node>>),

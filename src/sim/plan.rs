@@ -59,11 +59,11 @@ pub struct ClusterConfig {
     pub skews_ms: Vec<i64>,
     /// True if queues, buffers and batches are made so small that they overflow.
     pub small_limits: bool,
-    /// How long a member may be down before it is forgotten, in milliseconds; `None` keeps the
-    /// default, which no planned run reaches.
+    /// How long a member may be down before the others forget it (stop waiting for it), in
+    /// milliseconds; `None` keeps the default, which is longer than any run.
     pub forget_after_ms: Option<u64>,
-    /// The tombstone count at which members that are down are forgotten; `None` keeps the default,
-    /// which no planned run reaches.
+    /// The tombstone count at which a node forgets (stops waiting for) the members that are down;
+    /// `None` keeps the default, which no run reaches.
     pub tombstones_max: Option<u64>,
     /// The initial shards; `None` for an unsharded cluster.
     pub shards: Option<ShardLayout>,
@@ -121,8 +121,9 @@ impl ShardLayout {
         ShardMap::initial(owners, usize::from(count)).ok()
     }
 
-    /// Returns a wrong `SHARD_COUNT` whose shard map loses against the correct one, if one exists.
-    /// It is never 1, because a node with a single shard would forward nothing.
+    /// Returns a wrong `SHARD_COUNT`, if one exists, whose shard map has a lower ID than the
+    /// correct map and is therefore replaced by it. The count is never 1, because a node with a
+    /// single shard would forward nothing.
     pub(super) fn wrong_count(&self) -> Option<u8> {
         let nodes = u8::try_from(self.configured_counts.len()).ok()?;
         let addresses: Vec<Address> = (0..nodes).map(node_address).collect();
@@ -218,9 +219,10 @@ pub enum Fault {
     Remove(usize, usize),
     /// Asks the first node to add the second to the view.
     Add(usize, usize),
-    /// Asks the first node to forget the second.
+    /// Asks the first node to forget the second, that is, to stop waiting for its writes.
     Forget(usize, usize),
-    /// Blocks the link of the next repair in both directions, in the middle of that repair.
+    /// Blocks the link between the two nodes of the next repair in both directions, in the middle
+    /// of that repair.
     InterruptNextRepair,
     /// Asks the first node to add the second to the shard with this number.
     AddMember(usize, usize, usize),
@@ -277,7 +279,7 @@ pub enum MetadataSource {
 }
 
 impl Plan {
-    /// True if members may be forgotten in this plan.
+    /// True if a node may forget (stop waiting for) a member in this plan.
     pub fn may_forget(&self) -> bool {
         let automatic = self.cluster.forget_after_ms.or(self.cluster.tombstones_max);
         let mut faults = self.faults.iter();
@@ -290,8 +292,10 @@ impl Plan {
         faults.any(|it| matches!(it.event, Fault::Unmount(_) | Fault::Restore(_)))
     }
 
-    /// Returns how many milliseconds the clock behind a node's closed timestamp can be ahead of
-    /// virtual time: the node's highest clock offset, capped by the median of all nodes' highest
+    /// Returns how far the time that a node trusts can be ahead of virtual time, in milliseconds.
+    /// This bounds its closed timestamp, at or below which it makes no more writes.
+    ///
+    /// The result is the node's highest clock offset, capped by the median of all nodes' highest
     /// offsets, because a majority of clocks overrules a fast one.
     pub fn closed_offset_ms(&self, node: usize) -> i64 {
         let highest_offset = |node: usize| {

@@ -15,8 +15,8 @@ use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
-/// Time for a write to reach all replicas on a fast network. It is too short for any timer to help
-/// (contract §3).
+/// Time allowed for a write to reach all replicas on a fast network (contract §3). It is so short
+/// that only an immediate push can meet it, not a periodic repair.
 const PUSH_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Time for a write to reach a replica that its writer cannot reach. Other replicas report the
@@ -27,7 +27,7 @@ const RELAY_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// Prefix of the keys that these checks write. No simulated client uses it.
 const KEY_PREFIX: &str = "at rest";
 
-/// Runs the checks and returns the violations. The cluster must have converged, with steady links
+/// Runs the checks and returns the violations. The cluster must have converged, with healthy links
 /// and no client requests. Leaves one link blocked in each shard of three or more replicas.
 pub(super) async fn judge(cluster: &Cluster) -> Vec<Violation> {
     let mut violations = Vec::new();
@@ -69,7 +69,7 @@ async fn check_push(
     Ok(())
 }
 
-/// Checks that a write of `writer` reaches `other` although the link between them is blocked.
+/// Checks that a write made at `writer` reaches `other` although the link between them is blocked.
 async fn check_relay(
     cluster: &Cluster,
     writer: usize,

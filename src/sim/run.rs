@@ -25,7 +25,7 @@ use super::violation::Violation;
 use crate::core::id::{Address, ShardId};
 use crate::service::admin;
 
-/// How often a run checks whether a member has been forgotten.
+/// How often a run checks whether a node has forgotten (stopped waiting for) a member.
 const MEMBER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of running one plan.
@@ -61,7 +61,7 @@ struct Run {
     network: Network,
     clients: Rc<RefCell<Clients>>,
     losses: LossTracker,
-    /// When the member sets were last checked.
+    /// When the nodes' member lists were last checked for changes.
     members_checked: Instant,
     /// The number of completed shard map changes, by counter name.
     map_changes: Rc<RefCell<BTreeMap<&'static str, u64>>>,
@@ -136,7 +136,8 @@ impl Run {
         self.judge().await
     }
 
-    /// Sleeps until `time`. If the plan may forget members, checks for that periodically meanwhile.
+    /// Sleeps until `time`. If the plan lets nodes forget (stop waiting for) members, periodically
+    /// checks meanwhile whether that has happened.
     async fn wait_until(&mut self, time: Instant) {
         let may_forget = self.plan.may_forget();
         while may_forget && Instant::now() < time {
@@ -253,7 +254,8 @@ impl Run {
         }
     }
 
-    /// Runs in the background, because the response comes only when all nodes have the new map.
+    /// Asks node `via` to add `node` to `shard`. The request runs in the background, because the
+    /// response comes only when all nodes have the new shard map.
     fn add_member(&self, via: usize, node: usize, shard: usize) {
         let shard = ShardId(u32::try_from(shard).unwrap_or(u32::MAX));
         let node: Address = self.cluster.addresses[node];

@@ -158,7 +158,8 @@ impl Run {
     }
 
     /// Runs one restart interval, with the restart in its middle. If a measurement follows, the
-    /// second half is shortened by the pause, so that all intervals are equally long.
+    /// second half is shortened by the idle time that the measurement needs, so that all intervals
+    /// are equally long.
     async fn restart(&mut self, restart: u32) {
         let is_measured = self.plan.measure_after.contains(&restart);
         let pause = if is_measured {

@@ -45,7 +45,7 @@ pub(crate) async fn call(session: &Session, operation: &Operation) -> Result<Rep
 struct Attempts<'a> {
     session: &'a Session,
     operation: &'a Operation,
-    /// For a write, the furthest that any failed attempt may have got.
+    /// For a write, whether any failed attempt so far took effect or may have.
     write: Fate,
     /// The latest error of each node, by index; `None` if the node has not failed in this call.
     last_errors: Vec<Option<String>>,
@@ -154,7 +154,7 @@ impl<'a> Attempts<'a> {
 }
 
 /// Returns the timeout of the next attempt. It doubles for every `nodes` timeouts so far, up to 256
-/// times, so that a large value can get through a slow link.
+/// times the initial timeout, so that a large value can get through a slow link.
 fn attempt_timeout(timeouts: usize, nodes: usize) -> Duration {
     let rounds = (timeouts / nodes).min(8);
     ATTEMPT_TIMEOUT * (1 << rounds)

@@ -31,7 +31,7 @@ pub(crate) struct Connection {
 /// A request that got no complete response.
 #[derive(Debug)]
 pub(crate) struct Failure {
-    /// The fate of the request if it was a write.
+    /// If the request was a write, whether it may have taken effect.
     pub(crate) write: Fate,
     pub(crate) reason: String,
     pub(crate) kind: FailureKind,

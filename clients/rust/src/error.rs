@@ -50,16 +50,16 @@ pub enum Error {
         status: u16,
         /// The error text of the node.
         reason: String,
-        /// The fate of a write, which an earlier attempt may have delivered to another node; `None`
-        /// for a read.
+        /// Whether the write took effect, which is possible if an earlier attempt reached another
+        /// node; `None` for a read.
         write: Option<Fate>,
     },
 
-    /// No node completed the request before the deadline, or a conditional write lost its response
-    /// and could not be retried.
+    /// No node completed the request before the deadline, or the response to a conditional write
+    /// was lost and the write could not be retried.
     #[error("no answer{}: {}", fate_suffix(*write), said.join("; "))]
     NoAnswer {
-        /// The fate of a write; `None` for a read.
+        /// Whether the write took effect; `None` for a read.
         write: Option<Fate>,
         /// The latest error of each node that was tried, as `http://HOST:PORT: …`.
         said: Vec<String>,

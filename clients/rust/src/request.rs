@@ -9,8 +9,9 @@ use crate::context::Token;
 use crate::nodes::Address;
 use crate::{Error, Version};
 
-/// Gives a replica one second to catch up with the session's dependencies. The replica also drops a
-/// write that has waited longer than this because its process was paused.
+/// The `Prefer` header that gives a replica one second to catch up with the session's dependencies.
+/// If the replica's process is paused for longer, it drops a waiting write instead of applying it
+/// late.
 const PREFER_WAIT: &str = "wait=1";
 
 /// Determines whether an operation can be retried after an attempt with an unknown outcome.
@@ -29,7 +30,7 @@ pub(crate) struct Operation {
     pub(crate) kind: OperationKind,
     method: Method,
     target: String,
-    /// JSON members of the body, each followed by a comma.
+    /// JSON fields of the body, each followed by a comma.
     members: String,
 }
 
@@ -65,7 +66,7 @@ impl Operation {
         }
     }
 
-    /// Adds a member to the body; `value` is JSON.
+    /// Adds a field to the JSON body; `value` is JSON text.
     pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
         self.members.extend(["\"", name, "\":", value, ","]);
         self

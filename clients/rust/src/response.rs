@@ -17,7 +17,7 @@ pub(crate) struct RawResponse {
     pub(crate) body: Vec<u8>,
 }
 
-/// The JSON members that a response can have. Missing members get their defaults.
+/// The JSON fields that a response can have. Missing fields get their defaults.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct ResponseBody {
@@ -56,7 +56,8 @@ pub(crate) enum Disposition {
         metadata: Box<RawValue>,
         body: ResponseBody,
     },
-    /// Another attempt may succeed. If the request was a write, `write` is its fate at this node.
+    /// Another attempt may succeed. If the request was a write, `write` tells whether it may have
+    /// taken effect at this node.
     Retry { write: Fate, reason: String },
     /// The request itself was rejected, so a retry would not help.
     Refused { status: StatusCode, reason: String },

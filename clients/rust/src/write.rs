@@ -107,8 +107,8 @@ impl<'a> Delete<'a> {
 }
 
 impl<'a> IntoFuture for Delete<'a> {
-    /// True if the key existed. If an attempt lost its response and the retry finds no key, this is
-    /// `false` even though the first attempt may have deleted it.
+    /// True if the key existed. If the response to an attempt is lost and the retry finds no key,
+    /// this is `false` even though the first attempt may have deleted it.
     type Output = Result<bool, Error>;
     type IntoFuture = WriteFuture<'a, bool>;
 

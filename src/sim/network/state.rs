@@ -1,4 +1,4 @@
-//! The state of the simulated network, and the fate of a single message.
+//! The state of the simulated network, and the decision to delay or drop each message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
@@ -20,7 +20,8 @@ use crate::service::Router;
 pub(super) struct NetworkState {
     pub(super) rng: ChaCha8Rng,
     pub(super) nodes: BTreeMap<Address, Rc<Node>>,
-    /// One router per process, so that its successive requests rotate among the owners.
+    /// The request router of each node. It is kept for the life of the process, so that successive
+    /// forwarded requests rotate among a shard's owners.
     pub(super) routers: BTreeMap<Address, Rc<Router>>,
     pub(super) conditions: NetworkConditions,
     /// The (sender, receiver) pairs whose messages are dropped.
@@ -29,7 +30,7 @@ pub(super) struct NetworkState {
     pub(super) paused_until: BTreeMap<Address, Instant>,
     /// The delay added to each message to or from a node.
     pub(super) extra_delay: BTreeMap<Address, Duration>,
-    /// If true, the link of the next repair is blocked.
+    /// If true, the link between the two nodes of the next repair is blocked during that repair.
     pub(super) interrupt_next_repair: bool,
     pub(super) started: Instant,
     pub(super) event_hash: Xxh3,

@@ -1,5 +1,5 @@
-//! Accidents after which old data returns, from a disk, a snapshot or a forgotten node. Also wrong
-//! clocks.
+//! Adds accidents to a plan: wrong clocks, and faults after which old data returns from a disk, a
+//! snapshot or a node that the cluster had forgotten (stopped waiting for).
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
@@ -8,8 +8,8 @@ use rand::{RngExt, SeedableRng};
 use super::builder::PlanBuilder;
 use super::{Fault, FaultKind, Plan};
 
-/// Adds one to three accidents to a plan with disks. They use a separate random generator, so the
-/// rest of the plan stays the same.
+/// Adds one to three accidents (old data that returns, or a wrong clock) to a plan with disks. Uses
+/// a separate random generator, so the rest of the plan stays the same.
 pub(super) fn with_accidents(plan: Plan) -> Plan {
     let mut builder = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(plan.seed ^ 0xACC1), plan);
     let mut kinds = FaultKind::ACCIDENTS.to_vec();
@@ -81,7 +81,8 @@ impl PlanBuilder {
         self.restart_each(&nodes, (end, every_ms), Fault::Restore);
     }
 
-    /// All owners of a shard crash and are forgotten. Without shards, all nodes but one do.
+    /// Crashes all owners of a shard and makes the cluster forget (stop waiting for) them. Without
+    /// shards, this applies to all nodes but one.
     fn add_forgotten_shard(&mut self, at: u64, end: u64) {
         let owners: Vec<usize> = match &self.plan.cluster.shards {
             Some(shards) => {
@@ -109,7 +110,8 @@ impl PlanBuilder {
         self.forget_all(&others, &side, (at + 1_000, end));
     }
 
-    /// A forgotten node returns with writes of its own, and nodes lose power while these merge.
+    /// A node that the cluster had stopped waiting for returns with writes that only it has, and
+    /// nodes lose power while these writes are merged.
     fn add_crash_during_merge(&mut self, at: u64, end: u64) {
         let away = [self.random_node()];
         let others = self.all_but(&away);
@@ -147,7 +149,8 @@ impl PlanBuilder {
         self.schedule(end, Fault::Heal);
     }
 
-    /// Makes one of `deciders` forget all `targets` at time `at`, and add them again at `end`.
+    /// Makes one of `deciders` forget (stop waiting for) all `targets` at time `at`, and add them
+    /// again at `end`.
     fn forget_all(&mut self, deciders: &[usize], targets: &[usize], (at, end): (u64, u64)) {
         let decider = deciders[self.rng.random_range(0..deciders.len())];
         for target in targets {

@@ -19,7 +19,7 @@ use crate::sim::network::NetworkConditions;
 const FAULT_PHASE_MS: u64 = 60_000;
 /// The minimum number of requests in a plan.
 const OPERATIONS: usize = 500;
-/// How many base fault kinds a plan has.
+/// How many kinds of faults a plan draws from `FaultKind::BASE`.
 const KINDS: std::ops::RangeInclusive<usize> = 4..=7;
 
 /// Generates the plan for an unsharded cluster.
@@ -27,7 +27,8 @@ pub(super) fn plan(seed: u64) -> Plan {
     base_builder(seed).plan
 }
 
-/// Generates the plan for an unsharded cluster, with lifecycle faults added.
+/// Generates the plan for an unsharded cluster, and adds faults that stress restarts, forgetting
+/// members and tombstone collection.
 pub(super) fn plan_with_lifecycle_faults(seed: u64) -> Plan {
     let mut builder = base_builder(seed);
     builder.add_lifecycle_faults();
@@ -294,8 +295,8 @@ impl PlanBuilder {
         }
     }
 
-    /// Makes a node absent while many keys are deleted, so that the others may forget it in order
-    /// to collect tombstones.
+    /// Takes a node down or isolates it while many keys are deleted, so that the others may have to
+    /// forget it (stop waiting for it) in order to collect tombstones.
     fn add_tombstone_overflow(&mut self) {
         let (node, at) = (self.random_node(), self.random_start_ms(40_000));
         let end = at + self.rng.random_range(12_000..38_000);
@@ -383,8 +384,8 @@ impl PlanBuilder {
         self.schedule(end, Fault::Heal);
     }
 
-    /// Isolates one node while another one takes writes, then crashes the writer as the partition
-    /// heals.
+    /// Isolates one node while a second node accepts writes, then crashes the second node as the
+    /// partition heals.
     fn add_last_copy(&mut self) {
         let ((isolated, writer), at) = (self.random_pair(), self.random_start_ms(16_000));
         let nodes = self.plan.cluster.nodes;

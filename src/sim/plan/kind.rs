@@ -42,9 +42,10 @@ pub enum FaultKind {
     /// A writer crashes before an isolated replica has its writes, so a third replica must relay
     /// them.
     LastCopy,
-    /// An operator forgets a node, which may be up, down or isolated.
+    /// An operator makes the cluster forget (stop waiting for) a node, which may be up, down or
+    /// isolated.
     Forget,
-    /// A node is down or isolated for so long that the others forget it.
+    /// A node is down or isolated for so long that the others forget it (stop waiting for it).
     LongAbsence,
     /// An isolated node restarts with its wall clock set back, and serves requests alone.
     IsolatedRestart,
@@ -52,8 +53,8 @@ pub enum FaultKind {
     ManyRestarts,
     /// Clients delete many keys within a few seconds.
     Deletes,
-    /// So many keys are deleted while a node is down or isolated that the others forget it in order
-    /// to collect tombstones.
+    /// So many keys are deleted while a node is down or isolated that the others forget it (stop
+    /// waiting for it) in order to collect tombstones.
     TombstonesMax,
     /// Some owners of a shard cannot reach its other owners.
     PartitionWithinShard,
@@ -73,15 +74,17 @@ pub enum FaultKind {
     Blackout,
     /// A disk is nearly full for a while; then it recovers, or it fails and its node crashes.
     FullDisk,
-    /// One node or all start without their disks, which return later.
+    /// One node or all nodes start with empty disks, and get their original disks back later.
     EmptyStart,
-    /// One node or all are restored from old snapshots.
+    /// One node or all nodes are restored from old disk snapshots.
     OldSnapshot,
-    /// All owners of a shard go down, are forgotten, and return with their disks.
+    /// All owners of a shard go down, the cluster stops waiting for them, and they return with
+    /// their disks.
     ForgottenShard,
-    /// The two sides of a partition forget each other, and both take writes.
+    /// The two sides of a partition forget (stop waiting for) each other, and both accept writes.
     MutualForgetting,
-    /// Nodes lose power while the writes of a forgotten node merge.
+    /// Nodes lose power while they merge the writes of a returning node that they had stopped
+    /// waiting for.
     CrashDuringMerge,
     /// One wall clock is wrong by minutes, and is then corrected.
     WrongClock,
@@ -110,7 +113,8 @@ impl FaultKind {
         Self::LastCopy,
     ];
 
-    /// The kinds that stress restarts, forgetting and tombstone collection; added on request.
+    /// The kinds that stress restarts, forgetting members and tombstone collection. A plan has them
+    /// only if the caller asks for them.
     pub const LIFECYCLE: [Self; 6] = [
         Self::Forget,
         Self::LongAbsence,

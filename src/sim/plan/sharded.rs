@@ -33,7 +33,8 @@ pub(super) fn plan_with_reshards(seed: u64) -> Plan {
     builder.plan
 }
 
-/// Generates the plan with reshards and adds lifecycle faults.
+/// Generates the plan with reshards, and adds faults that stress restarts, forgetting members and
+/// tombstone collection.
 pub(super) fn plan_with_reshards_and_lifecycle_faults(seed: u64) -> Plan {
     let plan = plan_with_reshards(seed);
     let mut builder = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(seed), plan);
@@ -154,8 +155,8 @@ impl PlanBuilder {
         }
     }
 
-    /// Adds one or two nodes without a shard to shards, possibly during a partition or just before
-    /// they crash.
+    /// Assigns one or two nodes that own no shard to existing shards, possibly during a partition
+    /// or just before these nodes crash.
     fn add_shard_members(&mut self, shards: &ShardLayout, at: u64) {
         let owns_no_shard = |at: &usize| shards.configured_counts[*at].is_none();
         let mut newcomers: Vec<usize> = (0..shards.configured_counts.len())

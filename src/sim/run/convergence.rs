@@ -15,16 +15,19 @@ use crate::core::replication::replica::MemberProgress;
 use crate::messages::causality::DigestReport;
 
 /// The cluster must converge within this time after the faults end. Contract §3 allows 5 s after a
-/// partition, and a node that starts then waits another 0.5 s for a bootstrap source.
+/// partition, and a node that starts at that point waits another 0.5 s for a peer to copy data
+/// from.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// After this time every link has been probed, so the nodes have noticed even the latest fault.
 const DETECTION_DELAY: Duration = Duration::from_secs(1);
 
-/// The most by which watermarks may lag behind the slowest wall clock, a few heartbeats included.
+/// The most by which watermarks (the timestamps up to which no write is awaited) may lag behind the
+/// slowest wall clock. It includes time for a few heartbeats.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The gauge values of an idle node: its outboxes are empty and all its links are steady.
+/// The gauge values of an idle node: no writes are queued for peers, and all its links are steady
+/// (healthy and carrying writes).
 const IDLE_GAUGES: [(&str, u64); 2] = [("causet_outbox_writes", 0), ("causet_link_state", 2)];
 
 const NO_MERGE_PENDING: (&str, u64) = ("causet_merge_pending", 0);
@@ -123,8 +126,9 @@ impl Run {
         None
     }
 
-    /// Waits until the watermarks have passed all timestamps. By then tombstones must be collected,
-    /// merges settled, and ended writers gone from the recent part of the vector clocks.
+    /// Waits until the watermarks (the timestamps up to which no write is awaited) have passed
+    /// every timestamp of the run. By then tombstones must be collected, no merge may be pending,
+    /// and the recent part of each vector clock must hold no writers that have stopped.
     async fn wait_for_watermarks(&mut self) {
         loop {
             let latest = self.latest_timestamp().await;
@@ -138,7 +142,8 @@ impl Run {
         }
     }
 
-    /// Waits for the watermarks to pass `latest`, and describes any garbage that remains too long.
+    /// Waits for the nodes' watermarks to pass `latest`, so that no earlier write is awaited.
+    /// Describes any state, such as tombstones, that is not cleaned up in time.
     async fn garbage_after(&mut self, latest: Timestamp) -> Option<String> {
         // Values with a TTL have expired by this time.
         let latest = Timestamp::from_ms(latest.ms() + TTL_MAX_MS);
@@ -156,7 +161,8 @@ impl Run {
         }
     }
 
-    /// Returns the highest timestamp in any response, merge mark or recent vector clock entry.
+    /// Returns the highest timestamp in any response, recent vector clock entry or merge mark (the
+    /// time at which a replica last merged returning writes).
     async fn latest_timestamp(&self) -> Timestamp {
         let clients = self.clients.clone();
         let mut latest = Timestamp::ZERO;
@@ -174,8 +180,8 @@ impl Run {
         latest
     }
 
-    /// Describes state that should be gone once the watermarks have passed `latest`; `None` if
-    /// there is none.
+    /// Describes leftover state, such as tombstones, that should be gone once no write up to
+    /// `latest` is awaited; `None` if there is none.
     async fn garbage(&self, latest: Timestamp) -> Option<String> {
         // A request may be parked for a lost write until the watermarks have passed that write.
         let idle_gauges = [

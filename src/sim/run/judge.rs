@@ -165,9 +165,9 @@ impl Run {
         }
     }
 
-    /// Checks that the replicas' own digest comparison, a safety net, never found a difference. A
-    /// difference is excused if the plan has both a wrong clock and forgetting, because a fast
-    /// clock can then become the majority and expire values early.
+    /// Checks that the replicas never found a difference when they compared digests of their data.
+    /// A difference is allowed if a clock was wrong and a member was forgotten (no longer counted),
+    /// because a fast clock can then become the majority and expire values early.
     fn judge_digests(&mut self) {
         let counts = self.counts(0);
         let happened = |prefix: &str| {
@@ -185,7 +185,8 @@ impl Run {
         }
     }
 
-    /// Checks that no acknowledged write was lost if the plan's disks and sync mode rule that out.
+    /// Checks that no acknowledged write was lost, in plans whose disks and sync mode guarantee
+    /// durability.
     fn judge_disks(&mut self) {
         let is_power_cut = |fault: &Timed<Fault>| matches!(fault.event, Fault::PowerCut(_));
         let is_durable = match self.plan.cluster.disks {
@@ -200,8 +201,9 @@ impl Run {
         }
     }
 
-    /// Checks that each key holds every acknowledged write or a later one, unless a fault destroyed
-    /// the write's last copy or the write is among those that a returning write has `undone`.
+    /// Checks that each key holds every acknowledged write or a later one. Exempt are writes whose
+    /// last copy a fault destroyed, and the writes in `undone`, which were reverted when an older
+    /// write returned.
     fn judge_losses(
         &mut self,
         current: &BTreeMap<String, Option<WriteId>>,
@@ -222,7 +224,7 @@ impl Run {
     }
 
     /// Replays a sample of past metadata. Metadata that depends on a lost write must get a `"lost"`
-    /// member in the response, and no write may be reported as lost if nothing was.
+    /// field in the response, and no write may be reported as lost if nothing was lost.
     async fn judge_loss_reports(&mut self, current: &BTreeMap<String, Option<WriteId>>) {
         let clients = self.clients.clone();
         let issued: BTreeMap<String, Metadata> = clients

@@ -1,9 +1,9 @@
-//! The anomalies caused by merging returning data (protocol §8), which the judge excuses.
+//! The anomalies that the final checks allow when old data returns and is merged (protocol §8).
 //!
 //! There are two, and both need a write that no remaining member had. Readers may miss such a
 //! write, and it may undo a later delete or expiry of its key. Writes that were never acknowledged
-//! count as such writes. So do writes that an isolated node made below the watermark because its
-//! clock was set back.
+//! are treated the same way. So are writes that an isolated node made with its clock set back, at
+//! timestamps for which its peers no longer awaited writes.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,8 @@ use super::super::clock::EPOCH_MS;
 use super::Run;
 use crate::checker::{Action, FinalState, Held, Operation, OperationId, Outcome};
 
-/// The closed timestamp is this many milliseconds behind the slowest wall clock.
+/// A node's closed timestamp, at or below which it makes no more writes, is this many milliseconds
+/// behind the slowest wall clock.
 const MARGIN_MS: u64 = 2_000;
 
 impl Run {
@@ -30,8 +31,9 @@ impl Run {
             .collect()
     }
 
-    /// True if the write may be below the watermark from the start: a node that restarts isolated,
-    /// with its clock set back, does not know what its previous generation had closed.
+    /// True if the write's timestamp may be so old that peers no longer awaited it. This happens
+    /// when a node restarts isolated with its clock set back, and does not know up to which
+    /// timestamp its previous run had promised to make no more writes.
     fn is_backdated(&self, operation: &Operation, write: &AcknowledgedWrite) -> bool {
         let mut addresses = self.cluster.addresses.iter();
         let writer = addresses.position(|it| *it == write.id.writer.member.address());
@@ -40,8 +42,9 @@ impl Run {
         write.id.timestamp.ms() + MARGIN_MS < closed_ms
     }
 
-    /// Returns the writes that a returning write has undone: any later delete or expiring value of
-    /// the same key, and the writes between the two.
+    /// Returns the writes that were reverted when an older, unreachable write of the same key
+    /// returned: any later delete or expiring PUT, and the writes between the returned write and
+    /// that one.
     pub(super) fn undone(
         &self,
         out_of_reach: &BTreeSet<OperationId>,

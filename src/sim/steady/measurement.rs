@@ -6,10 +6,11 @@ use std::time::Duration;
 use super::super::cluster::Cluster;
 use super::super::samples::{metric_family, parse_samples};
 
-/// The name of the size that holds the process's allocated bytes.
+/// The name under which a measurement records the process's allocated bytes.
 pub(super) const ALLOCATED: &str = "bytes allocated by the process";
 
-/// The most heap that one more writer may cost in a small cluster, in bytes.
+/// The most heap that one more writer may cost in a small cluster, in bytes. Each restart of a node
+/// adds a writer.
 const ALLOCATED_PER_WRITER: u64 = 512;
 
 /// The sizes of a cluster's state at one moment.
@@ -26,8 +27,8 @@ pub struct Measurement {
 /// Returns the names of the sizes that have grown from `earlier` to `later`.
 ///
 /// A count must not grow at all. A size in bytes may grow by 2% plus 64, because numbers vary in
-/// length and the allocator's tables grow in steps. The stable part of the vector clocks is
-/// expected to gain one entry per restart, and is allowed to.
+/// length and the allocator's tables grow in steps. The vector clocks may gain one entry per
+/// restart, because they keep an entry for each past run of a node.
 pub fn grown(earlier: &Measurement, later: &Measurement) -> Vec<String> {
     let is_larger = |(name, now): &(&String, &u64)| {
         let before = earlier.sizes.get(*name).copied().unwrap_or(0);

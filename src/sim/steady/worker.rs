@@ -23,7 +23,8 @@ const SHARED_KEYS: u32 = 20;
 /// The longest time that a request may wait for its dependencies, in milliseconds.
 const WAIT_MS: u64 = 1_000;
 
-/// The pause after each cycle of refusals through the list of nodes.
+/// The pause that a client makes after each pass through the list of nodes while its request is
+/// refused.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The state that all clients share.
@@ -113,8 +114,9 @@ impl Worker {
         }
     }
 
-    /// Sends requests until the task is aborted. Each round puts the client's next own key, deletes
-    /// the own key that is half a cycle older, puts a shared key, and reads a random own key.
+    /// Sends requests until the task is aborted. The client cycles through its private keys. Each
+    /// round puts the next one, deletes the one written half a cycle ago, puts a shared key, and
+    /// reads a random private key.
     pub(super) async fn work(mut self) {
         tokio::time::sleep(self.start_delay).await;
         for round in 0_u64.. {
