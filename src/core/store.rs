@@ -42,8 +42,8 @@ use crate::core::store::interning::Interner;
 pub enum ApplyOutcome {
     /// The write is now the key's current version.
     Stored {
-        /// The time from which the previous value was absent: zero if there was none, and
-        /// [`Timestamp::MAX`] if it had no deadline.
+        /// The time at which the previous value expires or expired: zero if the key had no value,
+        /// and [`Timestamp::MAX`] if the value never expires.
         previous_until: Timestamp,
     },
     /// The key already has this version or a later one; nothing was changed.
@@ -59,12 +59,12 @@ pub struct StoreSummary {
     pub tombstones: u64,
     /// The total [`Write::weight`] of values and tombstones.
     pub bytes: u64,
-    /// The wrapping sum of the hashes of each key and its write ID, over the values without a
-    /// deadline. Replicas with the same values have the same sum. Tombstones and expiring values
-    /// are excluded, because replicas remove them at different times.
+    /// The wrapping sum of one hash per value that never expires, computed from its key and write
+    /// ID. Replicas with the same values have the same sum. Tombstones and expiring values are
+    /// excluded, because replicas remove them at different times.
     pub hash: u64,
-    /// The wrapping sum of the hashes of each key and its write ID, over the values with a
-    /// deadline.
+    /// The wrapping sum of one hash per value that has an expiry deadline, computed from its key
+    /// and write ID.
     pub expiring_hash: u64,
 }
 
@@ -110,7 +110,7 @@ struct SlotData {
     versions: BTreeMap<Key, Arc<Version>>,
     /// An upper bound of the timestamps of the slot's versions.
     newest: Timestamp,
-    /// The number of tombstones and values with a deadline.
+    /// The number of tombstones plus the number of values that have an expiry deadline.
     transient: usize,
     summary: StoreSummary,
 }
@@ -121,7 +121,7 @@ struct SlotData {
 pub struct ReleasedSlots(Vec<Arc<SlotData>>);
 
 impl ReleasedSlots {
-    /// Returns the number of released keys that had a value.
+    /// Returns the number of keys in the removed slots that had a value.
     pub fn keys(&self) -> u64 {
         self.0.iter().map(|data| data.summary.keys).sum()
     }
@@ -131,15 +131,15 @@ impl ReleasedSlots {
 #[derive(Debug)]
 pub struct Store {
     slots: Vec<Arc<SlotData>>,
-    /// The keys whose current version is a tombstone, in the order of their collection.
+    /// The keys whose current version is a tombstone, in the order of garbage collection.
     tombstones: BTreeMap<(Timestamp, WriteId), Key>,
-    /// The keys whose value has a deadline, ordered by deadline. May contain stale entries for
-    /// released slots.
+    /// The keys whose value has an expiry deadline, ordered by deadline. May contain stale entries
+    /// for slots that were removed from the store.
     expiring: BTreeSet<(Timestamp, Key)>,
-    /// Each writer's latest collected tombstone, here or at a peer that this store was repaired
-    /// from. A replica whose clock does not cover these needs a full repair.
+    /// For each writer, the latest tombstone that was garbage-collected, either here or at a peer
+    /// that repaired this store. A replica whose clock does not cover these needs a full repair.
     collected: Clock,
-    /// The sorted index that lists use; `None` until its first build begins.
+    /// The sorted key index for list requests; `None` until its first build begins.
     index: Option<KeyIndex>,
     interner: Interner,
     summary: StoreSummary,
@@ -203,8 +203,8 @@ impl Store {
         self.slots[usize::from(slot_of(key))].versions.get(key)
     }
 
-    /// Removes the tombstones whose timestamp and deadline, if any, are at most `upto`. Returns the
-    /// number removed.
+    /// Removes the tombstones whose timestamp is at most `upto`. For an expired value, its deadline
+    /// must be at most `upto` too. Returns the number removed.
     pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
         let mut collected = 0;
         while let Some(((collectable_at, id), key)) = self.tombstones.first_key_value() {
@@ -224,8 +224,9 @@ impl Store {
         self.collected.merge(collected);
     }
 
-    /// Drops the record of collected tombstones for all writers except `recent_writers`. For the
-    /// other writers, the stable part of the vector clock serves as that record.
+    /// Drops the record of collected tombstones for all writers except `recent_writers`. The other
+    /// writers have ended, and the vector clock keeps their last writes in its stable part, which
+    /// replaces that record.
     pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
         self.collected
             .retain(|writer, _| recent_writers.contains(writer));
@@ -317,14 +318,14 @@ impl Store {
 }
 
 impl Version {
-    /// Returns the deadline of a value that has one and has not been removed yet.
+    /// Returns the value's expiry deadline; `None` if it never expires or is already a tombstone.
     fn pending_deadline(&self) -> Option<Timestamp> {
         self.absent_from()
             .filter(|_| self.content.value().is_some())
     }
 
-    /// Returns a tombstone's position in the collection queue. The GC horizon must pass both its
-    /// deadline and its timestamp.
+    /// Returns a tombstone's position in the garbage collection queue. A tombstone is collected
+    /// only up to a time that has reached both its timestamp and its expiry deadline, if any.
     fn gc_order(&self) -> (Timestamp, WriteId) {
         (
             self.absent_from()

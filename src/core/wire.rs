@@ -86,7 +86,7 @@ pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
 /// Whether a replica serves clients and, if it does not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServingStatus {
-    /// The replica has not caught up yet and serves no clients.
+    /// The replica has not yet fetched its data from its peers, and serves no clients.
     Starting,
     /// The replica serves clients.
     Serving,
@@ -107,13 +107,14 @@ pub struct Heartbeat {
     pub cluster: Arc<ClusterState>,
     /// The sender's replication progress.
     pub report: Arc<ProgressReport>,
-    /// The sender's own wall clock, even while a majority overrules it.
+    /// The sender's own wall clock reading, even while the sender uses the majority's time instead.
     pub raw_wall_ms: u64,
-    /// The sender's latest digest, if it has one.
+    /// The latest hash of the sender's values, for detecting divergence; `None` if it has none.
     pub digest: Option<Digest>,
 }
 
-/// The state that a [`Digest`] was computed for. Replicas with equal scopes must have equal hashes.
+/// The state that a [`Digest`] was computed for. Two digests with equal scopes must have equal
+/// hashes, or the replicas have diverged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestScope {
     /// A hash of the replica's slots and their vector clocks.
@@ -127,11 +128,12 @@ pub struct DigestScope {
 pub struct Digest {
     /// The state that the hash was computed for.
     pub scope: DigestScope,
-    /// The sum of the hashes of each key and its write ID.
+    /// The sum of one hash per value, computed from its key and write ID.
     pub hash: u64,
 }
 
-/// A node's replication progress: the writes that it has, and the timestamps that it has closed.
+/// A node's replication progress: the writes that it has, and the timestamp up to which it will
+/// make no more writes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressReport {
     /// Whether the node serves clients.
@@ -142,7 +144,8 @@ pub struct ProgressReport {
     pub closed_timestamp: Timestamp,
     /// In the slots that the node owns, it awaits no write at or below this watermark.
     pub watermark: Watermark,
-    /// The clocks and watermarks of all slots that the node stores, including handoff copies.
+    /// The clocks and watermarks of all slots that the node stores, including slots that it keeps
+    /// only until their new owners have them.
     pub range_states: Vec<RangeState>,
     /// True once the node has copied all slots that its newest shard map assigns to it.
     pub ready: bool,
@@ -162,7 +165,7 @@ pub struct HeartbeatResponse {
 pub struct WriteBatch {
     /// The writer of all writes in the batch.
     pub writer: Writer,
-    /// The timestamp of the writer's write before the first one in the batch; zero if there is
+    /// The timestamp of the write that this writer made just before the batch; zero if there is
     /// none.
     pub previous_timestamp: Timestamp,
     /// The writes in timestamp order; never empty.
@@ -170,8 +173,8 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
-    /// Checks that the batch is not empty, and that its writes belong to its writer and have
-    /// ascending timestamps above `after`.
+    /// Checks that the batch is not empty, and that all writes are from `writer` and have ascending
+    /// timestamps above `previous_timestamp`.
     ///
     /// # Errors
     /// [`WireError::Inconsistent`]; the whole batch must be discarded.
@@ -196,8 +199,8 @@ impl WriteBatch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushResponse {
     /// The receiver has processed the batch: each write was applied, buffered, already known, or
-    /// dropped. It repairs dropped writes by itself. It has all of the writer's writes up to this
-    /// timestamp, and has persisted them if it has a data directory.
+    /// dropped. The receiver fetches dropped writes later by a repair. It has all of the writer's
+    /// writes up to this timestamp, and has persisted them if it has a data directory.
     Admitted(Timestamp),
     /// The receiver has applied nothing, and will fetch the writes by a repair.
     Refused(PushRefusal),
@@ -206,7 +209,7 @@ pub enum PushResponse {
 /// The reason why a [`WriteBatch`] was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushRefusal {
-    /// The receiver's link to the sender is broken or still settling.
+    /// The receiver's link to the sender is down, or is in the waiting period after an outage.
     Unsteady,
     /// The receiver is stopping, or one of the two nodes is removed.
     NotServing,
@@ -249,9 +252,10 @@ pub enum RepairQuery {
         /// True to request a full repair, even if the requester has missed no tombstone.
         full: bool,
     },
-    /// A page of the entries of a stable clock part that the requester knows only by its ID.
+    /// A page of entries from the stable part of a vector clock (the entries of ended writers).
+    /// Messages carry only the ID of that part.
     StableClock {
-        /// The ID of the stable part.
+        /// The ID of the requested set of clock entries.
         id: StableId,
         /// The number of entries that the requester has received so far.
         skip: usize,
@@ -263,16 +267,17 @@ pub enum RepairQuery {
 pub struct RequestedRange {
     /// The slots to repair.
     pub slots: SlotSet,
-    /// A lower bound of the requester's clock, with a stable part that the peer knows.
+    /// A lower bound of the requester's clock. Its stable part (the entries of ended writers) is
+    /// sent only as an ID, so it must be one that the peer knows.
     pub clock: VectorClock,
 }
 
 /// The response to a [`RepairRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairResponse {
-    /// The missing writes of the first requested slots.
+    /// The writes that the requester lacks, for as many of the requested slots as fit in a page.
     Page(RepairPage),
-    /// The next entries of a stable clock part.
+    /// The next page of the requested vector clock entries.
     Clock(Clock),
     /// The requester must try again later.
     Refused(RepairRefusal),
@@ -281,7 +286,7 @@ pub enum RepairResponse {
 /// Why a repair request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairRefusal {
-    /// The request names a stable clock part that the peer does not have any more.
+    /// The request refers by ID to clock entries (a stable part) that the peer no longer has.
     UnknownClock,
     /// The peer's mailbox is full.
     Busy,

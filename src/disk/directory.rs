@@ -39,8 +39,8 @@ pub struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Starts the writer thread, which holds `lock` until it exits and sends its error, if any, to
-    /// `failed`.
+    /// Starts the writer thread, which holds `lock` until it exits. If the thread fails, it sends
+    /// the error to `failed`.
     pub(super) fn start(
         mut log: Log,
         (path, generation): (PathBuf, Generation),
@@ -78,7 +78,8 @@ impl Disk for DataDirectory {
     }
 }
 
-/// Opens or creates a data directory, recovers its state, and records a new generation in it.
+/// Opens or creates a data directory, recovers the stored state, and logs a new generation (the ID
+/// of this run).
 ///
 /// `cluster` is the configured cluster name. `wall_ms` and `random` determine the new generation,
 /// and `random` also becomes the ID of a new directory. If a later write fails, the error is sent

@@ -1,8 +1,8 @@
 //! Reads the checkpoints of format 1, and migrates the last one.
 //!
-//! Format 1 dropped a writer's clock entry once the watermark had passed it, and remembered only
-//! the last write of each writer for a week. The migration rebuilds the clock from those and from
-//! the write IDs of the stored keys. The types here mirror the stored bytes and must not change.
+//! Format 1 dropped a writer's clock entry once the watermark had passed it, and kept only that
+//! writer's last write ID, for a week. The migration rebuilds the clock from those IDs and from the
+//! write IDs of the stored keys. The types here mirror the stored bytes and must not change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,7 +63,7 @@ struct StoredRange {
 struct StoredCluster {
     /// Each member's generation, and whether it is forgotten.
     generations: BTreeMap<Address, (Generation, bool)>,
-    /// For each decision to forget a member: its time, the deciding member, and its weight.
+    /// For each decision to forget a member: its time, the deciding member, and an unused number.
     decisions: BTreeMap<Member, (Timestamp, Member, u16)>,
     removals: BTreeMap<Member, RemovalMark>,
     maps: (ShardMap, ShardMap),
@@ -73,7 +73,7 @@ struct StoredCluster {
 struct StoredLosses {
     /// The last write of each writer whose entry was dropped from the vector clocks.
     last: Clock,
-    /// Writers that ended up to this timestamp may be missing from `last`.
+    /// Writers that stopped writing at or before this timestamp may be missing from `last`.
     since: Timestamp,
     origin: Timestamp,
 }

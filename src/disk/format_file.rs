@@ -11,7 +11,7 @@ use super::log;
 /// The format that this version writes. It also reads all earlier formats.
 const FORMAT: u32 = 2;
 const FILE_NAME: &str = "causet-format";
-/// The entry that a file system has at its root. A directory with only this entry counts as empty.
+/// A file system creates this entry at its root. A directory with only this entry counts as empty.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// The contents of the `causet-format` file.
@@ -20,7 +20,7 @@ pub(super) struct FormatFile {
     /// The directory's random ID. Only copies of the directory have the same one.
     pub(super) id: String,
     cluster: Option<String>,
-    /// The format that the file named when it was read.
+    /// The format number that the file contained when it was read.
     format: u32,
 }
 

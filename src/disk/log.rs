@@ -28,8 +28,9 @@ const HEADER_BYTES: usize = 24;
 /// The minimum and maximum target size of a segment. Between them, the target is a sixteenth of the
 /// whole log.
 const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
-/// A segment's target size grows by this much for each entry of the stable clock. Every segment
-/// repeats that clock, at about 27 bytes an entry, and this keeps the repetition a small share.
+/// A segment's target size grows by this much for each entry in the stable part of the vector clock
+/// (the entries of ended writers). Every segment repeats these entries, at about 27 bytes each, so
+/// the growth keeps them a small share of the segment.
 const BYTES_PER_STABLE_ENTRY: u64 = 256;
 const EXTENSION: &str = "log";
 
@@ -44,7 +45,7 @@ pub(super) struct Log {
     synced: u64,
     /// For each slot, the number of the latest segment that holds a complete copy of it.
     rewritten_in: Vec<u64>,
-    /// The largest number of stable clock entries in one record of the last segment.
+    /// The most stable clock entries (those of ended writers) in one record of the last segment.
     stable_entries: u64,
     /// The encoding buffer, reused between records.
     buffer: Vec<u8>,
@@ -134,7 +135,7 @@ impl Log {
         })
     }
 
-    /// Returns the slot whose latest complete copy is oldest. Rewriting resumes at this slot.
+    /// Returns the slot whose latest complete copy is oldest. Log compaction resumes at this slot.
     pub(super) fn oldest_slot(&self) -> Slot {
         let slots = (0..SLOTS).zip(&self.rewritten_in);
         slots.min_by_key(|(_, since)| **since).map_or(0, |it| it.0)
@@ -196,8 +197,8 @@ impl Log {
     }
 }
 
-/// Returns, for each checkpoint from last to first, the slots of which a later checkpoint holds a
-/// complete copy.
+/// Returns one set for each checkpoint, from last to first: the slots that replay can skip because
+/// a later checkpoint holds a complete copy of them.
 fn superseded_slots(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<SlotSet>>, LogError> {
     let mut complete = Vec::new();
     for number in numbers {

@@ -38,7 +38,7 @@ pub struct PersistBatch {
 /// The result of persisting a [`PersistBatch`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PersistOutcome {
-    /// The batch was written to the operating system, and synced if it asked for that.
+    /// The batch was written to the operating system, and synced if its `sync` flag was set.
     Persisted {
         /// True if the disk is nearly full.
         disk_full: bool,
@@ -64,9 +64,10 @@ pub struct RecoveredState {
     pub disk: Rc<dyn Disk>,
     /// The directory's random ID. Only copies of the directory have the same one.
     pub directory_id: String,
-    /// The generation of this run. It is later than all earlier ones, and is already in the log.
+    /// The generation that identifies this run. It is later than all earlier ones, and is already
+    /// in the log.
     pub generation: Generation,
-    /// The last checkpoint, or `None` if the directory has none yet.
+    /// The replica's last saved state (clocks, members, shard map); `None` if none was saved yet.
     pub checkpoint: Option<ReplicaCheckpoint>,
     /// The current version of each key.
     pub versions: Store,

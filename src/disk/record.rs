@@ -23,7 +23,8 @@ use crate::core::wire::ProgressReport;
 /// A record of the log. The order of the variants and their fields is part of the stored format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// A process has started with this generation. The record is repeated at a clean shutdown.
+    /// A process has started, and this generation identifies its run. The record is repeated at a
+    /// clean shutdown.
     Generation(Generation),
     /// A checkpoint of format 1. This version reads these but never writes them.
     Format1(Box<format1::CheckpointV1>),
@@ -57,7 +58,7 @@ impl Record {
         }
     }
 
-    /// Returns the number of stable clock entries in this record.
+    /// Returns the number of stable clock entries (those of ended writers) in this record.
     pub(super) fn stable_entries(&self) -> usize {
         match self {
             Self::Checkpoint(it) => it.stable_clocks.iter().map(|clock| clock.len()).sum(),
@@ -82,13 +83,13 @@ pub(super) struct CheckpointRecord {
     merge_marks: MergeMarks,
     /// `None` if unchanged since the previous checkpoint of the segment.
     cluster: Option<Arc<ClusterState>>,
-    /// The stable clock parts that `report` refers to, except those that the segment's previous
-    /// checkpoint also referred to.
+    /// The stable clock parts (the entries of ended writers) that `report` refers to by ID. Omits
+    /// those that the segment's previous checkpoint also referred to.
     stable_clocks: Vec<Arc<Clock>>,
 }
 
-/// Builds the checkpoint records of one segment. It omits the cluster state and the stable clock
-/// parts if they are unchanged since the previous checkpoint.
+/// Builds the checkpoint records of one segment. It omits the cluster state and the clock entries
+/// of ended writers if they are unchanged since the previous checkpoint.
 #[derive(Debug, Default)]
 pub(super) struct CheckpointEncoder {
     cluster: Option<Arc<ClusterState>>,
@@ -162,7 +163,8 @@ impl Recovery {
         }
     }
 
-    /// Replays the next record, skipping its changes in the `superseded` slots.
+    /// Replays the next record. Skips its changes in `superseded`, the slots that later records
+    /// rewrite in full.
     pub(super) fn replay(&mut self, record: Record, superseded: &Arc<SlotSet>) {
         match record {
             Record::Generation(generation) => self.generation = self.generation.max(generation),

@@ -42,12 +42,12 @@ pub struct ClusterState {
     newest_map: ShardMap,
 }
 
-/// The latest known generation of a member. Merging keeps the larger record, so a generation that
-/// starts after a decision to forget supersedes that decision.
+/// The latest known generation (run) of a member. Merging keeps the larger record, so a member that
+/// restarts after it was forgotten becomes a member again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 struct MemberRecord {
     generation: Generation,
-    /// True if this generation and all earlier ones are forgotten.
+    /// True if this generation and all earlier ones are forgotten: no node waits for their writes.
     forgotten: bool,
 }
 
@@ -67,8 +67,9 @@ impl ClusterState {
         cluster
     }
 
-    /// Assembles stored membership state: each member's generation and whether it is forgotten, the
-    /// decisions, the removal marks, and the active and the newest shard map.
+    /// Rebuilds the state from its stored parts: each member's generation and whether it is
+    /// forgotten, the decisions to forget, the removal marks, and the active and the newest shard
+    /// map.
     pub fn from_parts(
         generations: impl Iterator<Item = (Member, (Generation, bool))>,
         forget_decisions: BTreeMap<Member, ForgetDecision>,
@@ -104,9 +105,9 @@ impl ClusterState {
         self
     }
 
-    /// Records that the node `origin.author` has restarted with the data of `old`, whose last
-    /// generation was `generation`. Forgets `old` and gives its place in the shard map to the new
-    /// address, unless a later generation already runs at the old address.
+    /// Records that a node has moved from the address `old`, where it last ran as `generation`, to
+    /// the address `origin.author`. Forgets `old` and replaces it with the new address in the shard
+    /// map, unless a later generation already runs at the old address.
     pub fn record_address_change(
         &mut self,
         old: Member,
@@ -147,8 +148,8 @@ impl ClusterState {
         record.is_some_and(|record| !record.forgotten)
     }
 
-    /// Returns the latest known generation of `member`. For a forgotten member this is the
-    /// generation up to which it is forgotten; for an unknown one it is [`Generation::UNKNOWN`].
+    /// Returns the latest known generation (run) of `member`. For a forgotten member this is the
+    /// last generation that is forgotten; for an unknown member it is [`Generation::UNKNOWN`].
     pub fn generation(&self, member: Member) -> Generation {
         self.records
             .get(&member)
@@ -157,14 +158,15 @@ impl ClusterState {
             .generation
     }
 
-    /// True if this generation of `member` is forgotten.
+    /// True if this generation (run) of `member` is forgotten, so that no node waits for its
+    /// writes.
     pub fn is_forgotten(&self, member: Member, generation: Generation) -> bool {
         let record = self.records.get(&member);
         record.is_some_and(|record| record.forgotten && generation <= record.generation)
     }
 
-    /// Records that `member` runs, or has run, as `generation`. A generation later than the
-    /// forgotten ones makes the node a member again.
+    /// Records that `member` runs, or has run, as `generation`. If the node was forgotten in an
+    /// earlier generation, it becomes a member again.
     pub fn record_generation(&mut self, member: Member, generation: Generation) {
         let forgotten = false;
         self.merge_record(
@@ -201,8 +203,8 @@ impl ClusterState {
         owned.union(&self.newest_map.slots_of(node))
     }
 
-    /// Returns the members to which `own` pushes its writes: those that own, under the active map
-    /// or the newest map, a slot of its current shard range.
+    /// Returns the members to which `own` pushes its writes: those that own a slot in the current
+    /// shard range of `own`, under either the active map or the newest map.
     pub fn shard_peers(&self, own: Member) -> BTreeSet<Member> {
         let slots = self.active_map.slots_of(own);
         let others = self.members().filter(|member| *member != own);
@@ -211,8 +213,9 @@ impl ClusterState {
             .collect()
     }
 
-    /// Makes `map` the newest map if its ID is larger. Its nodes become members even if they are
-    /// down, because they may hold the only copy of some writes.
+    /// Makes `map` the newest map if it has a larger ID than the current newest map. The nodes in
+    /// `map` become members even if they are down, because they may hold the only copy of some
+    /// writes.
     pub fn merge_map(&mut self, map: &ShardMap) {
         if map.id() > self.newest_map.id() {
             self.newest_map = map.clone();
@@ -222,7 +225,8 @@ impl ClusterState {
         }
     }
 
-    /// Activates the newest map if it has this ID. Does nothing if a later map has superseded it.
+    /// Starts to route requests by the newest map, if that map has this ID. Does nothing if a later
+    /// map has superseded it.
     pub fn activate_map(&mut self, map: MapId) {
         if self.newest_map.id() == map {
             self.active_map = self.newest_map.clone();

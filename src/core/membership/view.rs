@@ -65,12 +65,12 @@ pub enum AddOutcome {
 pub enum RemoveOutcome {
     /// The node is out of this view, and leaves the other views as the removal mark spreads.
     Removed,
-    /// The node is removed and forgotten here, and elsewhere as the decision spreads.
+    /// The node is out of the view and no longer waited for. Peers follow as the decision spreads.
     Forgotten,
     /// The node to remove is not in the view, or the node to forget is unknown; nothing was
     /// changed.
     NotInView,
-    /// This node is itself forgotten and may not forget others; nothing was changed.
+    /// The cluster has forgotten this node, so it may not forget others; nothing was changed.
     SelfForgotten,
 }
 
@@ -99,18 +99,18 @@ pub struct Membership {
     cluster: ClusterState,
     /// The address and generation that wrote the checkpoint from which this node started, if any.
     previous_identity: Option<(Member, Generation)>,
-    /// True once the replica has finished its bootstrap. Until then it forgets no member by itself.
+    /// True once the replica has copied its initial data. Only then may it forget on its own.
     bootstrapped: bool,
     /// Events that have not been returned as effects yet.
     events: Vec<MembershipEvent>,
-    /// The last time that this node forgot a member or was not allowed to. Automatic forgetting
-    /// waits for some time after it.
+    /// The last time that this node forgot a member or was not allowed to. The delay before the
+    /// next automatic decision to forget is measured from this time.
     forget_delay_start: Millis,
-    /// The forgotten member that received the last announcement; `None` at the start of a cycle.
+    /// The forgotten member that this node last announced itself to; `None` when a cycle starts.
     last_announced_forgotten: Option<Member>,
-    /// True if this node was removed when events were last derived.
+    /// Whether this node was removed from the view, as of the last `take_events` call.
     reported_removed: bool,
-    /// The active map when events were last derived.
+    /// The ID of the active shard map, as of the last `take_events` call.
     reported_map: MapId,
     announce_due: Millis,
     /// The number of announcement rounds since a datagram last arrived.
@@ -225,7 +225,8 @@ impl Membership {
         Ok(self.reconcile(now))
     }
 
-    /// Records whether the replica has finished its bootstrap, which automatic forgetting requires.
+    /// Records whether the replica has copied its initial data, a condition of automatic
+    /// forgetting.
     pub fn set_bootstrapped(&mut self, bootstrapped: bool) {
         self.bootstrapped = bootstrapped;
     }
@@ -295,8 +296,8 @@ impl Membership {
         self.take_datagrams()
     }
 
-    /// Returns a record for an added address. A down report that SWIM already holds for the address
-    /// does not end the new grace period.
+    /// Returns a peer record for an address that an operator adds. If SWIM already considers the
+    /// address down, that old report does not end the new grace period.
     fn new_peer_record(&self, address: Address) -> PeerRecord {
         let mut peer = PeerRecord::discovered();
         for (identity, up) in self.swim.members() {
@@ -332,7 +333,7 @@ impl Membership {
             .is_removed(Member::new(self.own_address), self.generation())
     }
 
-    /// Returns this node's current generation.
+    /// Returns this node's generation, the number that identifies its current run.
     fn generation(&self) -> Generation {
         self.swim.identity().generation
     }

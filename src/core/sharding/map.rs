@@ -26,8 +26,8 @@ pub const REPLICAS_MIN: usize = 2;
 pub struct MapId {
     /// Increases with each reshard. Adding or replacing a member keeps the epoch.
     epoch: u64,
-    /// The creation time in wall-clock milliseconds. For a map without an author this is a hash of
-    /// its contents, or 0 if it is unsharded.
+    /// The creation time in wall-clock milliseconds. A map derived from the settings has a hash of
+    /// its contents here instead, or 0 if it is unsharded.
     timestamp: u64,
     /// The node that created the map; `None` for a map that nodes derive from their settings.
     author: Option<Member>,
@@ -256,7 +256,7 @@ impl ShardMap {
         placement::shard_of(placement::slot_of(key), self.shard_count())
     }
 
-    /// Returns the shard range that `node` owns, if any.
+    /// Returns the shard that `node` owns, if any, as a range: its index and the number of shards.
     pub fn range_of(&self, node: Member) -> Option<ShardRange> {
         let shard = self.shards().find(|shard| self.is_owner(node, *shard))?;
         ShardRange::new(shard, self.shard_count())

@@ -60,7 +60,7 @@ fn total_size_of_first(shards: u32, first: u32) -> u32 {
 }
 
 impl ShardRange {
-    /// True if `slot` belongs to this shard range.
+    /// True if `slot` is one of this shard's slots.
     pub fn contains(self, slot: Slot) -> bool {
         shard_of(slot, self.shard_count()) == self.shard()
     }

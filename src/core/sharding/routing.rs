@@ -25,14 +25,15 @@ pub enum OwnerChoice {
     /// Any owner is acceptable. The counter selects the first one to try, which spreads the load.
     Rotating(usize),
     /// The first reachable owner in address order. An owner checks a conditional write only against
-    /// its own versions, so racing conditional writes must reach the same owner for exactly one to
-    /// succeed.
+    /// its own store, so racing conditional writes must all reach the same owner. Otherwise more
+    /// than one could succeed.
     First,
 }
 
 impl OwnerChoice {
-    /// True if the next owner is tried after a serving owner has refused the request, for unmet
-    /// dependencies or overload. An unreachable or non-serving owner is always skipped.
+    /// True if the next owner is tried when an owner refuses the request because of unmet
+    /// dependencies or overload. An owner that is unreachable or serves no clients is always
+    /// skipped.
     pub fn fails_over_on_refusal(self) -> bool {
         matches!(self, Self::Rotating(_))
     }
@@ -86,7 +87,7 @@ mod tests {
         numbers.iter().map(|n| member(*n).address()).collect()
     }
 
-    /// The topology at node 1. Nodes 1, 3, 5 and 7 own `s0`; nodes 2, 4 and 6 own `s1`.
+    /// Returns node 1's topology. Nodes 1, 3, 5 and 7 own `s0`; nodes 2, 4 and 6 own `s1`.
     fn topology(view: &[u16], unreachable: &[u16]) -> Topology {
         Topology {
             own_address: member(1).address(),

@@ -32,7 +32,7 @@ impl SlotSet {
         Self(Arc::new([u64::MAX; WORDS]))
     }
 
-    /// Returns the slots of a shard range.
+    /// Returns the slots that belong to the shard that `range` names.
     pub fn of_range(range: ShardRange) -> Self {
         if range == ShardRange::ALL {
             return Self::all();
@@ -178,7 +178,8 @@ impl FromIterator<Slot> for SlotSet {
     }
 }
 
-/// A serialized run is reversed or exceeds the last slot. The message that contains it is rejected.
+/// A serialized `(first, last)` run of slots is reversed or exceeds the last slot. The message that
+/// contains it is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid run of slots from {0} to {1}")]
 pub struct InvalidSlotRun(Slot, Slot);

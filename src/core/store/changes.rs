@@ -18,15 +18,15 @@ use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of_str};
 use crate::core::sharding::slots::SlotSet;
 
-/// The number of bytes that are rewritten for each changed byte. With 1, the log holds about twice
-/// the live data, and about twice the changed bytes are written.
+/// For each changed byte, log compaction rewrites this many bytes of live data. With 1, the log
+/// holds about twice the live data, and about twice the changed bytes are written.
 const REWRITE_FACTOR: u64 = 1;
 /// The assumed size of a log record without changes. It counts as changed bytes, so that the log of
 /// an idle node is compacted too.
 const RECORD_OVERHEAD_BYTES: u64 = 512;
 
-/// One change as it is read from the log, where its length precedes it. This encoding is part of
-/// the data directory's format.
+/// One change to the store, as it is read from the log. In the log, each change is preceded by its
+/// length. This encoding is part of the data directory's format.
 #[derive(Debug, Deserialize)]
 enum StoredChange<'a> {
     /// Applies a version to a key.
@@ -93,7 +93,8 @@ pub struct StoreChanges {
     pub bytes: Vec<u8>,
     /// The slots whose entire contents are in this batch. Earlier log records of them are obsolete.
     pub complete_slots: SlotSet,
-    /// Each writer's latest collected tombstone after these changes.
+    /// For each writer, the latest tombstone that was garbage-collected, as of the end of this
+    /// batch.
     pub collected: Clock,
 }
 
@@ -114,13 +115,14 @@ impl StoreChanges {
     }
 }
 
-/// The changes since the last batch was taken, and the position of the round-robin rewrite.
+/// The changes since the last batch was taken, and the progress of log compaction, which rewrites
+/// the slots in turn.
 #[derive(Debug)]
 pub(super) struct ChangeLog {
     changes: StoreChanges,
     /// The next slot to rewrite in full.
     next_slot: Slot,
-    /// The number of bytes that may be spent on rewriting slots.
+    /// The number of bytes that log compaction may still spend on rewriting slots.
     rewrite_budget: u64,
 }
 
@@ -142,8 +144,8 @@ impl ChangeLog {
 }
 
 impl Store {
-    /// Starts to record changes for [`Store::take_changes`]. The round-robin rewrite begins at slot
-    /// `from`.
+    /// Starts to record changes for [`Store::take_changes`]. Log compaction, which rewrites the
+    /// slots in turn, begins at slot `from`.
     pub fn start_change_log(&mut self, from: Slot) {
         self.change_log = Some(ChangeLog {
             changes: StoreChanges::default(),
@@ -152,8 +154,9 @@ impl Store {
         });
     }
 
-    /// Returns the changes since the last call, followed by the slots that are due for a rewrite.
-    /// Returns an empty batch unless [`Store::start_change_log`] was called.
+    /// Returns the changes since the last call, followed by full copies of the slots that log
+    /// compaction rewrites next. Returns an empty batch unless [`Store::start_change_log`] was
+    /// called.
     pub fn take_changes(&mut self) -> StoreChanges {
         let Some(mut log) = self.change_log.take() else {
             return StoreChanges::default();

@@ -1,8 +1,8 @@
-//! Values with a deadline.
+//! Values that expire at a deadline.
 //!
 //! A value is *hidden* from the moment that a request's time reaches its deadline. It is *removed*
 //! later, when the cluster agrees that the deadline has passed, and leaves a tombstone with the
-//! same write ID. Counts and digests account for the values in between.
+//! same write ID. Key counts and digests correct for values that are hidden but not removed yet.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl Store {
         }
     }
 
-    /// Returns the number of values in `slots` that are hidden at `now` but not removed yet.
+    /// Returns the number of values in `slots` that have expired by `now` but are not removed yet.
     pub fn hidden_count(&self, slots: &SlotSet, now: Timestamp) -> u64 {
         self.expiring_before(now.next(), slots).count() as u64
     }

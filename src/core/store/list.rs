@@ -51,7 +51,7 @@ const EXAMINED_KEYS_MAX: usize = 4_000;
 /// A page ends once its values reach this many bytes.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// The sorted keys of all current versions. May also contain keys of released slots.
+/// The sorted keys of all current versions. May also contain keys of slots since removed.
 #[derive(Debug, Default)]
 pub(super) struct KeyIndex {
     keys: BTreeSet<Key>,
@@ -122,7 +122,8 @@ impl Store {
     }
 
     /// Returns a page of the keys in `range` that have a value at `now`; `None` until an index is
-    /// installed. The page's metadata omits the writes at or below the `stable` watermark.
+    /// installed. The page's metadata omits the writes at or below `stable`, because no member
+    /// still awaits them.
     pub fn list(
         &self,
         query: &ListQuery,

@@ -1,8 +1,9 @@
 //! The store's side of a repair: reading a page for a peer, and applying a peer's page.
 //!
 //! A page is complete for its slots and is read in one step, so the store keeps no state for the
-//! peer. A *full* page also names the versions that the peer's clock covers. The peer then drops
-//! every other version that this replica's clock covers: it was overwritten or deleted.
+//! requester. A *full* page also lists the IDs of the current versions that the requester already
+//! has. The requester then drops each version that the page omits but the sender's clock covers,
+//! because the sender has overwritten or deleted it.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,33 +20,37 @@ use crate::core::sharding::slots::SlotSet;
 /// The maximum encoded size of a write ID in a page.
 const WRITE_ID_BYTES: usize = 48;
 
-/// The writes that a repair's requester lacks in some slots, read from a peer's store in one step.
+/// One page of a repair: the writes that the requester lacks in some slots. The responding peer
+/// reads them from its store in one step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RepairPage {
-    /// The slots that the page completes, with the peer's range states for them.
+    /// The slots that this page repairs completely, grouped by the peer's clock and watermark.
     pub parts: Vec<RepairPart>,
     /// The current versions that the requester's clock does not cover, including tombstones.
     pub writes: Vec<Write>,
-    /// The write IDs of all other current versions in the parts that are full.
+    /// For the slots under full repair, the write IDs of the current versions not in `writes`.
     pub retained: Vec<WriteId>,
-    /// The peer's merge mark, or zero if it has none pending.
+    /// The latest merge mark that the peer knows: the time at which a replica found that it had
+    /// missed old writes or deletes, which calls for full repairs. Zero if none is pending.
     pub merge_mark: Timestamp,
 }
 
-/// The slots of a [`RepairPage`] that share one range state at the peer.
+/// The slots of a [`RepairPage`] for which the responding peer has the same clock and watermark.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairPart {
-    /// The peer's range state, restricted to the slots in the page.
+    /// The peer's vector clock and watermark, with the slots of this page that they apply to.
     pub range_state: RangeState,
-    /// The latest collected tombstone of each writer in the recent part of the peer's clock.
+    /// The latest tombstone of each writer that the peer has garbage-collected. Omits the ended
+    /// writers that are in the stable part of the peer's clock.
     pub collected: Clock,
     /// True for a full repair: the page contains or lists every current version in these slots.
     pub full: bool,
 }
 
 impl RepairPart {
-    /// True if the peer may have collected a tombstone in `slots` that `clock` does not cover. Any
-    /// write in the stable part of the peer's clock may have been one.
+    /// True if the peer may have garbage-collected a tombstone in `slots` that `clock` does not
+    /// cover. For ended writers (the stable part of the peer's clock), any write may have been such
+    /// a tombstone.
     pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &SlotSet) -> bool {
         !clock.covers_entries(&self.collected, slots)
             || !clock.covers_stable(self.range_state.coverage.clock.stable(), slots)
@@ -67,10 +72,10 @@ impl PageLimits {
     }
 }
 
-/// The part of a peer's repair request that falls into one of this replica's range states.
+/// The part of a peer's repair request for slots that share one vector clock at this replica.
 #[derive(Debug, Clone)]
 pub struct PageQuery {
-    /// This replica's range state.
+    /// The slots to read, with this replica's vector clock and watermark for them.
     pub range_state: RangeState,
     /// A lower bound of the peer's clock.
     pub peer_clock: VectorClock,
@@ -79,8 +84,9 @@ pub struct PageQuery {
 }
 
 impl PageQuery {
-    /// Returns the timestamp up to which the peer has all writes of this replica, given that it
-    /// covers the stable part of the clock.
+    /// Returns the timestamp up to which the peer has every write that this replica has. Assumes
+    /// that the peer has all writes of the ended writers in the stable part of this replica's
+    /// clock.
     fn complete_upto(&self) -> Timestamp {
         let recent = self.range_state.coverage.clock.recent();
         let behind = self.peer_clock.behind_on(recent, &self.range_state.slots);
@@ -159,8 +165,9 @@ impl Store {
         })
     }
 
-    /// Applies a peer's page. In full parts, also removes the versions that the peer covers but no
-    /// longer has. The caller must have dropped the writes that this replica's clock covers.
+    /// Applies a repair page from a peer. In slots under full repair, also removes the versions
+    /// that the peer has applied but no longer stores. The caller must already have dropped from
+    /// the page the writes that this replica's clock covers.
     pub fn apply_page(&mut self, mut page: RepairPage) {
         page.retained.sort_unstable();
         for part in &page.parts {

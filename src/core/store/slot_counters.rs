@@ -7,7 +7,8 @@
 
 use crate::core::sharding::placement::{SLOTS, Slot};
 
-/// Write counters by slot. A write to another key of the same slot only causes an extra lookup.
+/// Counts the writes to each slot, to detect that a key may have changed since it was looked up. A
+/// write to another key of the same slot only causes an extra lookup.
 #[derive(Debug)]
 pub struct SlotCounters {
     slots: Vec<u32>,
@@ -15,7 +16,8 @@ pub struct SlotCounters {
 }
 
 impl SlotCounters {
-    /// Creates the counters. `seed` must differ between generations, so that their readings differ.
+    /// Creates the counters. `seed` must differ between generations (runs) of the node, so that a
+    /// reading from one never equals a reading from another.
     pub fn new(seed: u32) -> Self {
         Self {
             slots: vec![0; usize::from(SLOTS)],

@@ -9,7 +9,7 @@ use crate::core::causality::write::{Content, Value};
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::testing::{member, write_after, write_id};
 
-/// Returns a write of key `k{key}` by member `n` at `ms`.
+/// Returns a write to key `k{key}` that member `n` made at `ms`.
 fn write(key: u64, n: u16, ms: u64, content: Content) -> Write {
     let mut write = write_after(n, key, &[]);
     let version = Arc::make_mut(&mut write.version);
@@ -26,7 +26,7 @@ fn delete(key: u64, n: u16, ms: u64) -> Write {
     write(key, n, ms, Content::Tombstone)
 }
 
-/// Returns a write by member 1 whose value has a deadline.
+/// Returns a write that member 1 made at `ms`, with a value that expires at `deadline_ms`.
 fn expiring(key: u64, ms: u64, deadline_ms: u64) -> Write {
     let content = Content::Expiring(Value::new("1").unwrap(), Timestamp::from_ms(deadline_ms));
     write(key, 1, ms, content)

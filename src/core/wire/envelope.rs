@@ -24,15 +24,15 @@ use crate::core::wire::{PROTOCOL, WireError};
 const MESSAGE: u8 = 0;
 const REJECTION: u8 = 1;
 
-/// A longer cluster name travels as its beginning and a hash, so that datagrams stay small.
+/// A cluster name longer than this is sent as a prefix and a hash, so that datagrams stay small.
 const CLUSTER_MAX_BYTES: usize = 64;
-/// The longest host name, a colon and a port.
+/// The maximum length of an address: the longest host name, a colon and a port.
 const ADDRESS_MAX_BYTES: usize = 253 + 6;
 
-/// The most bytes that sealing adds to a payload.
+/// The maximum number of bytes that the envelope adds to a payload.
 pub const ENVELOPE_MAX_BYTES: usize = 2 + 3 * 2 + CLUSTER_MAX_BYTES + 2 * ADDRESS_MAX_BYTES;
 
-/// A node as envelopes name it.
+/// A node's cluster name and address, as they appear in an envelope.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnvelopeIdentity {
     /// Empty if the cluster has no name.
@@ -47,13 +47,13 @@ pub enum OpenedPacket<'a> {
     Accepted(&'a [u8]),
     /// A message for another node or cluster; its payload must not be used.
     Rejected(Rejection),
-    /// Another node has rejected a message of this node.
+    /// Another node has rejected a message that this node sent.
     Returned(Rejection),
-    /// A rejection of some other node's message; it is dropped.
+    /// A rejection of a message that this node did not send; it is dropped.
     Stray,
 }
 
-/// A message that reached the wrong node. Nothing of it was applied.
+/// A report that a message reached the wrong node. No part of the message was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rejection {
     sender: EnvelopeIdentity,
@@ -83,7 +83,7 @@ impl RejectionReason {
 }
 
 impl EnvelopeIdentity {
-    /// The node at `address`, in a cluster that may have a name.
+    /// Returns the identity of the node at `address`. `cluster` is the cluster's name, if any.
     pub fn new(cluster: Option<&str>, address: Address) -> Self {
         Self {
             cluster: cluster.map(shortened).unwrap_or_default(),
@@ -100,7 +100,7 @@ impl EnvelopeIdentity {
     /// Checks a packet that has reached this node.
     ///
     /// # Errors
-    /// [`WireError`] if the bytes are no packet of this protocol version.
+    /// [`WireError`] if the bytes are not a packet of this protocol version.
     pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<OpenedPacket<'a>, WireError> {
         let (kind, mut fields) = Fields::of(bytes)?;
         if kind == REJECTION {
@@ -131,7 +131,7 @@ impl EnvelopeIdentity {
 }
 
 impl Rejection {
-    /// Why the message was rejected. If both reasons apply, the cluster is named.
+    /// Returns why the message was rejected. A cluster mismatch takes precedence.
     pub fn reason(&self) -> RejectionReason {
         let (sender, reached) = (&self.sender.cluster, &self.reached.cluster);
         if conflict(sender.as_bytes(), reached.as_bytes()) {
@@ -141,7 +141,7 @@ impl Rejection {
         }
     }
 
-    /// The packet that reports this rejection to the sender.
+    /// Returns the packet that reports this rejection to the sender.
     pub fn encode(&self) -> Vec<u8> {
         let fields = [
             &self.sender.cluster,
@@ -192,7 +192,7 @@ impl std::fmt::Display for Rejection {
     }
 }
 
-/// Whether two cluster names keep their nodes apart. A node without a name matches any cluster.
+/// True if both cluster names are set and they differ. An empty name matches any cluster.
 fn conflict(one: &[u8], other: &[u8]) -> bool {
     !one.is_empty() && !other.is_empty() && one != other
 }
@@ -225,7 +225,7 @@ fn packet(kind: u8, fields: &[&String], payload: &[u8]) -> Vec<u8> {
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
-    /// Checks the version, and returns the kind and the rest.
+    /// Checks the protocol version, and returns the packet's kind byte and the bytes after it.
     fn of(bytes: &'a [u8]) -> Result<(u8, Self), WireError> {
         match bytes {
             [PROTOCOL, kind @ (MESSAGE | REJECTION), rest @ ..] => Ok((*kind, Self(rest))),

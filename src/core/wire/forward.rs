@@ -170,14 +170,13 @@ pub enum ForwardResponse {
 }
 
 impl ForwardResponse {
-    /// True if the owner refused the request for a reason that another owner, or a later attempt,
-    /// may not have.
+    /// True if the owner refused the request, but another owner or a later attempt may succeed.
     pub fn is_transient_refusal(&self) -> bool {
         matches!(self, Self::Failed(error) if error.is_transient())
     }
 }
 
-/// The reason why a serving owner rejected a forwarded request. Nothing was applied.
+/// The reason why a running owner of the shard rejected a forwarded request. Nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OwnerError {
     /// The client's request is malformed.

@@ -32,7 +32,7 @@ impl LogDirectory {
         self.0.path()
     }
 
-    /// Opens the log and returns the numbers of its generation records; see [`write_generations`].
+    /// Opens the log and returns the numbers of the records that [`write_generations`] wrote.
     fn read(&self) -> Result<Vec<u64>, LogError> {
         let mut generations = Vec::new();
         Log::open(self.path(), |record, _| {
@@ -196,7 +196,8 @@ fn contents(store: &Store) -> BTreeMap<Key, u64> {
         .collect()
 }
 
-/// Persists random writes and slot releases, then loses a random part of the unsynced data.
+/// Persists random writes and removals of whole slots, then loses a random part of the unsynced
+/// data.
 #[test]
 fn after_a_power_failure_the_store_recovers_to_the_last_synced_checkpoint_or_a_later_one() {
     for seed in 0..30 {

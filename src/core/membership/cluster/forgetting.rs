@@ -10,11 +10,12 @@ use super::ClusterState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 
-/// A decision also covers generations that began this much later by the decider's clock, because
-/// clocks differ.
+/// A decision to forget also applies to generations that start up to this long after it, because
+/// the nodes' wall clocks differ.
 const CLOCK_MARGIN_MS: u64 = 100;
 
-/// A decision to forget a member. Of two decisions about the same member, the later one wins.
+/// A decision to forget a member, that is, to stop waiting for its writes. Of two decisions about
+/// the same member, the later one wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ForgetDecision {
     /// The deciding node's wall clock at the time of the decision.
@@ -25,17 +26,18 @@ pub struct ForgetDecision {
     pub by_operator: bool,
 }
 
-/// One generation of a node, such as the sender of a message.
+/// A node's address and generation, which together identify one run of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
     /// The node.
     pub member: Member,
-    /// The node's generation.
+    /// The generation, which tells this run of the node from its other runs.
     pub generation: Generation,
 }
 
 impl ClusterState {
-    /// Forgets all generations that a member has begun so far, known or not.
+    /// Stops waiting for `member`. This applies to every generation (run) that the member has
+    /// started so far, including those that this node has not heard of.
     pub fn forget(&mut self, member: Member, decision: ForgetDecision) {
         let until = Generation::new(decision.decided_at.ms() + CLOCK_MARGIN_MS, u64::MAX);
         let record = self.records.entry(member).or_default();
@@ -44,20 +46,20 @@ impl ClusterState {
         self.prune_forgotten();
     }
 
-    /// Returns the last decision about each member that was ever forgotten.
+    /// Returns the latest decision to forget each member, for all members that were ever forgotten.
     pub fn forget_decisions(&self) -> impl Iterator<Item = (Member, ForgetDecision)> + '_ {
         let decisions = self.forget_decisions.iter();
         decisions.map(|(member, decision)| (*member, *decision))
     }
 
-    /// True if the node's generation is forgotten or superseded by a later one.
+    /// True if this run of the node is over: its generation is forgotten, or a later one is known.
     pub fn has_ended(&self, node: NodeIdentity) -> bool {
         self.is_forgotten(node.member, node.generation)
             || self.generation(node.member) > node.generation
     }
 
     /// True if an operator has forgotten the member and has not added it since. Its address may
-    /// belong to another cluster by now, so no node calls it.
+    /// belong to another cluster by now, so no node contacts it.
     pub fn is_retired(&self, member: Member) -> bool {
         let decision = self.forget_decisions.get(&member);
         let by_operator = decision.is_some_and(|decision| decision.by_operator);

@@ -10,7 +10,7 @@ use super::ClusterState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 
-/// The number of marks that are kept. Beyond it, the oldest marks are dropped.
+/// The number of removal marks that are kept. Beyond it, the oldest marks are dropped.
 const REMOVALS_MAX: usize = 256;
 
 /// An operator's decision to remove a member from the view or to add it back. Merging keeps the
@@ -21,7 +21,7 @@ pub struct RemovalMark {
     pub decided_at: Timestamp,
     /// True if the member was removed (`DELETE /view`), false if it was added (`PUT /view`).
     pub removed: bool,
-    /// The mark applies to this generation and earlier ones.
+    /// The decision applies to this generation (run) of the member and to earlier ones.
     pub generation: Generation,
 }
 
@@ -32,8 +32,8 @@ impl ClusterState {
         mark.is_some_and(|mark| mark.removed && generation <= mark.generation)
     }
 
-    /// Records an operator's decision. The new mark is later than all known marks, even if the wall
-    /// clock is behind.
+    /// Records an operator's decision to remove `member` from the view or to add it back. The
+    /// decision gets a later timestamp than all known ones, even if the wall clock is behind.
     pub fn set_removal_mark(
         &mut self,
         member: Member,
@@ -54,7 +54,8 @@ impl ClusterState {
         self.prune_removals();
     }
 
-    /// Merges the marks of `other`, keeping the later mark for each member.
+    /// Merges the removal marks (decisions to remove or add back a member) from `other`, keeping
+    /// the later mark for each member.
     pub(super) fn merge_removals(&mut self, other: &Self) {
         for (member, mark) in &other.removals {
             let known = self.removals.entry(*member).or_insert(*mark);

@@ -15,7 +15,7 @@ fn identity(n: u16, ms: u64) -> NodeIdentity {
     }
 }
 
-/// Returns the state at node `n` of nodes 1 to 4, whose generations all started at 1,000 ms.
+/// Returns the state that node `n` holds in a cluster of four nodes, all started at 1,000 ms.
 fn cluster(n: u16) -> ClusterState {
     let members: Vec<Member> = (1..=4).map(member).collect();
     let mut cluster = ClusterState::new(

@@ -18,31 +18,32 @@ pub enum MembershipEvent {
     Joined(Address),
     /// The peer is up again after it was lost.
     Returned(Address),
-    /// The peer has started a new generation without being detected as down.
+    /// The peer has restarted (it has a new generation) without being detected as down.
     Restarted(Address),
     /// The peer is no longer up.
     Lost(Address),
-    /// The peer was not seen within its grace period, or another peer reported it down meanwhile.
+    /// The time allowed for the peer to appear has run out, or another peer has reported it down.
     GraceEnded(Address),
-    /// An operator has added the peer, and its grace period has begun.
+    /// An operator has added the peer. It now has a grace period in which to respond.
     Added(Address),
     /// An operator has removed the node from the view.
     Removed(Address),
     /// The node's removal was lifted, by an operator or by a restart of that node.
     Readmitted(Address),
-    /// This node has decided to forget the member.
+    /// This node has decided to forget the member, that is, to stop waiting for its writes.
     ForgottenLocally(Address, ForgetReason),
-    /// Another node has decided to forget a member.
+    /// Another node has decided to forget a member, that is, to stop waiting for its writes.
     ForgottenByPeer {
         /// The forgotten member.
         address: Address,
         /// The node that decided.
         decided_by: Member,
     },
-    /// This node's generation was forgotten or superseded, so it has taken a later one.
+    /// This node has taken a later generation without restarting, because the cluster had forgotten
+    /// its previous generation or knew of a later one.
     GenerationRenewed,
-    /// The tombstone limit is exceeded, but no member can be forgotten. Unlike the other events,
-    /// this one repeats with every attempt.
+    /// The node holds too many tombstones, but cannot forget any member to get them collected.
+    /// Unlike the other events, this one repeats with every attempt.
     ForgetBlocked(ForgetBlocker),
     /// A new shard map has become active.
     MapActivated {
@@ -58,7 +59,7 @@ pub enum MembershipEvent {
     },
 }
 
-/// The reason why no member is forgotten although the tombstone limit is exceeded.
+/// The reason why this node forgets no member, although it holds more tombstones than its limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetBlocker {
     /// No member is down, so a member that is up holds back tombstone collection.
@@ -70,14 +71,14 @@ pub enum ForgetBlocker {
     Minority,
 }
 
-/// The reason why this node forgets a member.
+/// The reason why this node forgets a member (stops waiting for its writes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetReason {
     /// An operator requested it.
     Operator,
     /// The member has been down for `forget_after_ms`.
     Age,
-    /// Too many tombstones cannot be collected while the member is down.
+    /// There are too many tombstones, and their collection is waiting for a member that is down.
     TombstoneLimit,
 }
 
@@ -95,7 +96,7 @@ impl ForgetReason {
 /// The membership state that is published to the other actors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipSnapshot {
-    /// This node's generation. The node keeps its data when it takes a later one.
+    /// This node's generation (the ID of its run). It can increase without a restart or data loss.
     pub generation: Generation,
     /// The members and shard maps.
     pub cluster: Arc<ClusterState>,

@@ -2,8 +2,8 @@
 //! many tombstones are waiting for it (protocol §8).
 //!
 //! A node that is forgotten and down is not a member any more. If the two sides of a partition have
-//! forgotten each other, neither would call the other again. So a node still announces itself to
-//! one forgotten address in each round, except to those that an operator has retired.
+//! forgotten each other, neither would contact the other again. So a node still announces itself to
+//! one forgotten address in each round, skipping the addresses that an operator has forgotten.
 
 use super::{
     ForgetBlocker, ForgetReason, Membership, MembershipEffect, MembershipEvent, RemoveOutcome,
@@ -15,11 +15,13 @@ use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ForgetDecision;
 use crate::core::membership::swim::Identity;
 
-/// Each member that is up waits this much longer than the one before it in address order before it
-/// forgets a member automatically. The first decision has spread by then, and one is enough.
+/// The members that are up take turns, in address order, to forget a member automatically. Each
+/// waits this much longer than the previous one, so that the first decision spreads before a second
+/// is made.
 ///
-/// At the tombstone limit the first member also waits this long. The missing member may only be
-/// restarting, and after a decision the watermarks must rise before tombstones are collected.
+/// When the reason is the tombstone limit, the first member also waits this long. The missing
+/// member may only be restarting, and an earlier decision needs time to raise the watermarks before
+/// tombstones are collected.
 const FORGET_STAGGER_MS: u64 = 5_000;
 
 impl Membership {
@@ -121,9 +123,9 @@ impl Membership {
             .count() as u64
     }
 
-    /// True if this node may forget members automatically. It must be a bootstrapped member in the
-    /// view, and on the larger side of any partition. Of two equal sides, the one with the lowest
-    /// address counts as larger. Operators' requests skip this check.
+    /// True if this node may forget members automatically. It must be a member in the view that has
+    /// copied its initial data, and be on the larger side of any partition. Of two equal sides, the
+    /// one with the lowest address counts as larger. Operators' requests skip this check.
     fn may_forget(&self) -> bool {
         let own = Member::new(self.own_address);
         let members: Vec<(Member, bool)> = self
@@ -183,8 +185,8 @@ impl Membership {
             .push(MembershipEvent::ForgottenLocally(address, reason));
     }
 
-    /// True if `identity` is a forgotten node without a peer record, so that SWIM's reports of it
-    /// being down must be ignored.
+    /// True if `identity` is a forgotten node that has no peer record any more. SWIM's reports that
+    /// such a node is down must be ignored.
     pub(super) fn is_stale(&self, identity: Identity) -> bool {
         let Identity {
             address,
@@ -212,7 +214,8 @@ impl Membership {
         }
     }
 
-    /// Announces this node to the next forgotten member that is not retired, in round-robin order.
+    /// Announces this node to the next forgotten member, in round-robin order. Skips the members
+    /// that an operator has forgotten.
     pub(super) fn announce_to_forgotten(&mut self, now: Millis) {
         let forgotten = self
             .cluster

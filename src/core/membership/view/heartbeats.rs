@@ -1,4 +1,5 @@
-//! Merges the membership state in peers' heartbeats, and renews a generation that has ended.
+//! Merges the membership state in peers' heartbeats, and gives this node a later generation if that
+//! state shows its current one as forgotten or superseded.
 
 use std::collections::BTreeSet;
 
@@ -14,9 +15,9 @@ use crate::core::membership::swim::{Identity, is_plausible};
 /// Whether the rest of a heartbeat is used, once its membership state has been merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SenderState {
-    /// The sender is a member in its current generation.
+    /// The sender is a member, and the heartbeat comes from its latest generation (run).
     Current,
-    /// The sender's generation has ended, or the sender cannot be a member.
+    /// The sender's generation (run) is forgotten or superseded, or the sender cannot be a member.
     Ignored,
 }
 
@@ -70,8 +71,9 @@ impl Membership {
         }
     }
 
-    /// Takes a later generation if this one is forgotten or superseded. A node that an operator has
-    /// forgotten waits until it is added again, because a later generation would lift its removal.
+    /// Gives this node a later generation if the cluster has forgotten its current one or knows of
+    /// a later one. A node that an operator has forgotten waits until it is added again, because a
+    /// later generation would put it back in the view.
     pub(super) fn renew_if_ended(&mut self, now: Millis, wall_ms: u64) {
         let own = self.identity();
         let is_kept_out =

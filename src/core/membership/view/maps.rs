@@ -30,7 +30,7 @@ pub enum MapChange {
 /// The result of a request to change the shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MapOutcome {
-    /// A map with this ID was created. It is pending, and spreads with heartbeats.
+    /// A map with this ID was created. It spreads with heartbeats, and routes no requests yet.
     Created(MapId),
     /// The node already owns the shard in the map with this ID; nothing was changed.
     AlreadyMember(MapId),
@@ -47,7 +47,8 @@ pub enum MapOutcome {
 }
 
 impl Membership {
-    /// Creates a pending shard map with the requested change.
+    /// Creates a shard map with the requested change. The map is pending: it routes no requests
+    /// yet.
     pub fn change_map(
         &mut self,
         change: MapChange,
@@ -118,7 +119,7 @@ impl Membership {
         self.reconcile(now)
     }
 
-    /// Merges a shard map that was received from a peer. A newer map becomes pending.
+    /// Merges a shard map from a peer. A newer map becomes pending: known, but not yet in use.
     pub fn merge_map(&mut self, map: &ShardMap, now: Millis) -> Vec<MembershipEffect> {
         self.cluster.merge_map(map);
         self.reconcile(now)

@@ -22,21 +22,21 @@ pub(super) enum PeerStatus {
 /// This node's liveness information about one other node.
 #[derive(Debug, Clone)]
 pub(super) struct PeerRecord {
-    /// The peer's latest known generation; `UNKNOWN` until the peer is seen or reported.
+    /// The peer's latest known generation (run); `UNKNOWN` until the peer is seen or reported.
     pub(super) generation: Generation,
     /// True if SWIM reports the peer up.
     pub(super) up: bool,
     /// The time since which the peer has not been up. `None` while it is up, and before the first
     /// call of [`PeerRecord::advance`].
     down_since: Option<Millis>,
-    /// The end of the peer's grace period; `None` if it has none.
+    /// The time until which the peer stays in the view without being up; `None` if there is none.
     awaited_until: Option<Millis>,
-    /// The identity that SWIM last reported down. A repeat of that report does not end a later
-    /// grace period.
+    /// The peer's identity in SWIM's last report that it is down. A repeat of that report does not
+    /// end a later grace period.
     reported_down: Option<Identity>,
     /// True if the peer has ever been up, which distinguishes a return from a first appearance.
     was_up: bool,
-    /// The status and generation when events were last derived.
+    /// The peer's status and generation as of the last `take_event` call.
     reported: (PeerStatus, Generation),
 }
 
@@ -63,7 +63,7 @@ impl PeerRecord {
         Self::new(None, PeerStatus::Down)
     }
 
-    /// Starts a grace period that ends at `until`.
+    /// Starts a grace period, which keeps the peer in the view until `until` even if it is not up.
     pub(super) fn await_until(&mut self, until: Millis) {
         self.awaited_until = Some(until);
     }
@@ -74,20 +74,20 @@ impl PeerRecord {
         self.reported_down = Some(identity);
     }
 
-    /// Ends the peer's grace period.
+    /// Ends the peer's grace period, so that it is in the view only while it is up.
     pub(super) fn end_grace(&mut self) {
         self.awaited_until = None;
     }
 
-    /// Records a generation of the peer. A later generation proves that the peer has run, so its
-    /// downtime restarts from zero.
+    /// Records a generation (run) of the peer. A later generation than the known one proves that
+    /// the peer has been running, so its downtime is counted from zero again.
     pub(super) fn record_generation(&mut self, generation: Generation) {
         self.down_since = self.down_since.filter(|_| generation <= self.generation);
         self.generation = self.generation.max(generation);
     }
 
-    /// Applies SWIM's state of the peer. The grace period ends if the peer is up, or if this is a
-    /// new report of it being down.
+    /// Records whether SWIM considers the peer up. The grace period ends if the peer is up, or if
+    /// this is a new report that it is down.
     pub(super) fn observe(&mut self, identity: Identity, up: bool) {
         self.record_generation(identity.generation);
         self.up = up;
@@ -121,7 +121,7 @@ impl PeerRecord {
         self.up || self.awaited_until.is_some()
     }
 
-    /// Returns the peer's status. `removed` is true if a removal mark applies to the peer.
+    /// Returns the peer's status. `removed` is true if an operator has removed it from the view.
     pub(super) fn status(&self, removed: bool) -> PeerStatus {
         match (removed, self.up, self.awaited_until) {
             (true, _, _) => PeerStatus::Removed,

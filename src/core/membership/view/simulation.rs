@@ -48,7 +48,7 @@ impl Network {
         }
     }
 
-    /// Starts a cluster of `size` nodes, and runs it until all views are full.
+    /// Starts a cluster of `size` nodes, and runs it until every view contains all nodes.
     fn of(size: u8, seed: u64) -> Self {
         let mut network = Self::with_seed(seed);
         let view: Vec<Address> = (1..=size).map(address).collect();
@@ -169,8 +169,8 @@ impl Network {
         Some(self.now - start)
     }
 
-    /// Runs for `limit`, and returns the elapsed time after which `holds` stayed true; `None` if it
-    /// is false at the end.
+    /// Runs for `limit`, and returns how long `holds` took to become true and stay true; `None` if
+    /// it is false at the end.
     fn time_until_steady(
         &mut self,
         limit: Millis,

@@ -28,7 +28,7 @@ pub(super) fn generation(ms: u64) -> Generation {
     Generation::new(ms, 0)
 }
 
-/// Returns node `number` in the generation that started at `ms`.
+/// Returns the identity of node `number`, with a generation that started at `ms`.
 pub(super) fn identity(number: u8, ms: u64) -> NodeIdentity {
     NodeIdentity {
         member: Member::new(address(number)),
@@ -128,7 +128,7 @@ pub(super) fn view(numbers: &[u8]) -> Vec<Address> {
     numbers.iter().map(|number| address(*number)).collect()
 }
 
-/// Returns node 2, which has seen node 3 in generation `third_ms` and now considers it down.
+/// Returns node 2's failure detector, which saw node 3 (started at `third_ms`) and now has it down.
 fn second_that_lost_third(third_ms: u64) -> Swim {
     let (mut second, mut third) = (swim(2, 1_000), swim(3, third_ms));
     third.announce(second.identity(), 0);
@@ -191,8 +191,8 @@ fn the_loss_return_and_restart_of_a_peer_each_produce_one_event() {
     assert_eq!(events(&restarted), [MembershipEvent::Restarted(address(2))]);
 }
 
-/// Responses to the old generation are discarded. Without a new announcement the node would wait
-/// for a dead member until its grace period ends.
+/// After a node takes a new generation, it discards the responses addressed to the old one. Unless
+/// it announces itself again, it waits for a dead member until that member's grace period ends.
 #[test]
 fn a_node_that_renews_its_generation_announces_again_and_learns_which_members_are_down() {
     let mut node = node(3);

@@ -5,31 +5,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Rejection, RejectionReason};
 use crate::core::Millis;
 
-/// A rejection is reported for this long after its last occurrence.
+/// A rejection counts as recent for this long after its last occurrence.
 pub(super) const REPORTED_MS: Millis = 10_000;
 /// A rejection that keeps occurring is logged at this interval.
 pub(super) const LOG_EVERY_MS: Millis = 60_000;
-/// While this many distinct rejections are reported, further ones are neither reported nor logged.
+/// The maximum number of distinct recent rejections. Further ones are neither recorded nor logged.
 pub(super) const ENTRIES_MAX: usize = 64;
 
 /// Which way the rejected message went.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Direction {
-    /// This node rejected it.
+    /// This node received the message and rejected it.
     Inbound,
-    /// This node sent it.
+    /// This node sent the message, and the receiver rejected it.
     Outbound,
 }
 
-/// A rejection as one of its two nodes sees it.
+/// A rejected message as this node records it: the other node, the reason, and the mismatch.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RejectedPeer {
     /// The sender of an inbound message, or the address that an outbound one was sent to.
     pub peer: String,
     /// Why the message was rejected.
     pub reason: RejectionReason,
-    /// The other cluster's name, or else the address that an inbound message was meant for or that
-    /// an outbound one reached.
+    /// The name or address that did not match. For a cluster mismatch, the other cluster's name.
+    /// Otherwise the address that an inbound message was meant for, or that an outbound one
+    /// reached.
     pub found: String,
 }
 

@@ -9,7 +9,8 @@ fn node(cluster: Option<&str>, n: usize) -> EnvelopeIdentity {
     EnvelopeIdentity::new(cluster, address(n))
 }
 
-/// Returns how `reached` refuses a message from `sender` to node `to`; `None` if it accepts it.
+/// Delivers to `reached` a message that `sender` addressed to node `to`. Returns the rejection, or
+/// `None` if the message is accepted.
 fn rejection(
     sender: &EnvelopeIdentity,
     to: usize,

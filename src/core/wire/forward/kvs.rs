@@ -15,7 +15,7 @@ pub struct KvsRequest {
     /// The client's causal metadata. The owner must have applied the writes that it names.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// For a conditional write, the [`read_token`] that the key must still have.
+    /// For a conditional write, the [`read_token`] (a hash of the key's version) that must match.
     pub expected_token: Option<u64>,
     /// The longest wait for dependencies, in milliseconds. `None` selects the server's default.
     pub wait_ms: Option<u64>,
@@ -35,8 +35,8 @@ impl KvsRequest {
         }
     }
 
-    /// Makes a write conditional on the key being unchanged since the response that carried `read`.
-    /// Empty metadata requires the key to be absent.
+    /// Makes the write conditional: the key must be unchanged since the response that returned the
+    /// metadata `read`. If `read` is empty, the key must be absent.
     ///
     /// The write also depends on `read`: an owner that has not applied that version yet would
     /// otherwise report a false conflict.
@@ -76,14 +76,15 @@ pub enum KvsOperation {
         /// The key to delete.
         key: Key,
     },
-    /// A malformed request, which changes nothing. It is still routed like a valid one, because an
-    /// unavailable shard, and for most errors an unmet dependency, is reported first (contract §2).
+    /// A malformed request, which changes nothing. It is still routed like a valid one, because
+    /// other errors take precedence (contract §2): an unavailable shard always, and an unmet
+    /// dependency over most defects.
     Invalid {
         /// The key, or `None` if the key itself is invalid.
         key: Option<Key>,
         /// The kind of operation that the client intended.
         method: KvsMethod,
-        /// The first defect in the contract's order of checks.
+        /// The first defect found, with checks made in the order that the API contract specifies.
         error: InvalidRequest,
     },
 }
@@ -131,7 +132,7 @@ pub enum InvalidRequest {
     NoValue(String),
     /// The time to live is not a number in the allowed range.
     MalformedTtl(String),
-    /// The metadata of a conditional write's condition is malformed.
+    /// The metadata that a conditional write gives as its condition is malformed.
     MalformedCondition(String),
     /// The key has more than [`Key::MAX_CHARS`] characters.
     KeyTooLong,
@@ -155,7 +156,7 @@ impl InvalidRequest {
 pub struct WriteConcern {
     /// The number of replicas, including the one that accepts the write. 0 means the same as 1.
     pub replicas: usize,
-    /// The longest wait for them, in milliseconds. The write succeeds even if this time runs out.
+    /// The longest wait for replicas, in milliseconds. The write succeeds even if it runs out.
     pub timeout_ms: u64,
 }
 

@@ -6,7 +6,8 @@ const FORGET_AFTER_MS: u64 = 60_000;
 /// A time by which every member that went down at the start has been down for `FORGET_AFTER_MS`.
 const OVERDUE: Millis = FORGET_AFTER_MS + 4_000;
 
-/// Returns node 1 at 20 s. It lost the `others` within its first 4 s, and `returned` are up again.
+/// Returns node 1 at 20 s. It saw the nodes in `others` go down within the first 4 s, and those in
+/// `returned` are up again.
 fn after_outage(others: &[u8], returned: &[u8]) -> Membership {
     let config = MembershipConfig {
         forget_after_ms: FORGET_AFTER_MS,

@@ -4,7 +4,7 @@ use super::*;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::membership::cluster::ForgetDecision;
 
-/// Returns an automatic decision that node `number` made at 5,000 ms.
+/// Returns a decision to forget a member, made automatically by node `number` at 5,000 ms.
 fn decision_by(number: u8) -> ForgetDecision {
     ForgetDecision {
         decided_at: Timestamp::from_ms(5_000),
@@ -13,7 +13,7 @@ fn decision_by(number: u8) -> ForgetDecision {
     }
 }
 
-/// Returns node 1 of three, which has seen the other two and finished its bootstrap.
+/// Returns node 1 of a three-node cluster. It has seen both peers and copied its initial data.
 fn bootstrapped(forget_after_ms: u64) -> Membership {
     let config = MembershipConfig {
         forget_after_ms,

@@ -16,7 +16,7 @@ fn learn_active(node: &mut Membership, map: &ShardMap) -> Vec<MembershipEffect> 
     node.merge_peer_state(identity(2, 1_000), &theirs, 0, 0).1
 }
 
-/// Returns node 1 of six, which has a heartbeat from each of the others.
+/// Returns node 1 of an unsharded six-node cluster, after a heartbeat from each peer.
 fn unsharded() -> Membership {
     let mut node = node(6);
     for number in 2..=6 {
@@ -25,7 +25,7 @@ fn unsharded() -> Membership {
     node
 }
 
-/// Returns node 1 of six. Nodes 1 and 3 own `s0`; nodes 2 and 4 own `s1`.
+/// Returns node 1 of a six-node cluster. Nodes 1 and 3 own `s0`; nodes 2 and 4 own `s1`.
 fn sharded() -> Membership {
     let mut node = unsharded();
     learn_active(&mut node, &initial(&[1, 2, 3, 4], 2));
