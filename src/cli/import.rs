@@ -32,7 +32,7 @@ const REPORTED_REFUSALS_MAX: u64 = 10;
 /// Write the output of `causet export` into a running cluster.
 ///
 /// Each line is {"key": KEY, "value": VALUE}, with an optional "expires" in seconds since 1970.
-/// Other members are ignored. Existing keys are overwritten. It is safe to repeat an interrupted
+/// Other fields are ignored. Existing keys are overwritten. It is safe to repeat an interrupted
 /// import: the same lines produce the same keys.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
