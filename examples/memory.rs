@@ -5,8 +5,9 @@
 //! cargo run --release --example memory -- --keys 1000000
 //! ```
 //!
-//! A version is stored with its dependencies, so the result is given for two kinds of writes: those
-//! without dependencies, and those that each depend on the previous write.
+//! The store keeps each value together with the dependencies of its write. The program therefore
+//! measures two cases: writes without dependencies, and writes that each depend on the previous
+//! one.
 
 use std::sync::Arc;
 
@@ -54,7 +55,8 @@ fn replica() -> Replica {
     Replica::new(own, generation, Arc::new(cluster), config, 0)
 }
 
-/// Writes `keys` keys and returns the allocated bytes per key.
+/// Writes `keys` keys and returns the allocated bytes per key. If `chained` is true, each write
+/// depends on the previous one.
 fn bytes_per_key(keys: u64, chained: bool) -> usize {
     let before = ALLOCATED.current_usage();
     let (mut replica, mut store, mut metadata) = (replica(), Store::default(), Metadata::default());

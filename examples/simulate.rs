@@ -5,10 +5,13 @@
 //! cargo run --release --example simulate -- --seed 4711
 //! ```
 //!
-//! The first command runs seeds 1 to 100,000 on all cores, prints a summary, and writes it to
-//! `target/simulation-summary.json`. The second replays one seed; if that fails, it minimizes the
-//! plan and prints it with the violations. The exit code is 1 after any violation, or if a required
-//! event never occurred in the batch.
+//! The first command runs seeds 1 to 100,000 on all cores. It prints a summary and writes it to
+//! `target/simulation-summary.json`. The second command replays one seed. If the run fails, the
+//! program shrinks the seed's plan (its scenario of requests and faults) and prints the plan with
+//! the violations.
+//!
+//! The exit code is 1 after any violation. It is also 1 if an event that the seeds are required to
+//! exercise never occurred.
 
 use std::io::Write as _;
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! Any client request gets a response that the contract allows, and a value reads back unchanged.
+//! Checks that the node answers any client request as the API contract allows, and that a written
+//! value reads back unchanged.
 //!
 //! Each input line is one request, with tab-separated fields: method, path, `Causal-Metadata`
 //! header, `Prefer` header, and body. An empty header is omitted. `$V` is replaced by the metadata
@@ -67,7 +68,8 @@ struct Request {
 }
 
 impl Request {
-    /// Parses an input line. Returns `None` if an HTTP server would reject the request's head.
+    /// Parses an input line. Returns `None` if an HTTP server would reject the method, path or
+    /// headers.
     fn parse(line: &[u8], newest: &str) -> Option<Self> {
         let mut fields = line.splitn(5, |byte| *byte == b'\t');
         let mut field = || fields.next().unwrap_or_default();
@@ -98,7 +100,8 @@ impl Request {
         request.set_payload(self.body.clone())
     }
 
-    /// Parses the body independently of the node. Returns `None` if it is not a JSON object.
+    /// Parses the body without using the node's parser. Returns `None` if the body is not a JSON
+    /// object.
     fn members(&self) -> Option<Members> {
         serde_json::from_slice(&self.body).ok()
     }
@@ -144,8 +147,8 @@ fn check_response(path: &str, status: StatusCode, body: &Bytes) -> Members {
     members
 }
 
-/// Returns the metadata that the request carried, or `None` if this parser might read it
-/// differently from the node's.
+/// Returns the metadata that the request carried. Returns `None` if the test cannot be sure that it
+/// parses the request as the node does.
 fn sent_metadata(request: &Request) -> Option<Metadata> {
     let members = request.members()?;
     let in_body = members.get("causal-metadata");
@@ -156,8 +159,9 @@ fn sent_metadata(request: &Request) -> Option<Metadata> {
     Some(metadata)
 }
 
-/// Checks that the returned metadata includes every dependency that was sent, either in a clock
-/// entry or in its base timestamp, which applies to all writers.
+/// Checks that the response's metadata covers every dependency that the request carried. A
+/// dependency is covered if its timestamp is at most its writer's clock entry, or at most the base
+/// timestamp, which applies to all writers.
 fn check_metadata(request: &Request, returned: &str) {
     let returned = Metadata::from_json(returned).expect("returned metadata parses");
     if let Some(sent) = sent_metadata(request) {

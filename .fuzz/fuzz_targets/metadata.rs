@@ -1,5 +1,5 @@
-//! Any text either parses as client metadata or is rejected. Parsed metadata is unchanged by
-//! printing and parsing it again, and merging is commutative and idempotent.
+//! Checks that the parser of client metadata accepts or rejects any text without a panic. Printing
+//! and parsing again must not change the metadata. Merging must be commutative and idempotent.
 //!
 //! The input is two texts, separated by a newline.
 
@@ -8,7 +8,8 @@
 use causet::core::causality::metadata::Metadata;
 use libfuzzer_sys::fuzz_target;
 
-/// Parses metadata, and checks that it survives a round trip and added whitespace.
+/// Parses metadata; returns `None` if `text` is invalid. Checks that the result stays the same when
+/// it is printed and parsed again, and when whitespace surrounds `text`.
 fn parse_and_check(text: &str) -> Option<Metadata> {
     let metadata = Metadata::from_json(text).ok()?;
     let printed = metadata.to_json();

@@ -1,5 +1,6 @@
-//! Any texts either give valid settings, or a one-line error that names the setting. Each ID has
-//! exactly one spelling.
+//! Checks that any input gives either valid settings or a one-line error that names the setting.
+//! Also checks that a generation, shard range or shard ID prints as the text that it was parsed
+//! from.
 //!
 //! Each input line is an ID or `flag=text`. Only the first line for a flag counts.
 
@@ -13,7 +14,8 @@ use causet::core::id::writer::{Generation, ShardRange};
 use causet::core::id::{Address, ShardId};
 use libfuzzer_sys::fuzz_target;
 
-/// A memory limit so small that it lowers every default byte limit.
+/// The memory available to the node, in bytes. It is small enough that the node lowers the default
+/// of every byte limit.
 const MEMORY: u64 = 256 << 20;
 
 fn check_single_spelling<T: FromStr + Display>(text: &str) {

@@ -1,5 +1,5 @@
-//! Any bytes either decode as a peer message or are rejected. A decoded message is unchanged by
-//! encoding and decoding it again.
+//! Checks that the decoder of peer messages accepts or rejects any bytes without a panic. Encoding
+//! and decoding again must not change a message.
 //!
 //! The first byte of the input selects the message type.
 
@@ -38,7 +38,8 @@ fn check_batch(bytes: &[u8]) {
     let _ = batch.validate();
 }
 
-/// Checks that a client that reads this write gets metadata that parses again.
+/// Builds the metadata that a client would get by reading `write`. Checks that printing and parsing
+/// this metadata does not change it.
 fn check_write(write: Write) {
     let mut metadata = Metadata::default();
     metadata.observe(&write.version);
@@ -52,7 +53,8 @@ fn check_write(write: Write) {
     }
 }
 
-/// Checks that the sender of a rejected message can decode the rejection.
+/// Opens `bytes` as a packet from a peer. If the receiver rejects the packet, checks that the peer
+/// could decode the rejection.
 fn check_envelope(bytes: &[u8]) {
     let address = "10.0.0.1:8090".parse().expect("an address");
     if let Ok(OpenedPacket::Rejected(rejection)) =

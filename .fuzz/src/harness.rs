@@ -20,7 +20,7 @@ use causet::transport::{Call, CallError, PeerTransport};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 
-/// The constant reading of the wall clock.
+/// The time that the test's wall clock always shows, in milliseconds since the Unix epoch.
 const WALL_MS: u64 = 1_800_000_000_000;
 
 /// Returns the address of node `n`, counting from 0.
@@ -112,7 +112,7 @@ pub fn settings(view: &[Address]) -> Settings {
     settings
 }
 
-/// Starts a node that does not persist and whose wall clock stands still.
+/// Starts a node that keeps its data in memory only. Its wall clock never advances.
 pub fn start(settings: &Settings, peers: Rc<ScriptedPeers>) -> Node {
     let environment = Environment {
         transport: peers,
@@ -123,8 +123,8 @@ pub fn start(settings: &Settings, peers: Rc<ScriptedPeers>) -> Node {
     Node::start(settings, environment)
 }
 
-/// Runs a scenario in this thread's actix system, which is created once. Each scenario must [`end`]
-/// the nodes that it starts.
+/// Runs a scenario to completion. All scenarios on a thread share one actix system, so each
+/// scenario must call [`end`] on the nodes that it starts.
 pub fn run(scenario: impl Future<Output = ()> + 'static) {
     thread_local! {
         static SYSTEM: SystemRunner = System::with_tokio_rt(|| {

@@ -1,7 +1,8 @@
 //! `Broadcaster`: the actor that owns one `PeerLink` for each peer.
 //!
-//! It starts and stops links as `View` reports peers, fans heartbeats and writes out to them, and
-//! routes each inbound batch to the link of its sender. It makes no network calls itself, and a
+//! `View` reports the list of peers, and `Broadcaster` starts and stops links to match it.
+//! `Broadcaster` passes outgoing heartbeats and writes to the links. It routes each incoming batch
+//! of writes to the link of the peer that sent the batch. It makes no network calls itself. A
 //! request for a peer without a link fails at once.
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use crate::messages::peers::{
 };
 use crate::metrics::Metrics;
 
-/// The edges from `Broadcaster` to one `PeerLink`.
+/// The channels on which `Broadcaster` sends messages to one `PeerLink` actor.
 #[derive(Debug, Clone)]
 pub struct LinkEdges {
     /// Sends a heartbeat to the peer.
@@ -37,14 +38,15 @@ pub struct LinkEdges {
     pub set_removed: Edge<SetRemoved>,
 }
 
-/// The link factory and outgoing edges of a [`Broadcaster`].
+/// The arguments of `Broadcaster::new`: how a [`Broadcaster`] starts links and where it reports.
 pub struct BroadcasterParts {
-    /// Starts the link to a peer. The link stops once its edges are dropped and its calls have
-    /// ended.
+    /// Starts the `PeerLink` actor for a peer, and returns the channels to that actor. The actor
+    /// stops once these channels are dropped and its network calls have ended.
     pub start_link: Rc<dyn Fn(Address) -> LinkEdges>,
     /// To `Causality`: a repair request failed because its peer has no link.
     pub repair_fetched: Edge<RepairFetched>,
-    /// The node's metrics. A peer's series are removed together with its link.
+    /// The node's metrics. When `Broadcaster` stops a link, it removes the metrics labelled with
+    /// that peer.
     pub metrics: Metrics,
 }
 
@@ -64,7 +66,7 @@ pub struct Broadcaster {
 }
 
 impl Broadcaster {
-    /// Creates the actor without links. They are started by the first [`LinksChanged`].
+    /// Creates the actor without any links. The first [`LinksChanged`] message starts them.
     pub fn new(parts: BroadcasterParts) -> Self {
         Self {
             links: BTreeMap::new(),
@@ -73,7 +75,9 @@ impl Broadcaster {
         }
     }
 
-    /// Starts and stops links to match the list, and tells each link whether its peer is removed.
+    /// Starts a link for each new peer in `links`, and stops the links of peers that are not
+    /// listed. Each entry's flag says whether an operator has removed the peer; the peer's link
+    /// receives this flag.
     fn set_links(&mut self, links: &[(Address, bool)]) {
         let metrics = &self.parts.metrics;
         self.links.retain(|address, _| {

@@ -1,4 +1,4 @@
-//! The `Causality` actor: the node's single ordering point.
+//! The `Causality` actor, which puts all of this node's reads and writes in order.
 //!
 //! It assigns timestamps to local writes, delivers peers' writes in causal order, and decides
 //! whether a client's dependencies are met. It also runs the heartbeat tick, which advances
@@ -59,8 +59,8 @@ use crate::time::{Uptime, WallClock};
 pub struct CausalityConfig {
     /// The configuration of the protocol state machine.
     pub replica: ReplicaConfig,
-    /// The most requests that may wait for dependencies at once. The same limit applies,
-    /// separately, to requests that wait for the wall time.
+    /// The maximum number of requests that may wait for dependencies at once. The same number may
+    /// also wait for peers to confirm this node's wall clock.
     pub parked_max: usize,
     /// The longest time that a request may be parked (held until its dependencies arrive), in
     /// milliseconds.
@@ -72,7 +72,7 @@ pub struct CausalityConfig {
     pub heartbeat_ms: u64,
 }
 
-/// The edges (typed sending channels) on which the [`Causality`] actor sends its messages.
+/// The channels on which the [`Causality`] actor sends its messages.
 #[derive(Debug)]
 pub struct CausalityEdges {
     /// Has `Store` apply a client's write and answer the client.
@@ -81,7 +81,7 @@ pub struct CausalityEdges {
     pub apply_writes: Edge<ApplyWrites>,
     /// Has `Store` acknowledge a peer's batch once it is persisted.
     pub acknowledge_push: Edge<AcknowledgePush>,
-    /// Has `Store` apply one page of the writes that a repair fetched from a peer.
+    /// Has `Store` apply one page of missing writes that this node has fetched from a peer.
     pub apply_page: Edge<ApplyPage>,
     /// Has `Store` answer a GET.
     pub read_key: Edge<ReadKey>,
@@ -93,19 +93,22 @@ pub struct CausalityEdges {
     pub read_page: Edge<ReadPage>,
     /// Has `Store` answer an export with a snapshot.
     pub read_snapshot: Edge<ReadSnapshot>,
-    /// Has `Store` add its key counts and hash to a report on the replica's data, and send it.
+    /// Has `Store` complete a report on the replica's data with the key counts and the hash of the
+    /// values. `Store` then sends the report to the requester.
     pub read_summary: Edge<ReadSummary>,
     /// Has `Store` remove expired values and old tombstones.
     pub collect_garbage: Edge<CollectGarbage>,
-    /// Has `Store` drop the slots that this node no longer owns, once their new owners have them.
+    /// Has `Store` drop the slots (parts of the key space) that have moved to other nodes. It is
+    /// sent once the new owners have the data.
     pub release_slots: Edge<ReleaseSlots>,
     /// Has `Store` compute the digest, a hash of its values that replicas compare.
     pub compute_digest: Edge<ComputeDigest>,
     /// Has `Store` write its changes and a checkpoint to disk.
     pub persist: Edge<Persist>,
-    /// Leads back to this actor, to start a checkpoint after the messages already queued.
+    /// Sends this actor a message that starts a checkpoint. The message queues behind those already
+    /// in the mailbox, so one checkpoint covers all their changes.
     pub persist_tick: Edge<PersistTick>,
-    /// Has `Broadcaster` push a local write to the other owners.
+    /// Has `Broadcaster` send a local write to the other replicas that hold its key.
     pub push_write: Edge<PushWrite>,
     /// Has `Broadcaster` send a heartbeat to all peers.
     pub send_heartbeat: Edge<SendHeartbeat>,
@@ -114,11 +117,11 @@ pub struct CausalityEdges {
     /// Notifies `View` when the replica has finished its bootstrap (its initial copy of the data),
     /// or has to bootstrap again.
     pub bootstrap_changed: Edge<BootstrapChanged>,
-    /// Notifies `View` that the data for a pending shard map is copied, so the map can be
-    /// activated.
+    /// Notifies `View` that a reshard has finished copying data, so the new shard map can become
+    /// active.
     pub map_ready: Edge<MapReady>,
-    /// Asks `View` to forget (stop waiting for) a down member that prevents the collection of too
-    /// many tombstones.
+    /// Asks `View` to stop waiting for a member that is down. It is sent when the tombstone limit
+    /// is reached and such a member blocks garbage collection.
     pub forget_longest_down: Edge<ForgetLongestDown>,
 }
 
@@ -156,34 +159,36 @@ pub struct Causality {
     /// Requests that wait for dependencies, each with its deadline. A request that is retried and
     /// has to wait again keeps that deadline.
     parking: ParkingLot<(ClientRequest, Millis)>,
-    /// Requests that wait until peers have confirmed or overruled this node's wall clock.
+    /// Requests that wait while this node checks its wall clock against its peers' clocks.
     awaiting_time: Vec<ClientRequest>,
-    /// The peers that the metrics currently show as holding different values.
+    /// The peers that have applied the same writes as this node but hold different values, as last
+    /// reported in the metrics.
     differing_peers: BTreeSet<Member>,
     waiters: Waiters,
     /// Requests that wait for a write to reach a number of replicas.
     copy_waiters: Vec<AwaitCopies>,
     removed: bool,
     stopping: bool,
-    /// The value of the last `BootstrapChanged` sent to `View`.
+    /// The value of the last `BootstrapChanged` sent to `View`: true if the replica had finished
+    /// its initial copy of the data.
     reported_bootstrapped: bool,
     store_full: bool,
     /// True while the store holds `tombstones-max` tombstones or more.
     tombstones_full: bool,
-    /// The time since which the tombstone limit has been reached and a member has been down; `None`
-    /// unless both are true.
+    /// The time at which the store became stuck at its tombstone limit, with a down member blocking
+    /// garbage collection. `None` if the store is not stuck.
     tombstones_blocked_since: Option<Millis>,
-    /// The down member that the metrics currently show as holding back tombstone collection.
+    /// The down member that blocks the collection of tombstones, as last reported in the metrics.
     gc_blocker: Option<Member>,
     /// The members that the metrics currently show as down.
     down_members: BTreeSet<Member>,
     /// The peers to which this node pushes its writes.
     shard_peers: Arc<BTreeSet<Address>>,
-    /// The latest GC horizon sent to `Store`, which may remove the tombstones at or below it. It
-    /// never decreases.
+    /// The latest garbage-collection limit sent to `Store`. `Store` may remove the tombstones whose
+    /// timestamps are at or below this limit. The limit never decreases.
     gc_horizon: Timestamp,
     pauses: PauseDetector,
-    /// The timer for the earliest deadline of a waiting request, and the time at which it fires.
+    /// The timer for the earliest deadline among the waiting requests, as (firing time, handle).
     deadline_timer: Option<(Millis, SpawnHandle)>,
     /// The schedule of checkpoints; `None` if the node has no data directory.
     persistence: Option<PersistSchedule>,
@@ -245,7 +250,8 @@ impl Causality {
         status_of(self.replica.is_bootstrapped(), self.removed, self.stopping)
     }
 
-    /// Returns the refusal that clients get in the current status, or `None` while serving.
+    /// Returns the reason to refuse clients if the replica is starting, removed or stopping.
+    /// Returns `None` while it is serving.
     fn status_refusal(&self) -> Option<ClientRefusal> {
         match self.status() {
             ServingStatus::Serving => None,
@@ -281,8 +287,9 @@ impl Causality {
         });
     }
 
-    /// Notifies `View` and the peers if the replica has finished its bootstrap (its initial copy of
-    /// the data) or has to bootstrap again. Call it after anything that may cause either.
+    /// Notifies `View` and the peers if the replica has just finished its bootstrap (its initial
+    /// copy of the data), or must now bootstrap again. Call it after any step that may change
+    /// whether the replica is bootstrapped.
     fn report_bootstrap_state(&mut self) {
         let bootstrapped = self.replica.is_bootstrapped();
         if std::mem::replace(&mut self.reported_bootstrapped, bootstrapped) != bootstrapped {
@@ -295,8 +302,8 @@ impl Causality {
         }
     }
 
-    /// Switches to the later generation (run ID) that `View` has chosen. The node keeps all its
-    /// data.
+    /// Makes the running node continue under a new generation (the ID of one run of a node), which
+    /// `View` has chosen. The node keeps all its data.
     fn rejoin(&mut self, generation: Generation) {
         self.parts.metrics.rejoins.inc();
         self.replica.renew(generation);

@@ -9,15 +9,15 @@
 //!                        └─────────▶ Broadcaster ──▶ PeerLink (one per peer) ──▶ peers
 //! ```
 //!
-//! - [`causality`] orders all writes, and admits, parks or refuses clients' requests.
+//! - [`causality`] orders all writes, and serves, delays or refuses clients' requests.
 //! - [`store`] holds the current version of each key, and persists it.
 //! - [`view`] owns the membership and the shard map.
 //! - [`broadcaster`] starts one [`peer_link`] for each peer, and routes messages to them.
 //! - [`peer_link`] sends pushes, heartbeats and repair requests to one peer, and reports the
 //!   results to `Causality` and `View`.
 //!
-//! No actor's module imports another's. An actor knows its neighbours only as edges, which `node`
-//! connects.
+//! No actor's module imports another's. Actors send each other messages only through typed channels
+//! (`Edge`), which the `node` module connects.
 
 pub mod broadcaster;
 pub mod causality;

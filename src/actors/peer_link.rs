@@ -1,12 +1,12 @@
 //! `PeerLink`: the actor that handles all replication traffic with one peer.
 //!
-//! It sends heartbeats, pushes and repair requests to the peer, and accepts the peer's pushes while
-//! the link is steady (has worked for long enough to carry writes). It has no timer of its own: it
-//! checks the link's state whenever it sends a heartbeat or gets a response. A failed call is not
-//! retried, because a repair delivers the writes that a failed push lost.
+//! It sends heartbeats, new writes (pushes) and repair requests to the peer. It accepts the peer's
+//! pushes only after the link has worked without an outage for long enough. It has no timer of its
+//! own: it checks the link's state whenever it sends a heartbeat or gets a response. It never
+//! retries a failed call. If a push fails, the peer later fetches the missing writes with a repair.
 //!
-//! [`PeerChannel`] decides when to push, when to drop the backlog and which late responses are
-//! still usable. This actor makes the calls, updates the metrics and logs.
+//! [`PeerChannel`] decides when to push, when to drop the queued writes, and which late responses
+//! are still usable. This actor makes the calls, updates the metrics and writes the log messages.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -34,15 +34,15 @@ use crate::metrics::{Metrics, as_gauge};
 use crate::time::Uptime;
 use crate::transport::{Call, CallError, PeerTransport};
 
-/// The maximum number of heartbeats that await a response. Further heartbeats are skipped until one
-/// of them ends, which takes at most the link's `break_ms`.
+/// The maximum number of unanswered heartbeats. At this limit, the link skips new heartbeats until
+/// an earlier one is answered or fails. That takes at most `break_ms`.
 const HEARTBEATS_MAX: usize = 2;
 
 /// The limits and timeouts that all links share.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerLinkConfig {
-    /// How long a silence breaks a link, and how long the link must then work before it carries
-    /// writes again.
+    /// The timing rules for outages: how long the peer may be silent before the link counts as
+    /// broken, and how long the link must work again before it carries writes.
     pub link: LinkRules,
     /// The limits on queued writes and on the size of a batch.
     pub outbox: OutboxLimits,
@@ -50,7 +50,7 @@ pub struct PeerLinkConfig {
     pub call_timeout: Duration,
 }
 
-/// The edges from a link to `Causality` and `View`.
+/// The channels on which a `PeerLink` actor sends messages to the `Causality` and `View` actors.
 #[derive(Debug, Clone)]
 pub struct PeerLinkEdges {
     /// To `Causality`: a batch of writes that the peer has pushed and the link has accepted.
@@ -70,7 +70,7 @@ pub struct PeerLinkEdges {
 pub struct PeerLinkParts {
     /// The limits and timeouts.
     pub config: PeerLinkConfig,
-    /// The edges to `Causality` and `View`.
+    /// The channels to the `Causality` and `View` actors.
     pub edges: PeerLinkEdges,
     /// Makes the calls to the peer.
     pub transport: Rc<dyn PeerTransport>,
@@ -89,8 +89,8 @@ pub struct PeerLink {
     heartbeats_in_flight: usize,
     /// The latest heartbeat, kept so that it can be sent at once to a peer that has just started.
     last_heartbeat: Option<SendHeartbeat>,
-    /// True from the peer's first rejection of a heartbeat until it accepts one, so that the error
-    /// is logged only once.
+    /// True if the peer has rejected a heartbeat as incompatible and has not accepted one since.
+    /// The flag ensures that the error is logged only once.
     is_incompatible: bool,
     /// The reachability that was last reported to `View`; `None` before the first report.
     reported_reachable: Option<bool>,
@@ -157,8 +157,8 @@ impl PeerLink {
 
     // --- link state ---
 
-    /// Logs an error when the peer starts to reject heartbeats as an unknown route (404) or an
-    /// unknown message (400).
+    /// Logs an error if the peer rejects a heartbeat with status 404 or 400. Such a peer runs an
+    /// incompatible version, or is not a causet node. Repeated rejections are logged only once.
     fn check_compatibility(&mut self, response: &Result<Bytes, CallError>) {
         let is_incompatible = matches!(response, Err(CallError::Refused(404 | 400)));
         if is_incompatible && !self.is_incompatible {
@@ -252,9 +252,9 @@ impl PeerLink {
         }
     }
 
-    /// Notifies `View` if the peer's reachability has changed. Client requests may be forwarded to
-    /// a peer as soon as it responds, even if the link has not yet worked for long enough to carry
-    /// replication.
+    /// Notifies `View` if the peer has stopped responding or responds again. A peer counts as
+    /// reachable from its first response, so this node can forward client requests to it before
+    /// replication resumes.
     fn report_reachability(&mut self, reachable: bool) {
         if self.reported_reachable.replace(reachable) != Some(reachable) {
             let peer = self.address();
@@ -267,8 +267,8 @@ impl PeerLink {
 
     // --- pushes ---
 
-    /// Sends the next batch, if writes are queued, no batch is in flight, and the link is steady
-    /// (has worked for long enough to carry writes).
+    /// Sends the next batch of queued writes to the peer. Does nothing if another batch is in
+    /// flight, or if the link has not yet worked for long enough to carry writes.
     fn push_next(&mut self, ctx: &mut Context<Self>) {
         if let Some((epoch, batch)) = self.peer.next_push(self.now()) {
             let (body, writer) = (wire::encode(&batch).into(), batch.writer);
@@ -321,7 +321,8 @@ impl PeerLink {
 
     // --- repairs ---
 
-    /// Sends a repair request if the link's state allows it, and reports the result to `Causality`.
+    /// Sends a repair request to the peer, and reports the result to `Causality`. If the link is
+    /// broken or too recently restored, reports an empty result without sending.
     fn fetch_repair(&self, fetch: &FetchRepair, ctx: &mut Context<Self>) {
         let (from, sent_at) = (fetch.peer, self.now());
         let request_id = (fetch.request.from.generation, fetch.request.number);

@@ -34,11 +34,11 @@ use crate::messages::store::{
 };
 use crate::metrics::{Metrics, as_gauge};
 
-/// Above this number of keys, indexing them or freeing them is done on a separate thread, so that
-/// it does not block the actors.
+/// With more keys than this, the store indexes or frees them on a separate thread, so that the work
+/// does not block the actors.
 const INLINE_KEYS_MAX: u64 = 1_000;
 
-/// The initial state, limits and outgoing edges of a [`Store`].
+/// The initial state and limits of a [`Store`], and its channels to the `Causality` actor.
 #[derive(Debug)]
 pub struct StoreParts {
     /// The versions recovered from disk; empty for a new or in-memory node.
@@ -72,7 +72,7 @@ pub struct Store {
     versions: VersionStore,
     /// True if `Causality` was last told that the store is full.
     full: bool,
-    /// True if the disk was nearly full after the latest persist.
+    /// True if the disk was nearly full when the store last wrote its changes to it.
     disk_full: bool,
     /// True if `Causality` was last told that the tombstone limit is reached.
     tombstones_full: bool,
@@ -94,7 +94,8 @@ impl Store {
         }
     }
 
-    /// Builds the sorted key index that lists use, on a separate thread if there are many keys.
+    /// Builds the sorted key index that serves list requests. Uses a separate thread if there are
+    /// many keys.
     fn rebuild_index(&mut self, ctx: &mut Context<Self>) {
         let (build, snapshot) = self.versions.begin_index();
         if snapshot.keys() <= INLINE_KEYS_MAX {
@@ -114,8 +115,8 @@ impl Store {
         ctx.spawn(install);
     }
 
-    /// Updates the size gauges, and notifies `Causality` if a limit was crossed in either
-    /// direction.
+    /// Updates the size gauges. Notifies `Causality` if the store has just reached its byte limit
+    /// or tombstone limit, or has just fallen below one.
     fn report_sizes(&mut self) {
         let summary = self.versions.summary();
         self.parts.metrics.set_store(summary);
@@ -181,8 +182,8 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
     }
 }
 
-/// Returns the client's outcome for a local write, which depends on whether the key had a live
-/// value at `now`.
+/// Returns the result to report to the client that made a write: created, replaced, deleted or
+/// absent. The result depends on whether the key had an unexpired value at `now`.
 fn write_outcome(applied: ApplyOutcome, version: Arc<Version>, now: Timestamp) -> ClientOutcome {
     let was_live =
         matches!(applied, ApplyOutcome::Stored { previous_until } if now < previous_until);

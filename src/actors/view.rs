@@ -1,11 +1,14 @@
-//! `View`: the actor that owns the membership and the shard map, and runs SWIM with the peers.
+//! `View`: the actor that owns the membership and the shard map. It detects failed peers with the
+//! SWIM protocol.
 //!
-//! It is a shell around [`Membership`]: it supplies the time, keeps one timer for the core's next
-//! deadline, and performs the core's effects in order. It never waits for another actor.
+//! The logic is in [`Membership`]. The actor gives it the time, keeps a timer for its next
+//! deadline, and performs the effects that it returns, in order. The actor never waits for another
+//! actor.
 //!
-//! Every heartbeat from a peer arrives here first. `View` merges the cluster state in it, and
-//! forwards it to `Causality` only if the sender is a member in its current generation. Reports
-//! from a forgotten or superseded generation therefore never advance a watermark.
+//! Every heartbeat from a peer arrives here first. `View` merges the heartbeat's cluster state into
+//! its own. It forwards the heartbeat to `Causality` only if it comes from the current generation
+//! (run) of a member. A heartbeat from an earlier run, or from a node that the cluster has stopped
+//! waiting for, therefore never advances a watermark.
 //!
 //! `View` sends the list of peers to `Broadcaster` and every membership change to `Causality`. It
 //! publishes the [`Topology`] that request routing reads.
@@ -40,11 +43,11 @@ use crate::metrics::Metrics;
 use crate::time::{Uptime, WallClock};
 use crate::transport::PeerTransport;
 
-/// The minimum time between two warnings about rejected datagrams, and between two warnings that no
-/// member can be forgotten.
+/// The minimum time between two warnings of the same kind. It applies to warnings about rejected
+/// datagrams, and to warnings that the cluster cannot forget (stop waiting for) any down member.
 const WARNING_INTERVAL_MS: Millis = 60_000;
 
-/// The initial state, clocks and outgoing edges of a [`View`].
+/// The initial state and clocks of a [`View`], and its channels to the other actors.
 #[derive(Debug)]
 pub struct ViewParts {
     /// The membership at startup.
@@ -53,8 +56,8 @@ pub struct ViewParts {
     pub topology: SharedTopology,
     /// The node's monotonic clock.
     pub uptime: Uptime,
-    /// The wall clock. It supplies the times of removals, of decisions to forget a member, and of
-    /// new generations and shard maps.
+    /// The wall clock. The actor uses it to date new generations, new shard maps, and decisions to
+    /// remove a member or to stop waiting for one.
     pub wall_clock: Arc<dyn WallClock>,
     /// Sends SWIM datagrams.
     pub transport: Rc<dyn PeerTransport>,
@@ -76,13 +79,15 @@ pub struct ViewParts {
 pub struct View {
     /// The peer list that was last sent to `Broadcaster`.
     sent_links: Option<LinksChanged>,
-    /// The peers whose links report that they do not respond.
+    /// The peers that do not respond, as reported by their `PeerLink` actors.
     unreachable: BTreeSet<Address>,
-    /// The earliest uptime at which the actor may warn again that no member can be forgotten.
+    /// The earliest uptime for the next warning that the cluster cannot forget (stop waiting for)
+    /// any down member.
     next_blocked_log_at: Millis,
     /// The uptime at which the next warning about rejected datagrams may be logged.
     next_rejection_log_at: Millis,
-    /// The deadline and handle of the scheduled tick, if there is one.
+    /// The timer for the membership's next deadline, as (firing time, handle). `None` if no timer
+    /// is set.
     timer: Option<(Millis, SpawnHandle)>,
     parts: ViewParts,
 }
@@ -126,8 +131,8 @@ impl View {
         self.schedule_tick(ctx);
     }
 
-    /// Sends the new membership to `Causality`, and the peer list to `Broadcaster` if it has
-    /// changed.
+    /// Sends the new membership to `Causality`. If the list of peers has changed, also sends that
+    /// list to `Broadcaster`.
     fn notify_neighbours(&mut self, membership: MembershipSnapshot) {
         let links = LinksChanged {
             links: membership.links.clone(),
@@ -184,8 +189,8 @@ impl View {
         event_log::log(event);
     }
 
-    /// Schedules a tick for the next deadline of the membership state machine. A tick that is
-    /// scheduled for another time is cancelled.
+    /// Sets the timer for the next deadline of the membership state machine. Cancels a timer that
+    /// was set for a different time.
     fn schedule_tick(&mut self, ctx: &mut Context<Self>) {
         let due = self.parts.membership.next_due();
         if due == self.timer.map(|(due, _)| due) {
@@ -383,7 +388,7 @@ impl Handler<Mail<Leave>> for View {
     }
 }
 
-/// Sends a reply. It is not an error if the requester has stopped waiting.
+/// Sends a reply. Does nothing if the requester has stopped waiting.
 fn respond<T>(reply: Reply<T>, value: T) {
     let _ = reply.send(value);
 }

@@ -41,11 +41,11 @@ impl ClusterStatus {
 pub(crate) struct MemberStatus {
     #[serde(rename = "socket-address")]
     pub(crate) address: Address,
-    /// True if the member is in the responding node's view.
+    /// True if the responding node considers the member up.
     pub(crate) up: bool,
     /// The shard that the member owns, or `None` if it owns none.
     pub(crate) shard_id: Option<String>,
-    /// True once the member has copied all slots that the newest shard map assigns to it.
+    /// True once the member has copied all keys that the newest shard map assigns to it.
     pub(crate) ready: bool,
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum Readiness {
     NotReady(String),
 }
 
-/// The result of adding a node to the view or removing it.
+/// The response to a request that adds a node to the view (the members that are up) or removes one.
 #[derive(Debug)]
 pub(crate) struct ViewChange {
     pub(crate) outcome: ViewOutcome,
@@ -136,7 +136,7 @@ impl AdminClient {
     }
 
     /// Asks `node` to remove `member` from every node's view (the members that it considers up).
-    /// The cluster still waits for `member`.
+    /// Unlike `forget`, this leaves `member` in the cluster, which keeps waiting for its return.
     pub(crate) async fn remove_from_view(
         &self,
         node: &Endpoint,
@@ -169,7 +169,8 @@ impl AdminClient {
         Ok(ViewChange { outcome, body })
     }
 
-    /// Asks `node` to make the cluster stop waiting for `member`.
+    /// Asks `node` to drop `member` from the cluster, so that the other members stop waiting for
+    /// its return.
     pub(crate) async fn forget(
         &self,
         node: &Endpoint,
@@ -237,7 +238,7 @@ impl AdminClient {
         Ok(body.shard_members)
     }
 
-    /// Returns the number of keys in `shard`. Fails if none of its owners responds to `node`.
+    /// Returns the number of keys in `shard`. Fails if `node` cannot reach any owner of the shard.
     pub(crate) async fn key_count(&self, node: &Endpoint, shard: &str) -> Result<u64, AdminError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "kebab-case")]

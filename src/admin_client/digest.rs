@@ -10,11 +10,14 @@ use crate::core::id::Address;
 /// The response to `GET /internal/v1/digest`: a summary of the writes and values of one replica.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Digest {
-    /// The shard range that the replica owns. Only digests of the same range are comparable.
+    /// The part of the key space that the replica owns, such as `0/2` for the first of two shards.
+    /// Two digests are comparable only if this field is equal.
     domain: String,
-    /// The timestamp of the last applied write of each writer. Keys start with `ADDRESS@`.
+    /// For each writer (one run of a node), the timestamp of its last write that the replica has
+    /// applied. The map's keys start with `ADDRESS@`.
     clock: BTreeMap<String, u64>,
-    /// For each node, the timestamp up to which the replica awaits no more writes from that node.
+    /// For each node, a timestamp. The replica expects no more writes from that node at or below
+    /// it.
     #[serde(rename = "floors")]
     watermarks: BTreeMap<Address, u64>,
     /// A hash of all the replica's values.
@@ -39,7 +42,7 @@ impl Digest {
         last.max(watermark.copied().unwrap_or_default())
     }
 
-    /// True if the two digests describe different values.
+    /// True if the two replicas hold different data, according to their hashes.
     pub(crate) fn values_differ(&self, other: &Self) -> bool {
         self.hash != other.hash
     }
@@ -52,8 +55,8 @@ impl Digest {
             && other.lag_behind(self).is_none()
     }
 
-    /// Describes the writes that `other` has and this replica is missing. Returns `None` if no
-    /// write is missing, or if the replicas own different shard ranges.
+    /// Returns how far this replica is behind `other`. Returns `None` if this replica has every
+    /// write that `other` has, or if the two own different shards.
     pub(crate) fn lag_behind(&self, other: &Self) -> Option<Lag> {
         if self.domain != other.domain {
             return None;
@@ -89,7 +92,7 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// Returns the size of the lag in seconds, at the Unix time `now_ms`.
+    /// Returns how many seconds the replica is behind: the time from `since_ms` to `now_ms`.
     pub(crate) fn seconds(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.since_ms) / 1_000
     }

@@ -11,8 +11,8 @@ use crate::core::id::Address;
 /// The host and port at which a replica accepts HTTP requests. It is parsed from
 /// `http://HOST:PORT` or `HOST:PORT`, and displayed as `HOST:PORT`.
 ///
-/// It may differ from the address by which the replica's peers know it, for example when a
-/// container publishes its port.
+/// The replica's peers may know it by a different address, for example when it runs in a container
+/// with a published port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     authority: String,

@@ -26,7 +26,8 @@ pub(crate) enum RequestError {
 }
 
 impl RequestError {
-    /// Converts an awc error, separating requests that were never sent from all others.
+    /// Converts an error of the awc HTTP client. The resulting variant tells whether the request
+    /// may have been sent.
     pub(super) fn classify(error: SendRequestError, connect_timeout: Duration) -> Self {
         match error {
             // awc reports this as a connect error, although the request has already been sent.
@@ -57,7 +58,7 @@ pub(crate) enum AdminError {
     /// No complete response arrived. `cause` tells whether the request may have taken effect.
     #[error("no response from {node}{}", describe(cause))]
     NoResponse { node: Endpoint, cause: RequestError },
-    /// The response had an error status, or a body that does not fit the route.
+    /// The response had an error status, or its body did not have the expected format.
     #[error("{node} did not respond like a causet replica: {}", response.summary())]
     Unexpected { node: Endpoint, response: Response },
 }
@@ -74,7 +75,8 @@ impl AdminError {
     }
 }
 
-/// Returns the end of a message that starts with "no response from HOST:PORT".
+/// Formats `cause` as the suffix of the message "no response from HOST:PORT". The suffix gives
+/// either the time limit or the reason.
 fn describe(cause: &RequestError) -> String {
     match cause {
         RequestError::ConnectTimedOut(limit) | RequestError::TimedOut(limit) => {

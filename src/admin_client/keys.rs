@@ -1,6 +1,7 @@
 //! Single requests to `/kvs/KEY` (contract §2), for `import`, `verify` and `demo`.
 //!
-//! The caller chooses the replica and the metadata, and sees every status. Nothing is retried.
+//! The caller chooses the replica and the metadata, and gets the response whatever its status. The
+//! client never retries.
 
 use std::time::Duration;
 
@@ -61,7 +62,7 @@ impl<'a> KeyRequest<'a> {
     }
 }
 
-/// The response to a [`KeyRequest`], of any status.
+/// The response to a [`KeyRequest`]. Its status may be a success or an error.
 #[derive(Debug)]
 pub(crate) struct KeyResponse {
     pub(crate) http: Response,
@@ -71,7 +72,8 @@ pub(crate) struct KeyResponse {
     /// The `value` field: the contents of a JSON string, or the JSON text of any other value.
     /// `"null"` if the body has no value.
     pub(crate) value: String,
-    /// True if the node forwarded a write and does not know whether the owner applied it.
+    /// True if the node forwarded a write to a replica that holds the key, and does not know
+    /// whether that replica applied it.
     pub(crate) is_outcome_unknown: bool,
 }
 
@@ -96,7 +98,8 @@ impl From<Response> for KeyResponse {
 }
 
 impl AdminClient {
-    /// Sends one key request. The request's `wait_s` is added to the client's timeout.
+    /// Sends one GET, PUT or DELETE. The time limit is the client's timeout plus the request's
+    /// `wait_s`.
     pub(crate) async fn send_key_request(
         &self,
         node: &Endpoint,

@@ -22,7 +22,8 @@ impl Metrics {
         self.sample(family)
     }
 
-    /// Returns the labels of each series of `family` whose value is 1.
+    /// Finds the series of the metric `family` that have the value 1, and returns the labels of
+    /// each.
     pub(crate) fn series_equal_to_one(
         &self,
         family: &str,
@@ -38,7 +39,8 @@ impl Metrics {
         lines.find_map(|line| line.strip_prefix(family)?.strip_prefix(' ')?.parse().ok())
     }
 
-    /// Returns the value of the series of `family` whose only label is `label="value"`.
+    /// Returns the value of the series `family{label="value"}`. The series must have no other
+    /// label.
     pub(crate) fn labelled_value(&self, family: &str, label: &str, value: &str) -> Option<u64> {
         self.value(&format!("{family}{{{label}=\"{value}\"}}"))
     }

@@ -42,7 +42,8 @@ pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request fails if its response body is longer than this. Exports are streamed and are exempt.
 const RESPONSE_MAX_BYTES: usize = 4 << 20;
 
-/// Pooled connections are dropped after this much idle time, before a replica would close them.
+/// The client closes a pooled connection that has been idle for this long. A replica would close it
+/// later.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends operators' requests to any replica. Clones share one connection pool.
@@ -113,7 +114,8 @@ impl AdminClient {
         }
     }
 
-    /// Sends a request with an optional JSON body and reads the whole response, of any status.
+    /// Sends a request with an optional JSON body, and reads the whole response. An HTTP error
+    /// status is not treated as a failure.
     async fn send(
         &self,
         request: ClientRequest,
@@ -143,7 +145,8 @@ impl AdminClient {
         }
     }
 
-    /// Calls a route and returns the response, of any status.
+    /// Sends a request to `path` on `node`, and returns the response even if its status is an
+    /// error.
     async fn call(
         &self,
         method: Method,

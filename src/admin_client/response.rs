@@ -21,8 +21,9 @@ impl Response {
         Some(body.error)
     }
 
-    /// Returns one line for an error message: the status, followed by the error text or, if the
-    /// body has none, by the start of the body.
+    /// Summarizes the response in one line, for use in an error message. The line holds the status
+    /// and the body's error text. If the body has no error text, the line quotes the start of the
+    /// body.
     pub(crate) fn summary(&self) -> String {
         let text = self.error_text().unwrap_or_else(|| self.body.clone());
         let line = text.lines().next().unwrap_or_default();

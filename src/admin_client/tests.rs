@@ -56,8 +56,9 @@ async fn a_response_that_is_not_http_is_an_error() {
     }
 }
 
-/// A request that may have reached the replica must not be reported as unsent. Otherwise `verify`
-/// could record that a write never happened although other clients have read it.
+/// If a request may have reached the replica, the client must not report it as unsent. Otherwise
+/// the `verify` command could record a write as never applied, although other clients have read its
+/// value.
 #[actix_rt::test]
 async fn a_request_may_have_taken_effect_if_the_replica_closes_without_a_response() {
     let node = serve_once("").await;

@@ -1,9 +1,9 @@
 //! The order of concurrent writes that reads imply, and the cycles in that order (`CyclicCF`).
 //!
-//! A read that returns `v` with another write `w` of the same key in its causal past shows that `v`
-//! wins over `w`. All replicas resolve conflicts by the same rule, so one total order of the writes
-//! must contain all such pairs and the causal order. A cycle in their union proves that no such
-//! order exists.
+//! Suppose that a read returns write `v`, and another write `w` of the same key is in the read's
+//! causal past. The read then shows that `v` wins over `w`. All replicas resolve conflicts by the
+//! same rule. One total order of the writes must therefore agree with all such pairs and with the
+//! causal order. If the pairs and the causal order together form a cycle, no such order exists.
 
 use std::collections::HashSet;
 
@@ -21,16 +21,17 @@ use super::traced::TracedHistory;
 pub(super) struct ConflictOrder {
     /// The immediate predecessors of each operation, indexed by rank (topological position).
     before: Graph,
-    /// For each write, the reads that returned it, except stale reads. All are given as ranks
-    /// (topological positions).
+    /// For each write, the reads that returned it. Reads that missed a newer write are left out.
+    /// Writes and reads are given as ranks (topological positions).
     readers: Vec<Vec<usize>>,
-    /// The number of edges that the conflict order adds to the causal order.
+    /// The number of edges that record one concurrent write winning over another.
     pub(super) steps: u64,
 }
 
 impl ConflictOrder {
-    /// Builds the order. `stale` holds the graph nodes of reads that were already reported as
-    /// stale; they add no edges.
+    /// Combines the causal order with the order of concurrent writes that the reads imply. Ignores
+    /// the reads in `stale`, which the checker has already reported for missing a write. `stale`
+    /// holds graph node indexes.
     pub(super) fn new(
         traced: &TracedHistory<'_>,
         order: &CausalOrder,
@@ -64,7 +65,7 @@ impl ConflictOrder {
         }
     }
 
-    /// Returns one violation for each disjoint cycle, shortest first.
+    /// Finds cycles that share no operation, and returns one violation for each, shortest first.
     pub(super) fn cycles(&self, traced: &TracedHistory<'_>, order: &CausalOrder) -> Vec<Violation> {
         if self.steps == 0 || graph::topological(&self.before).is_some() {
             return Vec::new();
@@ -148,8 +149,8 @@ impl ConflictOrder {
         }
     }
 
-    /// Returns `MonotonicReads` if one session saw each of two writes win over the other, since it
-    /// then read an older version after a newer one.
+    /// Returns the session guarantee that `cycle` breaks, if any. If one session saw write A win
+    /// over write B and also saw B win over A, the result is `MonotonicReads`.
     fn guarantee(&self, order: &CausalOrder, cycle: &[usize]) -> Option<Guarantee> {
         let [one, other] = cycle else { return None };
         let first = self.witness(order, *one, *other)?;
@@ -160,8 +161,9 @@ impl ConflictOrder {
     }
 }
 
-/// Returns the latest writes that `write` wins over: the other writes of its key in the causal past
-/// of `reads`, except those that causally precede `write` anyway.
+/// Returns the latest of the writes that `write` wins over. `reads` are the reads that returned
+/// `write`. It wins over every other write of its key in their causal past. Writes that causally
+/// precede `write` are left out, because the causal order already covers them.
 fn losers(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,

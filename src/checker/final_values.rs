@@ -104,8 +104,8 @@ pub(super) fn check_final_values(
     violations
 }
 
-/// Returns the graph nodes of the writes known to have taken effect, because they were acknowledged
-/// or read.
+/// Returns the graph node indexes of the writes that certainly took effect: those that the store
+/// acknowledged or that a read returned.
 fn confirmed_writes(traced: &TracedHistory<'_>) -> HashSet<usize> {
     let mut confirmed = HashSet::new();
     for (index, node) in traced.nodes.iter().enumerate() {
@@ -167,8 +167,8 @@ impl FinalCell<'_, '_> {
         }
     }
 
-    /// True if the write ID of some DELETE of the key is unknown, so that this DELETE may have
-    /// written the final tombstone.
+    /// True if the key has a DELETE whose write ID is unknown. Such a DELETE may have written the
+    /// key's final tombstone.
     fn has_anonymous_delete(&self, key: usize) -> bool {
         let mut nodes = self.traced.nodes.iter().enumerate();
         nodes.any(|(index, node)| node.key == key && self.traced.is_anonymous_delete(index))
@@ -209,9 +209,11 @@ impl FinalCell<'_, '_> {
         Some(self.lost(by, &[by], "which was acknowledged or read", &trace))
     }
 
-    /// Checks a key that ended up absent for an unknown reason. This is valid if the key has no
-    /// required write (one that took effect and must not be lost), or if some delete, even an
-    /// unacknowledged one, is not overwritten by a required write.
+    /// Checks a key that is absent at the end for an unknown reason. Returns a violation if the
+    /// store has lost a required write: one that took effect and that the store had to keep.
+    ///
+    /// There is no violation if the key has no required write. There is also none if the key has a
+    /// delete that no required write causally follows. That delete need not have been acknowledged.
     fn lost_unless_deleted(&self, key: usize) -> Option<Violation> {
         let required = self.required_writes(key);
         let mut deletes = self.order.deletes[key].ones();

@@ -50,8 +50,8 @@ pub(super) fn cycles(graph: &Graph) -> Vec<Vec<usize>> {
     found
 }
 
-/// Repeatedly removes the outgoing edges of nodes that have no predecessors, since no cycle
-/// contains these edges.
+/// Removes edges that cannot be part of a cycle. It removes the outgoing edges of every node
+/// without predecessors, and repeats this until nothing changes.
 fn remove_sources(graph: &mut Graph) {
     loop {
         let is_source: Vec<bool> = graph.iter().map(Vec::is_empty).collect();

@@ -21,7 +21,7 @@ pub enum Action {
         /// The value's text.
         value: String,
     },
-    /// Deletes the key, which the checker treats as a write of absence.
+    /// Deletes the key. The checker treats this as writing a special value, "absent".
     Delete,
     /// Reads the key.
     Get,
@@ -34,9 +34,9 @@ pub enum Absence {
     Initial,
     /// The delete with this write ID removed the key.
     By(String),
-    /// The response gives no reason: any delete or the initial state may be the cause.
-    /// [`check`](super::check) describes how such reads are explained. For a DELETE, this also
-    /// leaves open whether it wrote a tombstone.
+    /// The response gives no reason. The key may have been deleted, or never written.
+    /// [`check`](super::check) describes how the checker infers the reason. A DELETE with this
+    /// response may or may not have written a tombstone.
     Unnamed,
 }
 
@@ -53,8 +53,9 @@ pub enum Outcome {
         /// The value's text, as in the [`Action::Put`] that wrote it.
         value: String,
     },
-    /// The GET or DELETE found no value. Such a DELETE counts as a read. With [`Absence::Unnamed`]
-    /// it may also have written a tombstone, just after a concurrent DELETE.
+    /// The GET or DELETE found no value. The checker treats such a DELETE as a read. If the reason
+    /// is [`Absence::Unnamed`], the DELETE may also have written a tombstone: a concurrent DELETE
+    /// may have removed the value just before it.
     Absent(Absence),
     /// The request was refused (503). It had no effect and is not part of the causal order.
     Refused,
@@ -205,12 +206,13 @@ pub struct FinalState {
 /// returning a value that was never written.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct History {
-    /// The operations, each listed after those whose metadata it carried. Sorting by start time or
-    /// by end time satisfies this.
+    /// The operations. If a request carried the metadata from another operation's response, that
+    /// other operation must come first. Sorting by start time or by end time satisfies this rule.
     pub operations: Vec<Operation>,
     /// The replicas' final contents. If empty, the final state is not checked.
     pub final_states: Vec<FinalState>,
-    /// Writes that the store may legitimately have lost, for example because every replica that had
-    /// them lost its memory. A read or final state that misses them is not a violation.
+    /// The writes that the store was allowed to lose, for example because every replica that had
+    /// them lost its memory. The checker reports no violation if a read or a final state lacks
+    /// them.
     pub forgiven: BTreeSet<OperationId>,
 }

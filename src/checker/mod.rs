@@ -34,16 +34,16 @@ use traced::{ReadSource, Role, TracedHistory};
 pub use history::{Absence, Action, FinalState, Held, History, Operation, OperationId, Outcome};
 pub use report::{Counts, Guarantee, Kind, Report, Violation};
 
-/// The most rounds of inferring which delete each read of an absent key saw, and adding these edges
-/// to the causal order. Each round may resolve reads that the previous one left open. Stopping
-/// early can miss a violation, but never reports a false one.
+/// The maximum number of rounds in which the checker infers which delete made a read find its key
+/// absent. Each round adds its results to the causal order, which may let the next round infer
+/// more. Stopping early can miss a violation, but never reports a false one.
 const ABSENCE_ROUNDS: usize = 4;
 
 /// Checks a history and returns all violations found.
 ///
 /// Missing information never causes a false violation. An operation without a response may or may
-/// not have taken effect. A read of absence that identifies no delete ([`Absence::Unnamed`]) is
-/// explained on its own:
+/// not have taken effect. If a read finds a key absent and its response names no delete
+/// ([`Absence::Unnamed`]), the checker infers the cause:
 ///
 /// - If its causal past has no write of the key, the initial state explains it.
 /// - Otherwise the candidates are the DELETEs of the key that neither follow the read nor are
@@ -78,8 +78,8 @@ pub fn check(history: &History) -> Report {
     report
 }
 
-/// Builds the causal order, including an edge to each read of an absent key from the delete that it
-/// must have seen, where that can be inferred.
+/// Builds the causal order, or returns its cycles if it has any. If a read found its key absent and
+/// only one delete can be the cause, the order places that delete before the read.
 fn causal_order(traced: &mut TracedHistory<'_>) -> Result<CausalOrder, Vec<Vec<usize>>> {
     let mut order = CausalOrder::new(traced)?;
     for _ in 0..ABSENCE_ROUNDS {

@@ -1,8 +1,10 @@
-//! The causal order: the transitive closure of the metadata edges and the reads-from edges.
+//! The causal order of a history's operations. An operation directly precedes another if the later
+//! request carried its response's metadata, or if the later one read its write. The causal order is
+//! the transitive closure of this relation.
 //!
-//! Nodes are addressed by *rank*, their position in one topological order with causes first. The
-//! causal past of a node therefore has lower ranks, and the highest rank in any set is a maximal
-//! element of that set.
+//! An operation is identified by its *rank*: its position in one topological order, with causes
+//! first. Everything that precedes an operation therefore has a lower rank. In any set of
+//! operations, the one with the highest rank precedes none of the others.
 
 use fixedbitset::FixedBitSet;
 
@@ -39,7 +41,8 @@ pub(super) struct CausalOrder {
 }
 
 impl CausalOrder {
-    /// Computes the causal order of a history whose reads are linked to the writes they returned.
+    /// Computes the causal order. In `traced`, each read is already linked to the write that it
+    /// returned.
     ///
     /// # Errors
     /// The causal cycles, as node indexes. Each node precedes the next, and the last precedes the
@@ -85,7 +88,8 @@ impl CausalOrder {
         Ok(order)
     }
 
-    /// Returns each key's deletes. A DELETE that returned "absent" counts only if another DELETE of
+    /// Returns, for each key, the ranks (topological positions) of the DELETEs that may have
+    /// written a tombstone. A DELETE that returned "absent" is included only if another DELETE of
     /// the key is concurrent with it.
     fn possible_deletes(&self, traced: &TracedHistory<'_>) -> Vec<FixedBitSet> {
         let mut deletes = vec![FixedBitSet::with_capacity(self.node.len()); traced.keys.len()];
@@ -120,8 +124,8 @@ impl CausalOrder {
         self.past[later].contains(earlier)
     }
 
-    /// Returns the operations in `set` that causally precede no other one in it, highest rank
-    /// (topological position) first.
+    /// Returns the causally latest operations in `set`: those that precede no other operation in
+    /// `set`. The result is sorted by descending rank (topological position).
     pub(super) fn maximal(&self, mut set: FixedBitSet) -> Vec<usize> {
         let mut maximal = Vec::new();
         while let Some(top) = set.maximum() {
@@ -137,8 +141,9 @@ impl CausalOrder {
         ranks.iter().map(|r| self.node[*r]).collect()
     }
 
-    /// Returns a shortest path between two ranks, including both; empty if there is none. With
-    /// `metadata_only`, the path stays within one session.
+    /// Returns a shortest causal path from `from` to `to`, including both, as ranks (topological
+    /// positions). The result is empty if there is no path. With `metadata_only`, each request on
+    /// the path must have carried the metadata of the previous response.
     pub(super) fn path(&self, from: usize, to: usize, metadata_only: bool) -> Vec<usize> {
         let mut next = vec![usize::MAX; to + 1];
         let mut queue = std::collections::VecDeque::from([to]);

@@ -1,5 +1,5 @@
 //! Finds reads that missed a write in their causal past: `WriteCOInitRead`, `WriteCORead` and
-//! resurrection. Also explains absent reads whose response identifies no delete.
+//! resurrection. Also infers why a read found a key absent, if its response names no delete.
 
 use fixedbitset::FixedBitSet;
 
@@ -12,18 +12,19 @@ use super::{render, sessions};
 enum Explanation {
     /// The read's causal past has no write of the key, so the initial state explains it.
     Initial,
-    /// The ranks (topological positions) of the deletes that can explain the read; empty if nothing
-    /// can.
+    /// The ranks (topological positions) of the deletes that may have removed the key. If the list
+    /// is empty, the key should not have been absent.
     Deletes(Vec<usize>),
 }
 
 /// Links each read of an absent key to a delete, if exactly one delete can explain it. Returns true
 /// if it linked any.
 ///
-/// Adding edges to the causal order only removes candidates, so a sole candidate never gains a
-/// rival. A DELETE that returned "absent" must have written a tombstone if it is the only
-/// explanation of some read. Such a DELETE is itself linked to another delete only if that one
-/// causally precedes it, because it may have written without seeing the other delete.
+/// A link stays valid in later rounds, because new causal edges can only rule out deletes.
+///
+/// A DELETE that returned "absent" needs two special rules. If it is the only explanation of a
+/// read, it must have written a tombstone. As a read, it is linked only to a delete that causally
+/// precedes it, because it may not have seen a concurrent delete.
 pub(super) fn resolve_absences(traced: &mut TracedHistory<'_>, order: &CausalOrder) -> bool {
     let mut resolved = Vec::new();
     for (rank, node) in order.node.iter().enumerate() {
@@ -42,7 +43,8 @@ pub(super) fn resolve_absences(traced: &mut TracedHistory<'_>, order: &CausalOrd
     !resolved.is_empty()
 }
 
-/// Returns the graph node and a violation for each read that missed a write in its causal past.
+/// Finds the reads that missed a write in their causal past. Returns a pair (graph node index,
+/// violation) for each.
 pub(super) fn stale_reads(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,
@@ -70,8 +72,9 @@ pub(super) fn stale_reads(
     violations
 }
 
-/// Returns the ranks (topological positions) of the writes that the read must not miss: those of
-/// its key in its causal past, except any that the store was allowed to lose.
+/// Returns the ranks (topological positions) of the writes that `read` must not miss. These are the
+/// writes of the same key in its causal past. Writes that the store was allowed to lose are left
+/// out.
 fn past_writes(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> FixedBitSet {
     let mut writes = order.writes[traced.nodes[order.node[read]].key].clone();
     writes.intersect_with(&order.past[read]);
@@ -111,8 +114,8 @@ fn explain(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> Expl
     Explanation::Deletes(order.deletes[key].ones().filter(possible).collect())
 }
 
-/// True if the read found the key absent, the response gives no reason, and some delete could be
-/// the cause but none is certain.
+/// True if the checker cannot tell why `read` found its key absent. The response gives no reason,
+/// and at least one delete is a possible but unproven cause.
 pub(super) fn is_ambiguous(traced: &TracedHistory<'_>, order: &CausalOrder, read: usize) -> bool {
     let is_unspecified = traced.nodes[order.node[read]].role == Role::Read(ReadSource::Unspecified);
     is_unspecified
@@ -183,8 +186,9 @@ fn overwritten(
     Some(violation(traced, order, (kind, guarantee), &path, &message))
 }
 
-/// Picks the missed write that breaks the simplest session guarantee. Returns that guarantee and
-/// the path from the write to the read.
+/// Chooses which of the `missed` writes to report. It prefers the earliest variant of `Guarantee`,
+/// and then the shortest path. Returns the broken guarantee and the path from the write to the
+/// read.
 fn nearest(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,

@@ -1,12 +1,12 @@
-//! Formats chains of operations for reports: one line per operation, with the causal link between
-//! each two.
+//! Formats chains of operations for reports. Each operation gets one line, and a line between two
+//! operations names their causal relation.
 
 use std::fmt::Write as _;
 
 use super::order::{CausalOrder, Step};
 use super::traced::{Role, TracedHistory};
 
-/// A longer chain is shortened to its first and last lines.
+/// The maximum number of operations shown for a chain. A longer chain is shown without its middle.
 const LINES_MAX: usize = 12;
 
 /// Formats a chain of operations, causes first. `path` holds their ranks (topological positions).
@@ -19,8 +19,8 @@ pub(super) fn chain(traced: &TracedHistory<'_>, order: &CausalOrder, path: &[usi
     lines(&links)
 }
 
-/// Formats pairs of (link from the previous operation, operation), omitting the middle of a long
-/// list.
+/// Formats a chain of operations, and omits the middle if the chain is long. Each pair holds the
+/// operation's relation to the previous one, and the operation's description.
 pub(super) fn lines(links: &[(&str, String)]) -> String {
     let mut text = String::new();
     let (head, tail) = (LINES_MAX / 2, links.len().saturating_sub(LINES_MAX / 2));
@@ -39,7 +39,8 @@ pub(super) fn lines(links: &[(&str, String)]) -> String {
     text
 }
 
-/// Describes the edge from `earlier` to `later`.
+/// Returns a phrase for reports that says why operation `earlier` directly precedes operation
+/// `later`.
 pub(super) fn link(order: &CausalOrder, earlier: usize, later: usize) -> &'static str {
     match order.before[later]
         .iter()

@@ -10,13 +10,16 @@ use super::history::OperationId;
 pub enum Kind {
     /// The causal order has a cycle: a read returned a write that depends on that read.
     CyclicCo,
-    /// A read returned a value or a delete that was never written, or whose write was refused.
+    /// A read returned the result of a PUT or DELETE that no client sent, or that the store
+    /// refused.
     ThinAirRead,
     /// A read reported a key as never written, although its causal past has a write of that key.
     WriteCoInitRead,
-    /// A read returned a version that another write in its causal past had overwritten.
+    /// A read returned an old version, although the read's causal past has a write that overwrote
+    /// it.
     WriteCoRead,
-    /// Like [`Kind::WriteCoRead`], where a value was read and the overwriting write is a delete.
+    /// A read returned a value, although the read's causal past has a delete of that value. This is
+    /// a special case of [`Kind::WriteCoRead`].
     Resurrection,
     /// Reads saw concurrent writes win in contradictory orders, so the replicas cannot all be
     /// resolving conflicts by the same rule.
@@ -29,8 +32,8 @@ pub enum Kind {
     Divergence,
     /// A replica ended with a value that was never written to that key.
     ThinAirFinal,
-    /// A replica's final value is superseded by a write that was acknowledged or read, and that the
-    /// store was not allowed to lose.
+    /// A replica ended with an outdated value. A newer write was acknowledged or read, and the
+    /// store was not allowed to lose that write.
     LostWrite,
     /// The history was recorded incorrectly. Nothing else was checked.
     Malformed,
@@ -139,32 +142,32 @@ pub struct Counts {
     pub unknown: u64,
     /// Writes that got no response, but that a read shows to have taken effect.
     pub unknown_but_read: u64,
-    /// Edges from a response to a request that carried its metadata.
+    /// The number of times that a request carried the metadata of an earlier response.
     pub metadata_steps: u64,
-    /// Edges from a write to a read that returned it.
+    /// The number of reads that the checker linked to the write that they returned.
     pub reads_from: u64,
     /// Pairs of operations in which the first causally precedes the second.
     pub causal_pairs: u64,
-    /// Edges that reads imply between concurrent writes of one key. Edges that follow from the
-    /// causal order and the other edges to the same write are not counted.
+    /// Pairs of concurrent writes of one key for which a read shows the winner. A pair is not
+    /// counted if it follows from the causal order and the other pairs with the same winner.
     pub conflict_steps: u64,
-    /// Reads that found a key absent and are explained by its initial, unwritten state.
+    /// Reads that found a key absent because they had seen no write of it.
     pub absent_initial: u64,
-    /// Reads that found a key absent because of a known delete: the one that the response
-    /// identified, or the only possible one.
+    /// Reads that found a key absent because of a known delete. Either the response named the
+    /// delete, or only one delete could be the cause.
     pub absent_deleted: u64,
-    /// Reads that found a key absent, where some delete could be the cause but none is certain.
-    /// Nothing is concluded from them.
+    /// Reads that found a key absent, where the checker cannot tell which delete was the cause. The
+    /// checker draws no conclusion from these reads.
     pub absent_ambiguous: u64,
-    /// Pairs of replica and key whose final state was checked.
+    /// The number of final values checked: one for each key at each replica.
     pub final_cells: u64,
 }
 
 /// The result of checking a history.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Report {
-    /// The violations, grouped by check and in the order of the operations; empty if the history
-    /// passed.
+    /// The violations; empty if the history passed. They are grouped by the check that found them.
+    /// Within a group, they follow the order of the operations.
     pub violations: Vec<Violation>,
     /// Statistics about the history.
     pub counts: Counts,

@@ -21,8 +21,9 @@ use super::order::CausalOrder;
 use super::report::Guarantee;
 use super::traced::TracedHistory;
 
-/// Returns the broken guarantee, and the path from the missed write to the read, including both, as
-/// ranks (topological positions).
+/// Returns the session guarantee that a read broke by missing a write, and the causal path from
+/// that write to the read. The path includes both ends, and consists of ranks (topological
+/// positions).
 pub(super) fn classify(
     traced: &TracedHistory<'_>,
     order: &CausalOrder,
@@ -98,7 +99,8 @@ impl MissedWrite<'_, '_> {
         (guarantee, path)
     }
 
-    /// Returns the last read of `write` in the sessions that lead to `end`, excluding `end` itself.
+    /// Returns the latest read that returned `write` and whose response metadata reached operation
+    /// `end`, directly or indirectly. The result is never `end` itself.
     fn reader_of(&self, write: usize, end: usize) -> Option<usize> {
         let mut earlier = self.session(end);
         earlier.remove(end);
@@ -106,8 +108,9 @@ impl MissedWrite<'_, '_> {
         earlier.ones().rfind(reads)
     }
 
-    /// Returns each read in the sessions that lead to the stale read, including the stale read
-    /// itself, as a pair (write returned, read). The latest comes first.
+    /// Returns a pair (write, read that returned it) for each read in the stale read's session,
+    /// latest first. The stale read is the one that missed a write. Its session consists of itself
+    /// and all operations whose response metadata reached it.
     fn seen_writes(&self) -> impl Iterator<Item = (usize, usize)> {
         let session: Vec<usize> = self.session(self.read).ones().collect();
         let seen = |rank: usize| Some((self.order.source(self.traced, rank)?, rank));

@@ -12,8 +12,8 @@
 //!
 //! # Encoding a history
 //!
-//! These checkers assume linear sessions, whereas a causet history is a graph. The encoding bridges
-//! the difference:
+//! These checkers assume that each session is a linear sequence of operations. In a causet history,
+//! sessions can fork and merge. The encoding converts such a history as follows:
 //!
 //! - Each operation is its own transaction. It continues the session of a parent if that parent is
 //!   the last operation of its session. Otherwise it starts a new session.
@@ -72,7 +72,7 @@ struct TextWriter<'a, 'h> {
     traced: &'a TracedHistory<'h>,
     text: String,
     sessions: Sessions,
-    /// The numbers assigned to values that no PUT wrote, including the values of refused PUTs.
+    /// The numbers that encode values that were never stored, such as the values of refused PUTs.
     unwritten_values: HashMap<&'h str, usize>,
     /// The number of the next transaction.
     transaction: usize,
@@ -89,14 +89,14 @@ impl<'a, 'h> TextWriter<'a, 'h> {
         }
     }
 
-    /// Returns the key that every session reads first. The history's keys are below it, and the
-    /// extra keys for metadata edges are above it.
+    /// Returns the number of the key that every session reads first. The history's own keys have
+    /// lower numbers. The extra keys that encode dependencies between sessions have higher numbers.
     fn marker_key(&self) -> usize {
         self.traced.keys.len()
     }
 
-    /// Returns the number that encodes the value of the write at `node`. It is above all initial
-    /// values, which are numbered by key from 1.
+    /// Returns the number that encodes the value written by the operation with index `node`. The
+    /// initial value of key `k` is `k + 1`. The result is larger than all initial values.
     fn value(&self, node: usize) -> usize {
         self.marker_key() + 2 + node
     }
@@ -151,8 +151,9 @@ impl<'a, 'h> TextWriter<'a, 'h> {
         self.transaction += 1;
     }
 
-    /// Returns the value number for a read that no write of its key explains. If the value was
-    /// written to another key, this is the number of that write.
+    /// Returns the number that encodes the result of an invalid read: one that returned something
+    /// never written to its key. If a PUT wrote the same value to another key, returns the number
+    /// of that PUT's value.
     fn invalid_read_value(&mut self, node: usize) -> usize {
         let name = match self.traced.operation(node).map(|o| &o.outcome) {
             Some(Outcome::Found { value }) => match self.traced.put_of_value(value) {
@@ -186,12 +187,13 @@ impl<'a, 'h> TextWriter<'a, 'h> {
     }
 }
 
-/// A division of the metadata graph into linear sessions. Session 0 writes the initial state.
+/// An assignment of the operations to linear sessions, as the text format requires. Session 0
+/// writes the initial state.
 struct Sessions {
     /// For each operation, its session and the preceding operation in that session, if any.
     by_node: Vec<(usize, Option<usize>)>,
-    /// For each operation whose metadata is used in another session, the extra key that encodes
-    /// this dependency as a write and a read.
+    /// Maps an operation to an extra key, if another session uses the operation's metadata. The
+    /// operation writes this key and the other session reads it, which encodes the dependency.
     link_keys: HashMap<usize, usize>,
 }
 
@@ -294,8 +296,8 @@ impl Event {
         })
     }
 
-    /// Converts the event to an operation; `None` for an aborted read or a write of the initial
-    /// value.
+    /// Converts the event to an operation. Returns `None` for a read in an aborted transaction, and
+    /// for a write of the initial value.
     fn operation(&self, id: u64) -> Option<Operation> {
         let value = format!("{}={}", self.key, self.value);
         let (action, outcome) = match (self.is_write, self.aborted) {

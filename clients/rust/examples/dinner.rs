@@ -1,4 +1,5 @@
-//! Two people plan a dinner. Each has a session, and the cook passes causal context to the guest.
+//! A cook and a guest plan a dinner, each with their own session. The cook passes its causal
+//! context to the guest, so that the guest sees the cook's writes.
 //!
 //! ```text
 //! cargo run -p causet-client --example dinner -- http://127.0.0.1:8090 http://127.0.0.1:8091

@@ -10,7 +10,7 @@ use crate::request::{Operation, OperationKind};
 use crate::response::{Disposition, ResponseBody, classify};
 use crate::{Error, Fate, Session, Version};
 
-/// Timeout of one attempt. It doubles once there have been as many timeouts as there are nodes.
+/// The initial timeout of one attempt. `attempt_timeout` raises it after repeated timeouts.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most metadata tokens that one request carries. A node accepts at most 96 headers.
@@ -45,7 +45,7 @@ pub(crate) async fn call(session: &Session, operation: &Operation) -> Result<Rep
 struct Attempts<'a> {
     session: &'a Session,
     operation: &'a Operation,
-    /// For a write, whether any failed attempt so far took effect or may have.
+    /// Whether the write took effect in any of the failed attempts so far. Unused for a read.
     write: Fate,
     /// The latest error of each node, by index; `None` if the node has not failed in this call.
     last_errors: Vec<Option<String>>,
@@ -82,7 +82,8 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Makes one attempt. Returns `None` if it failed in a way that a retry may overcome.
+    /// Sends the request to `node` once. Returns `None` if the attempt failed but another may
+    /// succeed.
     async fn attempt(&mut self, node: usize, deadline: Instant) -> Result<Option<Reply>, Error> {
         let (session, cluster) = (self.session, self.session.cluster());
         let sent = session.context().first(TOKENS_MAX);
@@ -153,8 +154,9 @@ impl<'a> Attempts<'a> {
     }
 }
 
-/// Returns the timeout of the next attempt. It doubles for every `nodes` timeouts so far, up to 256
-/// times the initial timeout, so that a large value can get through a slow link.
+/// Returns the timeout of the next attempt, given the number of `timeouts` so far. With 3 nodes, it
+/// doubles after every third timeout, up to 256 times its initial value. This gives a large value
+/// time to cross a slow link.
 fn attempt_timeout(timeouts: usize, nodes: usize) -> Duration {
     let rounds = (timeouts / nodes).min(8);
     ATTEMPT_TIMEOUT * (1 << rounds)

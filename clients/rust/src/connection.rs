@@ -44,8 +44,8 @@ pub(crate) enum FailureKind {
     Timeout,
     /// The node refused or broke the connection.
     Broken,
-    /// A pooled connection broke. Nodes close idle connections, so this does not count against the
-    /// node.
+    /// A reused idle connection broke. Nodes close idle connections routinely, so the client does
+    /// not record this as a failure of the node.
     Idle,
 }
 
@@ -73,7 +73,7 @@ impl Failure {
 }
 
 impl Connection {
-    /// Connects to `to`; fails if that takes beyond `deadline`.
+    /// Connects to `to`. Fails if the connection is not open by `deadline`.
     pub(crate) async fn open(to: &str, deadline: Instant) -> Result<Self, Failure> {
         let opened = async {
             let stream = TcpStream::connect(to).await?;

@@ -13,7 +13,7 @@ use crate::Error;
 /// One `causal-metadata` value, as JSON text that is valid in an HTTP header.
 pub(crate) type Token = Arc<str>;
 
-/// The tokens that together cover everything that a session has seen.
+/// A set of metadata tokens. Together they describe all writes that a session has seen.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CausalContext(Vec<Token>);
 
@@ -27,7 +27,8 @@ impl CausalContext {
         self.0.len()
     }
 
-    /// Replaces the tokens that a request has `sent` with the one `received` in its response.
+    /// Removes the tokens that a request carried (`sent`), and adds the token from its response
+    /// (`received`).
     pub(crate) fn update(&mut self, sent: &[Token], received: &RawValue) {
         self.0.retain(|token| !sent.contains(token));
         self.add(token(received));
@@ -71,7 +72,8 @@ impl CausalContext {
     }
 }
 
-/// Replaces line breaks with spaces. This is safe because JSON escapes line breaks inside strings.
+/// Converts JSON to a token that is valid in an HTTP header, by replacing line breaks with spaces.
+/// String values do not change, because JSON escapes the line breaks in them.
 fn token(raw: &RawValue) -> Token {
     raw.get().replace(['\n', '\r'], " ").into()
 }

@@ -1,4 +1,4 @@
-//! The result of a read, and the version that conditional writes compare.
+//! The result of a read, and the version that a conditional write expects a key to have.
 
 use std::fmt;
 use std::str::FromStr;
@@ -28,7 +28,8 @@ pub struct Entry<T> {
 pub struct Version(Arc<str>);
 
 impl Version {
-    /// Returns the version of a key that does not exist, for writes that must create the key.
+    /// Returns the version of a key that does not exist. Pass it to `if_unchanged` to write only if
+    /// the key is absent.
     pub fn absent() -> Self {
         Self("null".into())
     }

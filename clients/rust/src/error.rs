@@ -41,7 +41,8 @@ pub enum Error {
     #[error("{:?} has changed", .0.key)]
     Changed(Changed),
 
-    /// A node rejected the request itself, so no further node was tried.
+    /// A node rejected the request in a way that a retry would not fix. The client tried no further
+    /// node.
     #[error("{node} answers {status} {reason}{}", fate_suffix(*write))]
     Refused {
         /// The node, as `http://HOST:PORT`.
@@ -50,13 +51,13 @@ pub enum Error {
         status: u16,
         /// The error text of the node.
         reason: String,
-        /// Whether the write took effect, which is possible if an earlier attempt reached another
-        /// node; `None` for a read.
+        /// Whether the write took effect; `None` for a read. An earlier attempt may have applied
+        /// the write before this attempt was rejected.
         write: Option<Fate>,
     },
 
-    /// No node completed the request before the deadline, or the response to a conditional write
-    /// was lost and the write could not be retried.
+    /// No node completed the request before the deadline. A conditional write also fails with this
+    /// error if its response is lost, because the client cannot safely retry it.
     #[error("no answer{}: {}", fate_suffix(*write), said.join("; "))]
     NoAnswer {
         /// Whether the write took effect; `None` for a read.
@@ -65,7 +66,8 @@ pub enum Error {
         said: Vec<String>,
     },
 
-    /// The value does not deserialize into the requested type. The session still counts it as read.
+    /// The value does not deserialize into the requested type. The session's causal context still
+    /// records the read.
     #[error("the value of {key:?} is not of the type requested: {reason}")]
     OtherType {
         /// The key that was read.
@@ -80,7 +82,8 @@ fn fate_suffix(write: Option<Fate>) -> String {
 }
 
 impl Error {
-    /// Returns whether the write that failed with this error took effect.
+    /// Returns whether the failed write took effect. For a failed read, returns
+    /// `Fate::DidNotHappen`.
     pub fn write(&self) -> Fate {
         match self {
             Self::Refused { write, .. } | Self::NoAnswer { write, .. } => {

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::Error;
 
-/// For this long after a failure, a node is tried only if all other nodes have failed too.
+/// After a node fails, the client avoids it for this long, unless all other nodes have failed too.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
 /// The least time between a node's failure and the next attempt at that node.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -61,8 +61,9 @@ impl FromStr for Address {
     }
 }
 
-/// Chooses the first node that has not failed recently. Holds the time of each node's last failure,
-/// or `None` if the node has responded since.
+/// Chooses the node to try next: the first one that has not failed recently. The vector holds the
+/// time of each node's last failure. An entry is `None` if the node has never failed, or has
+/// responded since.
 #[derive(Debug)]
 pub(crate) struct NodeSelector(Vec<Option<Instant>>);
 

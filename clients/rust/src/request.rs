@@ -9,22 +9,25 @@ use crate::context::Token;
 use crate::nodes::Address;
 use crate::{Error, Version};
 
-/// The `Prefer` header that gives a replica one second to catch up with the session's dependencies.
-/// If the replica's process is paused for longer, it drops a waiting write instead of applying it
-/// late.
+/// The value of the `Prefer` header. It lets a replica wait up to one second for writes that the
+/// session has seen and the replica lacks. A replica whose process was paused for longer than that
+/// refuses a write, so that the write is not applied late.
 const PREFER_WAIT: &str = "wait=1";
 
-/// Determines whether an operation can be retried after an attempt with an unknown outcome.
+/// The kind of an operation. It decides whether the client may retry after an attempt whose outcome
+/// is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OperationKind {
     Read,
     /// An unconditional write; repeating it has the same effect.
     Write,
-    /// Not retried, because the retry would conflict with the first attempt's own write.
+    /// A write with `if_unchanged`. The client does not retry it after an unknown outcome: if the
+    /// first attempt changed the key, the retry would report a false conflict.
     ConditionalWrite,
 }
 
-/// A request without the session's causal metadata, which each attempt adds.
+/// A request that does not yet include causal metadata. Each attempt adds the session's current
+/// metadata.
 #[derive(Debug, Clone)]
 pub(crate) struct Operation {
     pub(crate) kind: OperationKind,
@@ -78,8 +81,8 @@ impl Operation {
         self.with("if-unchanged", version.as_str())
     }
 
-    /// Builds the HTTP request. The first token of `context` goes into the body, which allows any
-    /// length; the others go into `Causal-Metadata` headers.
+    /// Builds the HTTP request. The first token of `context` goes into the body, which has room for
+    /// a longer token than a header does. The other tokens go into `Causal-Metadata` headers.
     pub(crate) fn request(&self, to: &Address, context: &[Token]) -> Result<Request, Error> {
         let (first, others) = match context.split_first() {
             Some((first, others)) => (&**first, others),

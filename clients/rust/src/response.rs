@@ -1,4 +1,5 @@
-//! Classifies a node's response: the call is complete, must be retried, or has failed for good.
+//! Decides from a node's response whether the call has completed, needs a retry, or has failed
+//! permanently.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use crate::Fate;
 #[derive(Debug)]
 pub(crate) struct RawResponse {
     pub(crate) status: StatusCode,
-    /// On a 429 or 503, a `Retry-After` header means that the request had no effect.
+    /// True if the response has a `Retry-After` header. With status 429 or 503, that header means
+    /// that the request had no effect.
     pub(crate) has_retry_after: bool,
     pub(crate) body: Vec<u8>,
 }
@@ -46,7 +48,7 @@ fn present_even_if_null<'de, D: Deserializer<'de>>(
     Box::<RawValue>::deserialize(deserializer).map(Some)
 }
 
-/// The effect of a response on the call.
+/// What a response means for the call: it has completed, needs a retry, or has failed.
 #[derive(Debug)]
 pub(crate) enum Disposition {
     /// The node executed the request, or reported that the key is absent (404) or has changed
@@ -93,7 +95,8 @@ pub(crate) fn classify(received: &RawResponse) -> Disposition {
     Disposition::Retry { write, reason }
 }
 
-/// Returns the node's error text, or the start of the body if it is not a causet error.
+/// Returns the error text in the response. If the body is not a causet error, returns a message
+/// that quotes the start of the body.
 fn reason(body: &ResponseBody, text: &[u8]) -> String {
     match (&body.error, &body.detail) {
         (Some(error), Some(detail)) => format!("{error}: {detail}"),

@@ -15,8 +15,9 @@ use crate::error::parse_value;
 use crate::request::{Operation, OperationKind};
 use crate::{Delete, Entry, Error, Keys, Put};
 
-/// The most concurrent calls per session; further calls wait. This bounds the causal context, to
-/// which each concurrent call may add a token.
+/// The maximum number of concurrent calls per session; further calls wait. Each concurrent call may
+/// add a metadata token to the session's causal context, so this also limits the size of that
+/// context.
 const IN_FLIGHT_MAX: usize = 32;
 
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
@@ -115,7 +116,8 @@ impl Session {
         self.context().merge(context);
     }
 
-    /// Returns the causal context as text, for [`Session::restore`] in a later or remote session.
+    /// Returns the session's causal context as text. Another session can pass the text to
+    /// [`Session::restore`] to see everything that this one has seen.
     pub fn save(&self) -> String {
         self.context().to_text()
     }

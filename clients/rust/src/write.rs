@@ -28,7 +28,8 @@ pub struct Delete<'a>(Write<'a>);
 struct Write<'a> {
     session: &'a Session,
     key: String,
-    /// An invalid argument is kept here as an error and returned when the write is awaited.
+    /// The request to send, or the error that an invalid argument caused. The caller gets the error
+    /// when it awaits the write.
     operation: Result<Operation, Error>,
 }
 
@@ -73,8 +74,8 @@ impl<'a> Put<'a> {
 
     /// Writes only if the key still has this version; otherwise fails with [`Error::Changed`].
     ///
-    /// The replica compares with its own copy. Concurrent conditional writes at two replicas may
-    /// both succeed, in which case the later write wins.
+    /// The replica checks the version against its own copy of the key only. Concurrent conditional
+    /// writes at two replicas may therefore both succeed. The later write then wins.
     pub fn if_unchanged(self, version: &Version) -> Self {
         Self(self.0.map(|operation| operation.if_unchanged(version)))
     }
@@ -107,8 +108,8 @@ impl<'a> Delete<'a> {
 }
 
 impl<'a> IntoFuture for Delete<'a> {
-    /// True if the key existed. If the response to an attempt is lost and the retry finds no key,
-    /// this is `false` even though the first attempt may have deleted it.
+    /// True if the key existed. It can be wrongly `false` after a retry: the first attempt deletes
+    /// the key, its response is lost, and the retry finds no key.
     type Output = Result<bool, Error>;
     type IntoFuture = WriteFuture<'a, bool>;
 

@@ -33,7 +33,8 @@ const FOUND: Behavior = Respond(
 );
 const CREATED: Behavior = Respond(201, r#"{"result":"created","causal-metadata":{"a":1}}"#);
 
-/// A node that follows a script of behaviors, one per request, and then repeats the last one.
+/// A mock node that handles each request with the next `Behavior` in its script. At the end of the
+/// script, it keeps repeating the last one.
 #[derive(Debug)]
 struct MockNode {
     address: String,
@@ -58,7 +59,8 @@ impl MockNode {
         node
     }
 
-    /// Returns the requests received so far, each as its head, a blank line and its body.
+    /// Returns the text of each request received so far: request line, headers, blank line and
+    /// body.
     fn requests(&self) -> Vec<String> {
         self.requests.lock().unwrap().clone()
     }

@@ -1,5 +1,5 @@
-//! Checks the dependencies of clients' requests, serves or refuses the requests, and turns their
-//! writes into versions.
+//! Handles clients' requests: checks their dependencies, and serves or refuses them. Each accepted
+//! write becomes a new version of its key.
 
 use actix::{Context, Handler};
 
@@ -22,8 +22,8 @@ use crate::messages::store::{
 };
 
 impl Causality {
-    /// Performs a request, refuses it, or parks it until its dependencies arrive. A parked request
-    /// is passed to this function again when it is retried.
+    /// Performs a request, refuses it, or holds it until its dependencies arrive. The actor calls
+    /// this function again when it retries a held request.
     pub(super) fn handle_request(&mut self, request: ClientRequest) {
         if let Some(refusal) = self.status_refusal().or_else(|| self.overload_refusal()) {
             return self.refuse(request.reply, refusal);
@@ -102,9 +102,9 @@ impl Causality {
         writer.is_some_and(|writer| writer.range == range)
     }
 
-    /// Asks `Store` whether the condition of a write holds: for a DELETE, that the key exists; for
-    /// a conditional write, that the key is unchanged. If it holds, `Store` sends
-    /// [`ConditionConfirmed`]; otherwise `Store` answers the client.
+    /// Asks `Store` whether a write's condition holds. A DELETE requires that the key exists, and a
+    /// conditional write requires that the key is unchanged. If the condition holds, `Store` sends
+    /// [`ConditionConfirmed`]. Otherwise `Store` answers the client.
     fn check_condition(
         &self,
         change: ClientWrite,
@@ -163,8 +163,8 @@ impl Causality {
         self.schedule_persist();
     }
 
-    /// Makes a write whose condition `Store` has confirmed. If the key's slot may have been written
-    /// since the check, the condition is checked again instead.
+    /// Performs a write after `Store` has confirmed its condition. If another write may have
+    /// changed the key since that check, asks `Store` to check again instead.
     fn write_confirmed(&mut self, check: CheckCondition) {
         let CheckCondition {
             write: change,
@@ -193,7 +193,7 @@ impl Causality {
         }
     }
 
-    /// Answers a request with a refusal, and counts it by reason.
+    /// Sends a refusal to the client, and counts the refusal in the metrics under its reason.
     pub(super) fn refuse(&self, reply: ClientReply, refusal: ClientRefusal) {
         let reason = match &refusal {
             ClientRefusal::UnmetDependencies { .. } => "unmet",

@@ -1,4 +1,5 @@
-//! The periodic work of the heartbeat tick, and the gauges that describe the cluster.
+//! The maintenance that `Causality` does at every heartbeat, and the gauges that describe the
+//! cluster.
 
 use std::collections::BTreeSet;
 
@@ -15,9 +16,12 @@ use crate::messages::view::{ForgetLongestDown, MapReady};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Advances the watermarks (the timestamps up to which no write is awaited), and starts the
-    /// work that has become possible: collecting garbage, computing a digest, dropping slots that
-    /// have moved to new owners, and activating a shard map.
+    /// Advances the watermarks. A member's watermark is the timestamp up to which this node expects
+    /// no more writes from that member.
+    ///
+    /// Then starts any work that is now possible: collecting garbage, hashing the values for
+    /// comparison with peers, dropping keys that have moved to new owners, and activating a shard
+    /// map.
     pub(super) fn advance_watermarks(&mut self) {
         let wall = self.wall_time();
         let Maintenance {
@@ -58,8 +62,9 @@ impl Causality {
         self.answer_waiters();
     }
 
-    /// Records the age of the GC horizon (the timestamp up to which tombstones may be collected),
-    /// and which down member keeps it from advancing.
+    /// Updates two gauges about the collection of tombstones. One shows the age of the timestamp up
+    /// to which tombstones may be collected. The other names the down member that blocks
+    /// collection.
     fn update_gc_gauges(&mut self, wall_ms: u64) {
         let metrics = &self.parts.metrics;
         if self.gc_horizon > Timestamp::ZERO {
@@ -78,8 +83,8 @@ impl Causality {
         }
     }
 
-    /// Asks `View` to forget (stop waiting for) a member, if the tombstone limit is reached and a
-    /// down member prevents the collection of tombstones.
+    /// Asks `View` to stop waiting for a down member if two conditions hold: the store has reached
+    /// its tombstone limit, and a down member blocks the collection of tombstones.
     fn check_tombstone_limit(&mut self) {
         let now = self.now();
         let is_blocked = self.tombstones_full && self.gc_blocker.is_some();
@@ -95,7 +100,7 @@ impl Causality {
         }
     }
 
-    /// Records, for each member that is down, the time at which it left the view.
+    /// Updates the gauge that shows since when each down member has been down.
     pub(super) fn update_down_gauges(&mut self) {
         let own = self.parts.own;
         let members = self.replica.member_progress().into_iter();
@@ -112,7 +117,8 @@ impl Causality {
         self.down_members = down;
     }
 
-    /// Records the active map's epoch and shard count, and this node's shard.
+    /// Updates the gauges for the active shard map's number, its shard count, and this node's
+    /// shard.
     pub(super) fn update_map_gauges(&self) {
         let (map, metrics) = (self.replica.cluster().active_map(), &self.parts.metrics);
         metrics.map_epoch.set(as_gauge(map.id().epoch()));

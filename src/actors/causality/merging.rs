@@ -1,5 +1,5 @@
-//! Reports in the log and the metrics when replicas hold different values, and when they merge,
-//! that is, compare all their data after old writes have reappeared.
+//! Logs and counts two events: replicas that hold different values, and merges. In a merge, the
+//! replicas of a shard compare all their data because old writes have reappeared.
 
 use actix::{Context, Handler};
 
@@ -9,9 +9,12 @@ use crate::messages::mailbox::Mail;
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Updates the gauges for a pending merge (a full comparison with the other owners) and for the
-    /// vector clock's size, and logs when a merge starts or ends. If `has_merged` is true, a merge
-    /// has just completed, and a checkpoint is scheduled.
+    /// Reports the state of a merge, in which the replicas of a shard compare all their data. Logs
+    /// the start and end of the merge, and updates the gauges for merges and for the vector clock's
+    /// size.
+    ///
+    /// `has_merged` is true if a merge has just completed. This function then schedules a
+    /// checkpoint.
     pub(super) fn report_merge(&mut self, has_merged: bool) {
         let (metrics, is_pending) = (&self.parts.metrics, self.replica.pending_merge().is_some());
         if is_pending && metrics.merge_pending.get() == 0 {
@@ -27,8 +30,8 @@ impl Causality {
         }
     }
 
-    /// Logs each peer that is newly found to hold different values after the same writes, and
-    /// updates the gauge of such peers.
+    /// Reports the peers that have applied the same writes as this node but hold different values.
+    /// Logs each new such peer, and updates the gauge that lists them.
     pub(super) fn report_differences(&mut self) {
         let (metrics, differing) = (&self.parts.metrics, self.replica.differing_peers());
         let gauge = &metrics.replica_differs;

@@ -1,4 +1,4 @@
-//! Holds requests whose dependencies are missing, until these arrive or the wait ends.
+//! Holds each request whose dependencies are missing, until they arrive or its deadline passes.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Parks a request, that is, holds it until its missing dependencies arrive. Refuses it instead
-    /// if it may not wait, if too many requests are parked, or if a dependency's timestamp is
-    /// implausibly far in the future.
+    /// Holds a request until its missing dependencies arrive. Refuses the request instead if its
+    /// allowed wait is zero, if too many requests are already waiting, or if a dependency's
+    /// timestamp is too far in the future.
     pub(super) fn park_or_refuse(
         &mut self,
         request: ClientRequest,
@@ -55,8 +55,8 @@ impl Causality {
         }
     }
 
-    /// Retries the waiting requests whose awaited write is no longer missing. Call it whenever the
-    /// vector clock or the watermark has advanced, after the new writes have been sent to `Store`.
+    /// Retries each waiting request once the write that it waits for is no longer missing. Call it
+    /// whenever the vector clock or a watermark has advanced. Send the new writes to `Store` first.
     ///
     /// A retried request may make a write that another request waits for. This loops instead of
     /// recursing, so that a long chain cannot overflow the stack.
@@ -74,7 +74,7 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Handles requests again, each with the wait that remains until its deadline.
+    /// Handles waiting requests again. Each keeps its original deadline.
     fn retry_parked(&mut self, requests: Vec<(ClientRequest, Millis)>) {
         let now = self.now();
         for (mut request, deadline) in requests {
@@ -129,8 +129,8 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Refuses all requests that wait for dependencies, because the active shard map has changed.
-    /// Their callers then route them again.
+    /// Refuses all requests that wait for dependencies. Call it when the active shard map has
+    /// changed. The senders of the requests then route them again with the new map.
     pub(super) fn refuse_parked_as_moved(&mut self) {
         for (request, _) in self.parking.drain() {
             self.refuse(request.reply, ClientRefusal::Moved);

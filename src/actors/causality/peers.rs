@@ -11,7 +11,8 @@ use crate::messages::store::{AcknowledgePush, ApplyWrites};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Returns the reason for which pushes are refused at the moment, if any.
+    /// Returns why this node currently refuses writes that peers push, or `None` if it accepts
+    /// them.
     fn push_refusal(&self) -> Option<PushRefusal> {
         match self.status() {
             ServingStatus::Removed | ServingStatus::Stopping => Some(PushRefusal::NotServing),
@@ -21,8 +22,8 @@ impl Causality {
         }
     }
 
-    /// Applies the writes of a batch whose dependencies are met, and buffers the other writes. The
-    /// acknowledgement goes through `Store`, which sends it once the writes are persisted.
+    /// Handles a batch of writes from a peer. Applies each write whose dependencies are met, and
+    /// buffers the others. `Store` acknowledges the batch once the applied writes are persisted.
     fn deliver(&mut self, batch: WriteBatch, reply: Reply<PushResponse>) {
         let writer = batch.writer;
         let delivery = self.replica.deliver(batch);

@@ -11,8 +11,8 @@ use crate::messages::mailbox::Mail;
 use crate::messages::store::Persist;
 
 impl Causality {
-    /// Marks the state as changed, and schedules a checkpoint unless one is scheduled or in
-    /// progress. Call it after the change has been sent to `Store`.
+    /// Records that the replica has unpersisted changes. Schedules a checkpoint, unless one is
+    /// already scheduled or in progress. Call it after sending the change to `Store`.
     pub(super) fn schedule_persist(&mut self) {
         if self
             .persistence
@@ -24,9 +24,11 @@ impl Causality {
         }
     }
 
-    /// Persists the replica's progress at a heartbeat tick. While any write is not yet known to be
-    /// on all members, it does so at every tick, because peers wait for this progress and
-    /// heartbeats report it only once it is persisted. Otherwise it does so about once a second.
+    /// Persists the replica's clocks and watermarks. The actor calls this at every heartbeat.
+    ///
+    /// Peers wait for these values, and heartbeats report them only once they are on disk. So while
+    /// some member may still lack a write, every call schedules a checkpoint. Otherwise a
+    /// checkpoint is written about once a second.
     pub(super) fn persist_progress(&mut self) {
         if self.replica.is_fully_stable() {
             self.persist_if_due();
@@ -50,7 +52,8 @@ impl Causality {
         self.parts.edges.persist.tell(Persist { checkpoint, sync });
     }
 
-    /// With `sync = interval`, starts the timer that syncs the last writes even if no more follow.
+    /// Starts a periodic timer if the sync policy is `interval`. The timer ensures that the latest
+    /// writes are synced to disk even if no further write arrives.
     pub(super) fn start_sync_timer(&self, ctx: &mut Context<Self>) {
         if let Some(SyncPolicy::Interval(interval_ms)) = self.parts.sync {
             // Checking four times per interval makes a sync at most a quarter of it late.

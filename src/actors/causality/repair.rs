@@ -1,5 +1,5 @@
-//! Requests and applies repairs (protocol §4), and answers requests for the replica's state: peers'
-//! repair requests, exports and digest reports.
+//! Fetches missing writes from peers and applies them; this is called a repair (protocol §4). Also
+//! answers peers' repair requests, exports, and requests for a summary of the replica's data.
 
 use actix::{Context, Handler};
 
@@ -70,8 +70,8 @@ impl Causality {
         self.start_repair();
     }
 
-    /// Sends a repair page to `Store`, followed by `released`: the buffered writes whose missing
-    /// dependencies the page has supplied.
+    /// Sends `Store` a page of writes fetched from a peer, and then the writes in `released`. Those
+    /// writes were buffered until this page supplied their dependencies.
     fn apply_repair_page(&mut self, from: Member, page: RepairPage, released: Vec<Write>) {
         let relayed = page.writes.iter();
         let relayed = relayed.filter(|write| write.id().writer.member != from);

@@ -1,5 +1,5 @@
-//! Handles requests that wait until a condition holds on all members that are up, and reports each
-//! member's progress.
+//! Handles requests that wait for a cluster-wide condition, such as a shard map being active on
+//! every member that is up. Also reports each member's replication progress.
 
 use actix::{Context, Handler};
 
@@ -8,7 +8,8 @@ use crate::core::Millis;
 use crate::messages::causality::{AwaitCondition, ClusterCondition, ReadMemberProgress};
 use crate::messages::mailbox::{Mail, Reply};
 
-/// The most requests that may wait at once. The reply of a further request is dropped unanswered.
+/// The maximum number of requests that may wait at once. The actor drops further requests without
+/// answering them.
 const WAITERS_MAX: usize = 64;
 
 /// The waiting requests: each one's condition, arrival time and reply channel.

@@ -1,5 +1,5 @@
-//! Reads the wall time, and delays requests while that time is pending: after a start or a clock
-//! jump, until peers' heartbeats confirm or overrule it (protocol §15).
+//! Reads the wall time. After a start or a clock jump, the node checks its clock against the times
+//! in its peers' heartbeats. Requests wait until this check ends (protocol §15).
 
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Returns the time of the node's own wall clock, unless a majority of members agree on a
-    /// different time; then returns that time.
+    /// Returns the wall time to use. This is normally the node's own clock. If a majority of
+    /// members agree on a different time, it is their time.
     pub(super) fn wall_time(&mut self) -> WallTime {
         self.replica.wall_time(self.parts.wall.now_ms(), self.now())
     }
 
-    /// Returns the time against which expiry is checked for a reader without metadata. While the
-    /// wall time awaits confirmation by peers, returns zero, so that no value counts as expired.
+    /// Returns the time that decides which values have expired, for a read that carries no
+    /// metadata. While the node is still checking its clock against its peers, returns zero, so
+    /// that no value counts as expired.
     pub(super) fn expiry_time(&mut self) -> Timestamp {
         match self.wall_time() {
             wall if wall.support == TimeSupport::Pending => Timestamp::ZERO,
@@ -27,8 +28,8 @@ impl Causality {
         }
     }
 
-    /// Delays a request until peers have confirmed or overruled this node's wall clock, or for at
-    /// most 500 ms.
+    /// Delays a request until the node has checked its wall clock against its peers' clocks. The
+    /// check takes at most 500 ms.
     pub(super) fn await_time(&mut self, request: ClientRequest) {
         if self.awaiting_time.len() >= self.parts.config.parked_max {
             return self.refuse(request.reply, ClientRefusal::Overloaded);
@@ -37,7 +38,8 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Handles the delayed requests if the wait for peers to confirm the wall time is over.
+    /// Handles the delayed requests if the node has finished checking its wall clock against its
+    /// peers.
     pub(super) fn release_awaiting_time(&mut self) {
         if self.awaiting_time.is_empty() || self.wall_time().support == TimeSupport::Pending {
             return;
@@ -51,8 +53,9 @@ impl Causality {
         self.update_parked_gauge();
     }
 
-    /// Updates the gauge that shows how far this node's clock is from the time of a majority that
-    /// overrules it. Logs when the overruling begins or ends.
+    /// Reports whether this node uses the time of a majority of members instead of its own clock.
+    /// Sets a gauge to the difference between the two times. Logs when the node switches between
+    /// them.
     pub(super) fn report_clock_overruled(&self, wall: WallTime) {
         let ahead_ms = wall.overruled_by_ms();
         let seconds = ahead_ms.signum() * (ahead_ms.abs() / 1_000).max(1);
@@ -69,8 +72,8 @@ impl Causality {
         }
     }
 
-    /// Records the largest lead that a peer's wall clock has had over this node's, and warns when
-    /// it first exceeds the allowed drift.
+    /// Records the largest amount by which a peer's wall clock has been ahead of this node's. Logs
+    /// a warning when that amount first exceeds `max-drift-ms`.
     pub(super) fn update_clock_gauges(&self, peer: Member, peer_wall_ms: u64) {
         let ahead = peer_wall_ms.saturating_sub(self.parts.wall.now_ms());
         let (peer, metrics) = (peer.to_string(), &self.parts.metrics);

@@ -11,19 +11,20 @@ use crate::messages::causality::{ClientOutcome, ClientReply, Persisted};
 use crate::messages::mailbox::{DepthGuard, Mail};
 use crate::messages::store::{AcknowledgePush, Persist};
 
-/// The responses that are held back until the next batch of changes is persisted, and the guards
-/// that keep those changes counted in the mailbox depth.
+/// The responses that wait until the next batch of changes is on disk. Until then, the messages
+/// that caused those changes still count towards the limit of the store's mailbox.
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPersist {
     client_responses: Vec<(ClientReply, ClientOutcome)>,
     push_acknowledgements: Vec<AcknowledgePush>,
-    /// Keeps unpersisted messages counted in the mailbox depth. If the disk is slower than the
-    /// writes, the mailbox therefore fills up and new writes are refused.
+    /// One guard for each message whose changes are not yet on disk. A guard makes its message
+    /// count towards the mailbox's limit. If the disk cannot keep up, the mailbox therefore fills,
+    /// and the node refuses new writes.
     depth_guards: Vec<DepthGuard>,
 }
 
 impl AwaitingPersist {
-    /// Sends the held responses, and stops counting their messages in the mailbox depth.
+    /// Sends the waiting responses, and frees the mailbox capacity that their messages used.
     fn release(self) {
         for (reply, outcome) in self.client_responses {
             reply.send(outcome);
@@ -34,8 +35,8 @@ impl AwaitingPersist {
 }
 
 impl Store {
-    /// Takes a message that may change keys out of its `Mail`. If the store has a disk, the message
-    /// keeps counting towards the mailbox depth until its changes are persisted.
+    /// Unwraps and returns a message that may change keys. If the store has a disk, the message
+    /// counts towards the mailbox's limit until its changes are persisted.
     pub(super) fn open_mutation<M>(&mut self, mail: Mail<M>) -> M {
         let (message, guard) = mail.open_with_guard();
         if self.parts.disk.is_some() {
