@@ -1,10 +1,10 @@
-//! Tracks which acknowledged writes the faults have destroyed or put out of reach.
+//! Tracks the acknowledged writes that faults have destroyed or made unreachable.
 //!
 //! - A write is *lost* if a fault destroyed its last copy: the memory of a process, the unsynced
 //!   tail of a log, or a disk. No other write may be absent at the end of a run.
-//! - A write is *missing* if, at some time, it was held only by members that some running node had
-//!   forgotten (stopped waiting for), or by none. Readers may miss such a write, and when it
-//!   returns it may undo a later delete of its key.
+//! - A write is *missing* if, at some time, no node held it, or a running node had dropped all its
+//!   holders from its member list. Readers may miss such a write. When it becomes reachable again,
+//!   it may undo a later delete of its key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +19,8 @@ use crate::core::sharding::slots::SlotSet;
 /// The indexes of the nodes that one running node still counts as cluster members.
 type MemberSet = BTreeSet<usize>;
 
-/// Records which writes each node holds at one moment, as range states (sets of slots, each with
-/// its vector clock).
+/// A snapshot of which writes each node holds. Vector clocks describe the writes, one clock for
+/// each set of slots.
 #[derive(Debug)]
 pub(super) struct CopyCensus {
     /// The slots and vector clocks of each node: from its memory if it is running, otherwise from
@@ -79,7 +79,8 @@ fn covers_in_slot<'a>(
     range_states.any(|it| it.slots.contains(slot) && it.coverage.clock.covers(write))
 }
 
-/// Returns the set of members that each running node knows, plus the set of all nodes.
+/// Returns each running node's member list, as a set of node indexes. The result always includes
+/// the set of all nodes too.
 async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
     let indexes = || 0..cluster.addresses.len();
     let mut sets = BTreeSet::from([indexes().collect()]);
@@ -99,19 +100,19 @@ async fn member_sets(cluster: &Cluster) -> BTreeSet<MemberSet> {
 #[derive(Debug)]
 struct Destruction {
     at_ms: u64,
-    /// For each member, the generation (run ID) of its last writer that had stopped by the time of
-    /// the fault.
+    /// For each member, the ID of its latest run that had stopped by the time of the fault.
     ended: BTreeMap<Member, Generation>,
     remaining: CopyCensus,
 }
 
-/// Tracks the acknowledged writes whose last copy was destroyed (lost) or was at some time out of
-/// the cluster's reach (missing).
+/// Tracks two sets of acknowledged writes. A write is *lost* if a fault destroyed its last copy. It
+/// is *missing* if, at some time, a node could reach no copy of it.
 #[derive(Debug, Default)]
 pub(super) struct LossTracker {
     lost: BTreeSet<OperationId>,
     missing: BTreeSet<OperationId>,
-    /// True if some slot, empty or not, has lost all its copies since the first write.
+    /// True if, since the first write, faults have destroyed all copies of some slot. An empty slot
+    /// counts too.
     slot_lost: bool,
     /// The nodes' member lists and the number of acknowledged writes at the last check.
     checked: (BTreeSet<MemberSet>, usize),
@@ -125,8 +126,8 @@ impl LossTracker {
         self.ended.insert(writer.member, writer.generation);
     }
 
-    /// Records the writes whose last copy a fault has just destroyed. A write that already had no
-    /// copy before the fault is left out, because that loss is a bug in a node.
+    /// Marks a write as lost if a fault has just destroyed its last copy. Skips writes that had no
+    /// copy before the fault, so that the final checks report them as bugs.
     pub(super) fn record_destruction(
         &mut self,
         (before, after): (&CopyCensus, CopyCensus),
@@ -151,8 +152,8 @@ impl LossTracker {
         });
     }
 
-    /// Marks the writes that have no reachable copy as missing, and removes the lost mark from
-    /// writes that have a copy again.
+    /// Updates the lost and missing writes from `copies`. A write with no reachable copy becomes
+    /// missing. A lost write that has a copy again is no longer lost.
     pub(super) fn check(
         &mut self,
         copies: &CopyCensus,
@@ -167,7 +168,8 @@ impl LossTracker {
         self.missing.extend(missing);
     }
 
-    /// Records the writes whose response reached the client after their last copy was destroyed.
+    /// Marks the writes that a fault destroyed or made unreachable while their responses were still
+    /// on the way to the client.
     pub(super) fn record_late_responses(
         &mut self,
         operations: &[Operation],
@@ -190,8 +192,9 @@ impl LossTracker {
         }
     }
 
-    /// True if some node has forgotten (stopped waiting for) a member, and the member lists or the
-    /// number of writes have changed since the last call.
+    /// True if the caller should look for unreachable writes again. That requires two things: some
+    /// node's member list lacks a node, and the member lists or the number of writes have changed
+    /// since the last call.
     pub(super) async fn is_check_due(&mut self, cluster: &Cluster, writes: usize) -> bool {
         let now = (member_sets(cluster).await, writes);
         let is_due = now.0.len() > 1 && now != self.checked;
@@ -208,11 +211,11 @@ impl LossTracker {
         &self.missing
     }
 
-    /// True if a fault destroyed the last vector clock that covered `write` for `slot`.
+    /// True if a fault destroyed the last vector clock of `slot` that included `write`.
     ///
-    /// This happens when the only holder of a write dies in the middle of a repair. The write may
-    /// survive in a slot that was already copied. No replica can know that it did not belong to one
-    /// of the other slots, so those slots must report it as lost.
+    /// This happens when the only node with the write crashes while a peer is copying its slots.
+    /// The write may survive in a slot that the peer has already copied. But a write ID does not
+    /// name a slot, so the peer must report the write as lost for the slots that it has not copied.
     pub(super) fn is_coverage_lost(&self, write: &WriteId, slot: Slot) -> bool {
         let writer = write.writer;
         self.destructions.iter().any(|destruction| {

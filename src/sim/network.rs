@@ -26,16 +26,16 @@ use crate::transport::{Call, CallError, PeerTransport};
 pub struct NetworkConditions {
     /// The shortest one-way delay, in microseconds.
     pub delay_min_us: u64,
-    /// The longest one-way delay, in microseconds, except for the messages that
-    /// `straggler_permille` delays further.
+    /// The longest normal one-way delay, in microseconds. Stragglers take longer; see
+    /// `straggler_permille`.
     pub delay_max_us: u64,
-    /// The messages per thousand that take up to 100 times as long, so that later ones overtake
-    /// them.
+    /// How many messages in a thousand take up to 100 times the normal delay. Later messages
+    /// overtake them.
     pub straggler_permille: u32,
-    /// The messages per thousand that are dropped.
+    /// How many messages in a thousand the network drops.
     pub loss_permille: u32,
-    /// The messages per thousand that arrive twice. Forwarded client requests are never duplicated,
-    /// because HTTP does not duplicate them either.
+    /// How many messages in a thousand arrive twice. The network never duplicates a forwarded
+    /// client request, because HTTP does not either.
     pub duplicate_permille: u32,
 }
 
@@ -65,9 +65,9 @@ pub struct NetworkStats {
     pub partitioned: u64,
     /// Messages delivered twice.
     pub duplicated: u64,
-    /// Times that a message had to wait for a paused node.
+    /// How often a message had to wait for a paused node.
     pub held: u64,
-    /// Repairs whose link was blocked between the request and the response.
+    /// Repairs that the network interrupted by blocking the link before the response arrived.
     pub repairs_interrupted: u64,
 }
 
@@ -108,15 +108,15 @@ impl Network {
         state.nodes.remove(&address)
     }
 
-    /// Drops all nodes. Their transports refer back to the network, and that reference cycle would
-    /// leak the nodes, the network and the runtime that runs the nodes' timers.
+    /// Drops all nodes, to break a reference cycle: the network holds the nodes, and their
+    /// transports hold the network. The cycle would leak both, and the async runtime with them.
     pub(super) fn clear(&self) {
         let mut state = self.0.borrow_mut();
         state.nodes.clear();
         state.routers.clear();
     }
 
-    /// Waits until `node` is no longer the process attached at `address`.
+    /// Waits until `node` has been detached from `address` or replaced by a new process.
     pub(super) async fn until_ended(&self, address: Address, node: &Rc<Node>) {
         let node_stopped = self.0.borrow().node_stopped.clone();
         loop {
@@ -155,7 +155,8 @@ impl Network {
         self.0.borrow_mut().blocked.remove(&(from, to));
     }
 
-    /// Unblocks all links, removes all extra delays, and cancels a planned repair interruption.
+    /// Unblocks all links and removes all extra delays. Also cancels a pending
+    /// `interrupt_next_repair`.
     pub fn heal(&self) {
         let mut state = self.0.borrow_mut();
         state.blocked.clear();
@@ -174,8 +175,8 @@ impl Network {
         self.0.borrow_mut().extra_delay.insert(node, by);
     }
 
-    /// Interrupts the next repair: blocks the link between its two nodes in both directions, after
-    /// the first request is handled and before the response arrives.
+    /// Makes the next repair fail midway. After the peer has handled the first request, the network
+    /// blocks the link in both directions, so the response never arrives.
     pub fn interrupt_next_repair(&self) {
         self.0.borrow_mut().interrupt_next_repair = true;
     }
@@ -215,7 +216,7 @@ impl Network {
         }
     }
 
-    /// Waits for the time that a message takes in one direction. Never returns if it is dropped.
+    /// Sleeps for one message's network delay. Never returns if the network drops the message.
     async fn travel(&self, from: Address, to: Address, kind: &str, bytes: &[u8]) {
         self.until_resumed(from).await;
         let delay = self.0.borrow_mut().transmit(from, to, kind, bytes);
@@ -234,9 +235,8 @@ impl Network {
         twice
     }
 
-    /// Passes a call to the receiver's service layer and returns the response. `connected_to` is
-    /// the process that ran at the address when the call began; a later process at that address
-    /// never gets the call.
+    /// Hands a call to the node at `to` and returns its response. `connected_to` is the process
+    /// that ran there when the call began. If that process has been replaced, the call fails.
     async fn deliver(
         &self,
         (to, connected_to): (Address, Option<Rc<Node>>),

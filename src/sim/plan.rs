@@ -59,11 +59,11 @@ pub struct ClusterConfig {
     pub skews_ms: Vec<i64>,
     /// True if queues, buffers and batches are made so small that they overflow.
     pub small_limits: bool,
-    /// How long a member may be down before the others forget it (stop waiting for it), in
-    /// milliseconds; `None` keeps the default, which is longer than any run.
+    /// How long a member may be down before the others stop waiting for it, in milliseconds. `None`
+    /// keeps the default, which is longer than any run.
     pub forget_after_ms: Option<u64>,
-    /// The tombstone count at which a node forgets (stops waiting for) the members that are down;
-    /// `None` keeps the default, which no run reaches.
+    /// A node with this many tombstones stops waiting for members that are down, so that it can
+    /// discard tombstones. `None` keeps the default, which no run reaches.
     pub tombstones_max: Option<u64>,
     /// The initial shards; `None` for an unsharded cluster.
     pub shards: Option<ShardLayout>,
@@ -74,9 +74,9 @@ pub struct ClusterConfig {
 /// When an acknowledged write becomes safe from a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Durability {
-    /// Before it is acknowledged.
+    /// The write is safe before the node acknowledges it.
     Always,
-    /// At the next periodic sync.
+    /// The write is safe after the next periodic sync.
     Interval,
 }
 
@@ -96,8 +96,8 @@ pub enum DiskState {
 pub struct ShardLayout {
     /// The number of shards.
     pub count: u8,
-    /// The `SHARD_COUNT` setting of each node, which may be wrong for one of them. `None` marks a
-    /// node that owns no shard and is not in the owners' `VIEW`.
+    /// The `SHARD_COUNT` setting of each node. One node may have a wrong count. `None` marks a node
+    /// that owns no shard and that the other nodes do not list in `VIEW`.
     pub configured_counts: Vec<Option<u8>>,
 }
 
@@ -121,9 +121,9 @@ impl ShardLayout {
         ShardMap::initial(owners, usize::from(count)).ok()
     }
 
-    /// Returns a wrong `SHARD_COUNT`, if one exists, whose shard map has a lower ID than the
-    /// correct map and is therefore replaced by it. The count is never 1, because a node with a
-    /// single shard would forward nothing.
+    /// Returns a wrong `SHARD_COUNT` that the cluster will override, or `None` if there is none.
+    /// The count yields a shard map with a lower ID than the correct map, so the correct map wins.
+    /// It is never 1, because a node with a single shard would forward no requests.
     pub(super) fn wrong_count(&self) -> Option<u8> {
         let nodes = u8::try_from(self.configured_counts.len()).ok()?;
         let addresses: Vec<Address> = (0..nodes).map(node_address).collect();
@@ -187,13 +187,14 @@ pub enum Fault {
     BlockLink(usize, usize),
     /// Lets messages from the first node to the second pass again.
     UnblockLink(usize, usize),
-    /// Drops all messages between different groups. Holds the group number of each node.
+    /// Splits the nodes into groups that cannot reach each other. The vector holds each node's
+    /// group number.
     Partition(Vec<u8>),
     /// Unblocks all links and ends all slowdowns.
     Heal,
     /// Kills the node's process, which loses its memory.
     Crash(usize),
-    /// Kills the node's process, and may lose the saves that its disk has not synced.
+    /// Kills the node's process. Its disk may lose data that was not yet synced.
     PowerCut(usize),
     /// Sets the condition of the node's disk until the node starts again.
     Disk(usize, DiskState),
@@ -221,10 +222,10 @@ pub enum Fault {
     Add(usize, usize),
     /// Asks the first node to forget the second, that is, to stop waiting for its writes.
     Forget(usize, usize),
-    /// Blocks the link between the two nodes of the next repair in both directions, in the middle
-    /// of that repair.
+    /// Makes the next repair fail midway, by blocking its link in both directions.
     InterruptNextRepair,
-    /// Asks the first node to add the second to the shard with this number.
+    /// Asks the first node to add the second node to a shard. The third field is the shard's
+    /// number.
     AddMember(usize, usize, usize),
     /// Asks the node to reshard the cluster to this many shards.
     Reshard(usize, usize),
@@ -245,9 +246,8 @@ pub struct PlannedRequest {
     pub metadata: MetadataSource,
     /// The value of `Prefer: wait`, in seconds; `None` if the request has no such header.
     pub wait_s: Option<u64>,
-    /// If set, the client acts as if it had just read from a shard whose hybrid clock is this many
-    /// milliseconds ahead of virtual time. That shard is not simulated; only the timestamp in the
-    /// client's metadata is raised.
+    /// If set, raises the timestamp in the client's metadata to this many milliseconds ahead of
+    /// virtual time. This imitates a read from another shard whose clock is fast.
     pub foreign_read_ahead_ms: Option<u64>,
 }
 
@@ -273,8 +273,8 @@ pub enum MetadataSource {
     Borrowed(usize),
     /// The client's own latest metadata, merged with that of the client with this index.
     Merged(usize),
-    /// Metadata from an earlier response: the n-th of the run, modulo the number of responses so
-    /// far.
+    /// The metadata of an earlier response in the run. The number is the response's index, modulo
+    /// the number of responses so far.
     Replayed(usize),
 }
 
@@ -292,11 +292,12 @@ impl Plan {
         faults.any(|it| matches!(it.event, Fault::Unmount(_) | Fault::Restore(_)))
     }
 
-    /// Returns how far the time that a node trusts can be ahead of virtual time, in milliseconds.
-    /// This bounds its closed timestamp, at or below which it makes no more writes.
+    /// Returns the most by which the time that `node` uses can be ahead of virtual time, in
+    /// milliseconds. This also limits the timestamp up to which the node can have promised to make
+    /// no more writes.
     ///
-    /// The result is the node's highest clock offset, capped by the median of all nodes' highest
-    /// offsets, because a majority of clocks overrules a fast one.
+    /// The result is the node's highest clock offset in the plan, but at most the median of all
+    /// nodes' highest offsets. A node does not trust its own clock if most clocks disagree with it.
     pub fn closed_offset_ms(&self, node: usize) -> i64 {
         let highest_offset = |node: usize| {
             let jumps = self.faults.iter().filter_map(|fault| match fault.event {
@@ -355,8 +356,8 @@ impl Plan {
     }
 }
 
-/// A timestamp this many milliseconds ahead of virtual time exceeds the allowed clock drift at
-/// every node (protocol §3).
+/// Every node considers a timestamp too far in the future if it is this many milliseconds ahead of
+/// virtual time (protocol §3).
 pub const FAR_FUTURE_MS: u64 = 600_000;
 
 /// The number of simulated clients.

@@ -15,13 +15,13 @@ use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
-/// Time allowed for a write to reach all replicas on a fast network (contract §3). It is so short
-/// that only an immediate push can meet it, not a periodic repair.
+/// The time limit for a write to reach all replicas on a fast network (contract §3). Only an
+/// immediate push can meet this limit; a periodic repair is too slow.
 const PUSH_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Time for a write to reach a replica that its writer cannot reach. Other replicas report the
-/// write in a heartbeat, and a repair starts if it is still missing at the next one. A repair from
-/// the unreachable writer may have to time out first, which takes 2 s.
+/// The time limit for a write to reach a replica that is cut off from the writer. The replica
+/// learns of the write from another peer's heartbeat, and fetches it one heartbeat later. It may
+/// ask the writer first, and that request takes 2 s to time out.
 const RELAY_TIMEOUT: Duration = Duration::from_millis(4_500);
 
 /// Prefix of the keys that these checks write. No simulated client uses it.

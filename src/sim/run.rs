@@ -25,7 +25,7 @@ use super::violation::Violation;
 use crate::core::id::{Address, ShardId};
 use crate::service::admin;
 
-/// How often a run checks whether a node has forgotten (stopped waiting for) a member.
+/// How often a run checks whether some node has dropped a member from its member list.
 const MEMBER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of running one plan.
@@ -136,8 +136,8 @@ impl Run {
         self.judge().await
     }
 
-    /// Sleeps until `time`. If the plan lets nodes forget (stop waiting for) members, periodically
-    /// checks meanwhile whether that has happened.
+    /// Sleeps until `time`. If the plan lets nodes drop members from their member lists, it wakes
+    /// periodically to check those lists.
     async fn wait_until(&mut self, time: Instant) {
         let may_forget = self.plan.may_forget();
         while may_forget && Instant::now() < time {

@@ -6,14 +6,15 @@
 
 use super::plan::Plan;
 
-/// The lists of a plan from which events are removed.
+/// Selects the list from which to remove events: the plan's faults or its requests.
 #[derive(Debug, Clone, Copy)]
 enum Part {
     Faults,
     Operations,
 }
 
-/// Returns the shortest plan for which `fails` is true that it finds in at most `tries_max` calls.
+/// Removes events from `plan` while `fails` stays true, and returns the shortest failing plan
+/// found. Calls `fails` at most `tries_max` times.
 pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
     let mut best = plan.clone();
     let mut tries = 0;

@@ -34,7 +34,7 @@ pub struct SteadyPlan {
     pub seed: u64,
     /// The number of clients. Each has its own causal metadata.
     pub clients: usize,
-    /// The number of keys that only one client writes, per client. Half of them exist at any time.
+    /// The number of private keys that each client writes. Half of them exist at any time.
     pub keys_each: u32,
     /// The interval between one client's requests, in milliseconds.
     pub request_every_ms: u64,
@@ -42,8 +42,8 @@ pub struct SteadyPlan {
     pub restart_every_ms: u64,
     /// The time that a restarting node stays down, in milliseconds.
     pub down_ms: u64,
-    /// The restart counts after which to measure, in ascending order. The run ends with the last
-    /// one.
+    /// When to take measurements, as numbers of restarts in ascending order. The run ends after the
+    /// last measurement.
     pub measure_after: Vec<u32>,
     /// If true, the run ends with eight days without requests or restarts, and one more
     /// measurement.
@@ -88,7 +88,7 @@ struct Run {
     cluster: Cluster,
     workload: Rc<Workload>,
     measurements: Vec<Measurement>,
-    /// The heap that `measurements` itself uses, which must not count as growth.
+    /// The heap bytes that `measurements` itself uses. They must not count as a leak.
     measurements_bytes: u64,
     counts: BTreeMap<String, u64>,
 }
@@ -157,9 +157,9 @@ impl Run {
         QUIET_PERIOD + 5 * Duration::from_millis(self.plan.request_every_ms)
     }
 
-    /// Runs one restart interval, with the restart in its middle. If a measurement follows, the
-    /// second half is shortened by the idle time that the measurement needs, so that all intervals
-    /// are equally long.
+    /// Waits for half a restart interval, restarts the next node, and waits for the other half. If
+    /// a measurement follows, its idle time counts toward the second half, so that restarts stay
+    /// evenly spaced.
     async fn restart(&mut self, restart: u32) {
         let is_measured = self.plan.measure_after.contains(&restart);
         let pause = if is_measured {

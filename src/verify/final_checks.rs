@@ -1,4 +1,4 @@
-//! The checks after the load has stopped: reads the final state of every node, tests that every
+//! Runs the checks that follow the load. It reads the final state of every node, tests that every
 //! node serves every session, and deletes the run's keys.
 
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};
 use crate::admin_client::{Endpoint, KeyRequest};
 use crate::checker::{Absence, FinalState, Held};
 
-/// The pause before all keys are read again, while the nodes disagree.
+/// If the nodes disagree, the check waits this long before it reads all keys again.
 const REREAD_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time limit for reading or deleting all keys at one node. Both normally take far less.
@@ -20,18 +20,19 @@ const PASS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of seconds for which a final read may wait for its dependencies.
 const FINAL_READ_WAIT_S: u64 = 5;
 
-/// Counts the final reads: one read at every node with the newest metadata of every client.
+/// Counts the results of the final reads. After the load, each client reads once at every node with
+/// its newest metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FinalReads {
     /// The total number of reads, whatever their result.
     pub reads: u64,
     /// Reads that were served.
     pub served: u64,
-    /// Reads that were refused although another node served the same client. The refusing node is
-    /// missing writes that still exist.
+    /// Reads that one node refused although another node served the same client. The first node
+    /// lacks writes that still exist elsewhere.
     pub behind: u64,
-    /// Clients that every responding node refused, because writes that they have seen no longer
-    /// exist at any node.
+    /// Clients whose reads were refused at every node that responded. These clients depend on
+    /// writes that no node has any more.
     pub stranded: u64,
     /// Reads that got no response, and therefore prove nothing.
     pub no_response: u64,
@@ -100,7 +101,8 @@ fn record_states(run: &Run<'_>, read: Vec<Option<Vec<FinalState>>>) -> Vec<usize
     unread
 }
 
-/// Returns the node's final values of each history's keys, or `None` if any key cannot be read.
+/// Reads every key at `node`, and returns one final state for each history. Returns `None` if any
+/// read fails.
 async fn read_node(run: &Run<'_>, node: &Endpoint) -> Option<Vec<FinalState>> {
     let mut states = Vec::new();
     for recorder in &run.recorders {

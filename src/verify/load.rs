@@ -15,7 +15,7 @@ use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A node that did not respond is avoided for this long. After that, one client tries it again.
+/// Clients avoid a node for this long after it fails to respond. Then one client tries it again.
 const RETRY_NODE_AFTER_MS: u64 = 1_000;
 
 /// Counts the clients' requests by their result.
@@ -51,7 +51,7 @@ impl RequestCounts {
     }
 }
 
-/// The state by which clients decide whether to send a request to a node.
+/// Tracks how well one node responds, so that clients can avoid it if it is down or slow.
 #[derive(Debug, Clone, Copy, Default)]
 struct NodeHealth {
     /// The uptime in milliseconds at which clients may try the node again, or `None` if the node
@@ -182,8 +182,8 @@ impl Workload<'_, '_> {
         )
     }
 
-    /// Returns the index of a random node. Nodes that recently failed to respond are avoided, and
-    /// so are nodes with many requests in flight, so that one paused node cannot block all clients.
+    /// Returns the index of a random node. Avoids nodes that recently failed to respond or have
+    /// many requests in flight, so that one paused node cannot block all clients.
     fn choose_node(&self, rng: &mut ChaCha8Rng) -> usize {
         let now = self.run.uptime.now();
         let mut nodes = self.nodes.borrow_mut();
@@ -231,7 +231,8 @@ impl Workload<'_, '_> {
         result
     }
 
-    /// Returns the suffix of a progress line that lists the unresponsive nodes, if there are any.
+    /// Returns the text that lists the unresponsive nodes at the end of a progress line. It is
+    /// empty if all nodes respond.
     fn unresponsive(&self) -> String {
         let health = self.nodes.borrow();
         let nodes = self.run.plan.nodes.iter().zip(health.iter());

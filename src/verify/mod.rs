@@ -37,7 +37,8 @@ use crate::time::{SystemClock, Uptime, WallClock};
 /// release build, less than a second.
 pub const HISTORY_OPERATIONS: u64 = 20_000;
 
-/// The maximum product of a run's rate and duration. That many operations take about 500 MB.
+/// The most operations that a run may plan (its rate times its duration). That many take about 500
+/// MB of memory.
 pub const OPERATIONS_MAX: u64 = 500_000;
 
 /// A node that does not accept a connection within this time is treated as down.
@@ -76,7 +77,8 @@ impl VerifyPlan {
     }
 }
 
-/// No node responded like a replica, so the run did not start. Nothing was written.
+/// The error for a run that could not start because no node responded like a replica. The run wrote
+/// nothing.
 #[derive(Debug, thiserror::Error)]
 #[error("no node responds: {0}")]
 pub struct NoNodeResponds(String);

@@ -7,11 +7,12 @@ use awc::http::Method;
 use crate::admin_client::{KeyRequest, KeyResponse, RequestError};
 use crate::checker::{Absence, Action, History, Operation, OperationId, Outcome};
 
-/// The size of the random sample of returned metadata that is kept for replaying.
+/// The recorder keeps the metadata of at most this many random responses, for later requests to
+/// reuse.
 const SAMPLE_MAX: usize = 64;
 
-/// Metadata longer than this does not fit in a request header. Merging needs that header, so such
-/// metadata is never merged.
+/// The longest metadata that fits in a request header. A request that merges two metadata values
+/// sends one of them in a header, so clients never merge longer metadata.
 const HEADER_MAX_BYTES: usize = 8 << 10;
 
 /// Selects the metadata that a request carries.
@@ -72,7 +73,7 @@ pub(super) struct PendingRequest {
     /// The value of a PUT, as JSON text.
     value: Option<String>,
     metadata: Rc<str>,
-    /// More metadata, which the replica merges with `metadata`.
+    /// A second metadata value, sent in a header. The replica merges it with `metadata`.
     merged: Option<Rc<str>>,
     /// The position of the operation in the history.
     index: usize,
@@ -189,7 +190,8 @@ impl Recorder {
         }
     }
 
-    /// Returns the metadata for the request's body and, for a merge, the metadata for its header.
+    /// Returns the metadata for the request's body. If the request merges two clients' metadata,
+    /// also returns the second value, which goes in a header.
     fn select_metadata(&self, planned: PlannedRequest) -> (SessionState, Option<SessionState>) {
         let own = || self.newest[planned.client].clone();
         match planned.source {

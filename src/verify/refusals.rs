@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::checker::{History, Outcome};
 
-/// Returns the longest period, in milliseconds, in which all responses to one client for one key
-/// were refusals. A period lasts from the first refused request to the last refusal.
+/// Returns the duration of the longest streak of refusals for one client and one key, in
+/// milliseconds. A streak lasts from the start of its first request to the end of its last.
 pub(super) fn longest_ms(histories: &[History]) -> u64 {
     histories.iter().map(longest_in).max().unwrap_or(0)
 }

@@ -8,7 +8,7 @@ use super::refusals;
 use crate::admin_client::Endpoint;
 use crate::checker::{Guarantee, History, Kind, Report, Violation};
 
-/// The result of a run. It displays as the full report.
+/// The result of a run. Its `Display` implementation prints the full report.
 #[derive(Debug)]
 pub struct Verdict {
     /// The name of the run, which is the prefix of all its keys.
@@ -29,7 +29,8 @@ pub struct Verdict {
     pub final_reads: FinalReads,
 }
 
-/// One line of the report: the name of a property, and a test for the violations that break it.
+/// One line of the report: the name of a property, and a function that is true for the violations
+/// of that property.
 type Claim = (&'static str, fn(&Violation) -> bool);
 
 const AGREEMENT: &str = "replicas converged";
@@ -74,8 +75,9 @@ fn is_causal(violation: &Violation) -> bool {
 }
 
 impl Verdict {
-    /// True if the run was conclusive and found no fault. With `allow_lost`, lost writes do not
-    /// count as faults, nor do clients that every node refuses because they depend on lost writes.
+    /// True if the run was conclusive and found no fault. With `allow_lost`, it tolerates lost
+    /// writes. It then also tolerates clients that depend on lost writes and are refused at every
+    /// node.
     pub fn holds(&self, allow_lost: bool) -> bool {
         let lost = self.lost() > 0 || self.final_reads.stranded > 0;
         self.requests.unexpected.is_empty()
@@ -104,8 +106,8 @@ impl Verdict {
             .count()
     }
 
-    /// Returns the number of final values, over all replicas, that are missing a write that was
-    /// acknowledged or read.
+    /// Returns the number of lost-write violations. Each is one key at one replica whose final
+    /// value lacks a write that a client had made or read.
     fn lost(&self) -> usize {
         self.violations()
             .filter(|v| v.kind == Kind::LostWrite)

@@ -1,4 +1,5 @@
-//! Tests of `Broadcaster` alone. Its links and `Causality` are probes.
+//! Tests of `Broadcaster` alone. Probes, which only record messages, replace its `PeerLink` actors
+//! and `Causality`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -27,10 +28,11 @@ sum_of_messages! {
     ToLink: SendHeartbeat, PushWrite, FetchRepair, HeartbeatReceived, ReceiveBatch, SetRemoved
 }
 
-/// For each peer, the messages received by each link that was started for it, oldest link first.
+/// Maps each peer to the link actors that were started for it, oldest first. Each link is
+/// represented by the messages that it has received.
 type StartedLinks = Rc<RefCell<BTreeMap<Address, Vec<Received<ToLink>>>>>;
 
-/// A running `Broadcaster` with its probes.
+/// A running `Broadcaster`, and the probe actors that record what it sends.
 struct Fixture {
     actor: Mailbox<Broadcaster>,
     links: StartedLinks,

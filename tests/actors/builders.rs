@@ -124,7 +124,7 @@ pub(crate) fn push_write(ms: u64, recipients: &[u8]) -> PushWrite {
     }
 }
 
-/// Returns node 1's repair request number 7, addressed to `peer`.
+/// Returns a repair request from node 1 to `peer`. Its request number is always 7.
 pub(crate) fn fetch_repair(peer: u8) -> FetchRepair {
     FetchRepair {
         peer: address(peer),

@@ -1,8 +1,7 @@
-//! `Causality` alone. It runs as node 1; `Store`, `Broadcaster` and `View` are probes, and the
-//! tests play the part of the peers.
+//! Tests of `Causality` alone, on node 1. Probes, which only record messages, replace `Store`,
+//! `Broadcaster` and `View`. The tests send the peers' messages themselves.
 
-/// Removes the messages of one enum variant from those that a probe has recorded, and returns them,
-/// oldest first.
+/// Removes and returns a probe's recorded messages of one enum variant, oldest first.
 macro_rules! take {
     ($record:expr, $variant:path) => {{
         let mut record = $record.borrow_mut();

@@ -1,8 +1,7 @@
-//! Checks that every message which an actor handles is also sent by that actor's tests.
+//! Checks that each actor's tests send every message that the actor handles.
 //!
-//! The check reads source text. It finds the handlers in `src/actors/NAME*`, and looks for an
-//! expression that builds each message in `tests/actors/NAME*`, or for a call there to a shared
-//! builder that returns the message.
+//! The check reads source text. It finds the handlers in `src/actors/NAME*`. The code in
+//! `tests/actors/NAME*` must then construct each message, or call a shared builder that returns it.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -14,7 +14,8 @@ use tokio::sync::oneshot;
 
 #[derive(Debug, Default)]
 pub(crate) struct FakeTransport {
-    /// The immediate response to every heartbeat. With `None`, heartbeats stay pending.
+    /// The response that the transport returns at once for every heartbeat. If it is `None`,
+    /// heartbeats get no response.
     pub(crate) heartbeat_response: RefCell<Option<HeartbeatResponse>>,
     /// The receiver and body of every heartbeat so far.
     pub(crate) heartbeats: RefCell<Vec<(Address, Bytes)>>,

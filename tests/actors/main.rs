@@ -1,4 +1,5 @@
-//! Tests of each actor alone. Its neighbours are probes that record messages, and time is virtual.
+//! Tests each actor alone, in virtual time. Probes, which only record messages, replace the actors
+//! that it talks to.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 

@@ -1,5 +1,5 @@
-//! Tests of `PeerLink` alone, on node 1. The test plays the peer, node 2, through a fake transport;
-//! `Causality` and `View` are probes.
+//! Tests of `PeerLink` alone, on node 1. The tests answer for the peer, node 2, through a fake
+//! transport. Probes, which only record messages, replace `Causality` and `View`.
 
 mod heartbeats;
 mod link_state;
@@ -63,7 +63,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Starts a link to a peer that would respond to heartbeats, but has not been sent one yet.
+    /// Starts a link that has sent no heartbeat yet. The fake peer is set up to answer heartbeats.
     fn new() -> Self {
         let (deliver, delivered) = probe();
         let (push_acknowledged, acknowledged) = probe();
@@ -107,7 +107,8 @@ impl Fixture {
         link
     }
 
-    /// Starts a link whose peer responded 1 ms ago, after `outage_ms` without a response.
+    /// Starts a link that has just recovered from an outage of `outage_ms`. The peer responded
+    /// again 1 ms ago.
     async fn healed_after(outage_ms: u64) -> Self {
         let link = Self::steady().await;
         link.partition();
@@ -193,7 +194,7 @@ impl Fixture {
         pass(1).await;
     }
 
-    /// Returns the gauge of writes that are queued or in flight.
+    /// Returns the number of writes that are queued or in flight, as the metrics report it.
     fn backlog(&self) -> i64 {
         self.metrics.outbox_writes.with_label_values(&[PEER]).get()
     }

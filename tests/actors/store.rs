@@ -1,4 +1,5 @@
-//! Tests of `Store` alone. `Causality` is a probe, and the disk is a fake.
+//! Tests of `Store` alone, with a fake disk. A probe, which only records messages, replaces
+//! `Causality`.
 
 mod garbage;
 mod persistence;
@@ -107,8 +108,8 @@ impl Fixture {
         self.actor.tell(ApplyWrites { writes });
     }
 
-    /// Sends a client's write, as if it had passed the dependency check at the time of the write's
-    /// timestamp.
+    /// Sends a client's write to the store, as `Causality` does after it has checked the
+    /// dependencies. The write's timestamp serves as the time of that check.
     fn begin_write(&self, write: Write) -> oneshot::Receiver<ClientResponse> {
         self.actor.request(|sender| {
             let mut reply = ClientReply::new(sender);
@@ -214,7 +215,8 @@ fn listed_keys(outcome: &ClientOutcome) -> Vec<String> {
     page.keys.iter().map(|it| it.as_str().to_owned()).collect()
 }
 
-/// Returns a request that collects the tombstones up to `gc_horizon_ms` and expires no value.
+/// Returns a request to discard the tombstones up to `gc_horizon_ms`. The request does not make any
+/// value expire.
 fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
     CollectGarbage {
         expire_upto: at(0),

@@ -1,4 +1,5 @@
-//! The harness: probes that stand in for an actor's neighbours, and a runtime with virtual time.
+//! The harness for actor tests: a runtime with virtual time, and probe actors that record what the
+//! tested actor sends.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -56,15 +57,15 @@ impl<E: From<M> + Unpin + 'static, M: Send + 'static> Handler<Mail<M>> for Probe
     }
 }
 
-/// Starts a probe (an actor that only records messages) for one message type. Returns an `Edge`
-/// that sends to the probe, and the list of received messages.
+/// Starts an actor that only records messages of type `M`. Returns a handle for sending to it, and
+/// the list of messages that it has received.
 pub(crate) fn probe<M: Send + Unpin + 'static>() -> (Edge<M>, Received<M>) {
     let (mailbox, received) = probe_of_many();
     (mailbox.edge(), received)
 }
 
-/// Starts a probe that records several message types in one sequence. The probe runs for as long as
-/// its `Mailbox` or an `Edge` that sends to it exists.
+/// Starts an actor that records messages of several types in one list. It runs until its `Mailbox`
+/// and all `Edge` handles to it are dropped.
 pub(crate) fn probe_of_many<E: Unpin + 'static>() -> (Mailbox<Probe<E>>, Received<E>) {
     let received = Received::default();
     (Mailbox::of(Probe(received.clone()).start()), received)
@@ -135,8 +136,8 @@ impl<A: Actor<Context = Context<A>>> Mailbox<A> {
     }
 }
 
-/// An actor that stores messages without unwrapping their `Mail`, so that they still count as
-/// waiting in a mailbox.
+/// An actor that keeps each message in its `Mail` envelope. A message counts as queued until its
+/// envelope is opened, so this makes a mailbox look full.
 struct Sink(Received<Mail<()>>);
 
 impl Actor for Sink {

@@ -1,5 +1,5 @@
 //! Tests of `View` alone, on node 1. Its peers are SWIM state machines that the test drives through
-//! a fake transport; `Broadcaster` and `Causality` are probes.
+//! a fake transport. Probes, which only record messages, replace `Broadcaster` and `Causality`.
 
 mod forgetting;
 mod heartbeats;
@@ -147,8 +147,9 @@ impl Fixture {
         }
     }
 
-    /// Starts the actor and its peers, and waits until the actor has met each peer through SWIM and
-    /// through one heartbeat. Clears the messages that those heartbeats left in the probes.
+    /// Starts the actor and its peers. Waits until the actor has discovered each peer through SWIM
+    /// and received one heartbeat from it. Then discards the recorded messages that those
+    /// heartbeats caused.
     async fn connected(setup: Setup) -> Self {
         let peers = 2..=setup.size;
         let mut view = Self::start(setup);
@@ -220,12 +221,12 @@ impl Fixture {
         self.cluster().members().map(Member::address).collect()
     }
 
-    /// Returns the peer list that `Broadcaster` received last.
+    /// Returns the peer list that `Broadcaster` received last. The flag is true for a removed peer.
     fn latest_links(&self) -> Vec<(Address, bool)> {
         self.links.borrow().last().unwrap().links.clone()
     }
 
-    /// Stops a peer, and runs until it has left the view.
+    /// Stops a peer, and advances time until the actor drops that peer from its view.
     async fn crash(&mut self, node: u8) {
         self.peers.remove(&address(node));
         let is_gone = |view: &Self| !view.membership().view.contains(&address(node));
@@ -299,8 +300,7 @@ fn heartbeat(from: NodeIdentity, cluster: ClusterState) -> Heartbeat {
     }
 }
 
-/// Returns the peer list that `Broadcaster` should receive for these nodes if none of them is
-/// removed.
+/// Returns these nodes as a peer list for `Broadcaster`, with none marked as removed.
 fn links_to(nodes: &[u8]) -> Vec<(Address, bool)> {
     addresses(nodes).into_iter().map(|it| (it, false)).collect()
 }

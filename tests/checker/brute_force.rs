@@ -1,9 +1,10 @@
-//! Compares the checker with a brute-force search over tiny histories, which applies the definition
-//! of causal convergence directly.
+//! Compares the checker with a brute-force search on tiny histories. The search applies the
+//! definition of causal convergence directly.
 //!
-//! The definition (Bouajjani et al., POPL 2017) requires a total order of all operations, and a
-//! causal order that is contained in it and contains the program order. Each read must return the
-//! write of its key that is last in the total order among those in its causal past.
+//! The definition (Bouajjani et al., POPL 2017) requires two orders of the operations. The causal
+//! order must extend the program order, and the total order must extend the causal order. Each read
+//! must return the latest write of its key in its causal past, where the total order decides which
+//! is latest.
 
 use causet::checker::{Absence, Action, History, Kind, Operation, Outcome, check};
 use proptest::prelude::*;
@@ -34,7 +35,8 @@ fn explained(operations: &[Operation]) -> bool {
 /// histories has this outcome.
 const OVERTAKEN: Outcome = Outcome::Acknowledged { identity: None };
 
-/// True if some total order, and some causal order within it, explain the history.
+/// True if the history is causally convergent with its outcomes as given. Searches all total
+/// orders, and all causal orders that agree with them.
 fn explained_as_recorded(operations: &[Operation]) -> bool {
     let count = operations.len();
     let index = |id: u64| {
@@ -70,9 +72,9 @@ fn some_permutation(
     })
 }
 
-/// Tries each causal past for the operation at `position`, then recurses. A past is a transitively
-/// closed set of earlier operations that contains the operation's parents and explains its
-/// response.
+/// True if the operations from `position` on can each be given a valid causal past. A valid past is
+/// a transitively closed set of earlier operations. It contains the operation's parents and is
+/// consistent with the operation's response.
 fn some_causal_order(
     operations: &[Operation],
     parents: &[Vec<usize>],
@@ -141,8 +143,9 @@ fn returns(read: &Operation, last: Option<&Operation>) -> bool {
     }
 }
 
-/// One operation of a tiny history: its action, which of two keys it uses, the index of the write
-/// that it reads (out of range for the initial state), and one bit per parent.
+/// Describes one operation of a tiny history. The fields are its action, its key (one of two), the
+/// index of the write that it reads, and a bit mask of its parents. An index out of range means
+/// that it reads the initial state.
 type Choice = (u8, bool, usize, u8);
 
 fn build(choices: &[Choice], identifies_deletes: bool) -> History {

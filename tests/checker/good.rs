@@ -142,8 +142,8 @@ fn a_delete_that_found_nothing_is_a_read() {
     ]));
 }
 
-/// A DELETE that returned "absent" without saying why the key was absent may still have written a
-/// tombstone, if a concurrent DELETE was applied first.
+/// A DELETE can return "absent" and still write a tombstone, if a concurrent DELETE was applied
+/// first. This applies only if the response does not say why the key was absent.
 #[test]
 fn a_delete_that_another_one_overtook_may_have_written() {
     let found_nothing = |id, parents: &[u64]| {

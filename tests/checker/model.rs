@@ -13,12 +13,13 @@ pub(crate) enum Bug {
     None,
     /// Reads are served without checking their dependencies.
     ReadsUnchecked,
-    /// The metadata returned by a read does not cover the version read.
+    /// A read returns metadata that omits the write that it read.
     ReadForgotten,
-    /// The metadata returned by a write does not cover that write.
+    /// A write returns metadata that omits the write itself.
     WriteForgotten,
-    /// Writes are applied before their dependencies. Clients cannot detect this: a read returns
-    /// metadata with all dependencies, so the next request is refused until they have arrived.
+    /// Replicas apply writes before their dependencies. Clients cannot detect this bug. A read
+    /// returns metadata that lists all dependencies, so the replica refuses the client's next
+    /// request until they arrive.
     DeliveryUnchecked,
     /// Some reads return an older version.
     OlderVersion,
@@ -40,8 +41,8 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) operations: u64,
     pub(crate) keys: usize,
-    /// The probability that a given deliverable write reaches a given replica between two
-    /// operations.
+    /// The probability that a replica receives a given pending write between two operations. Only
+    /// writes that the replica is ready to apply count.
     pub(crate) delivery: f64,
     pub(crate) bug: Bug,
     /// True if the response for a deleted key says which DELETE removed it.

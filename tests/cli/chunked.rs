@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use crate::support::process::run_with_input;
 use crate::support::{Metadata, Replica, Request, causet, http, run};
 
-/// Small enough that chunk boundaries fall inside JSON tokens and lines.
+/// The size of the proxy's chunks. It is so small that chunks end in the middle of JSON tokens and
+/// lines.
 const CHUNK_BYTES: usize = 7;
 
 /// Starts a proxy in front of `replica`, and returns its URL. It runs until the test process exits.

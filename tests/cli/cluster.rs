@@ -1,5 +1,5 @@
-//! `causet cluster` starts replicas, prints a walkthrough of example commands, and leaves no
-//! process behind however it ends.
+//! Tests that `causet cluster` starts replicas and prints example commands. No replica may outlive
+//! the command, no matter how the command ends.
 
 use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! `causet demo` prints the expected exchange, and leaves no process behind however it ends.
+//! Tests that `causet demo` prints the expected requests and responses. No replica may outlive the
+//! command, no matter how the command ends.
 
 use std::ops::Range;
 

@@ -33,8 +33,8 @@ fn cargo_install_finds_exactly_one_package() {
     );
 }
 
-/// Current versions of Compose warn about a `version` key. They also try to pull an image that the
-/// service does not build itself, unless `pull_policy` is `never`.
+/// `compose.yaml` must have no `version` key, because Compose warns about it. A service that reuses
+/// the local image must set `pull_policy: never`, or Compose tries to pull the image.
 #[test]
 fn compose_neither_warns_nor_contacts_a_registry() {
     let file = fs::read_to_string(Path::new(ROOT).join("compose.yaml")).unwrap();

@@ -109,7 +109,8 @@ fn an_unreachable_node_is_reported_with_advice() {
     );
 }
 
-/// Responds to every request as the first of three replicas, reporting healthy links to `peers`.
+/// Serves HTTP on `listener` as a mock replica in a cluster of three. It reports healthy links to
+/// both `peers`.
 fn serve_mock_replica(listener: &TcpListener, peers: [String; 2]) {
     let own = listener.local_addr().unwrap().to_string();
     let node = |address: &String| json!({"socket-address": address, "up": true, "shard-id": "s0", "ready": true});
@@ -136,7 +137,8 @@ fn serve_mock_replica(listener: &TcpListener, peers: [String; 2]) {
     }
 }
 
-/// With containers, the command can often reach one published port but not the peers' addresses.
+/// When replicas run in containers, `causet status` can often reach only one of them, through a
+/// published port. It then shows the others as that replica sees them.
 #[test]
 fn unreachable_peers_are_shown_as_the_selected_node_sees_them() {
     let ports = ports::take_range(3);

@@ -1,4 +1,4 @@
-//! The state of the simulated network, and the decision to delay or drop each message.
+//! Holds the state of the simulated network, and decides whether to delay or drop each message.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
@@ -20,17 +20,17 @@ use crate::service::Router;
 pub(super) struct NetworkState {
     pub(super) rng: ChaCha8Rng,
     pub(super) nodes: BTreeMap<Address, Rc<Node>>,
-    /// The request router of each node. It is kept for the life of the process, so that successive
-    /// forwarded requests rotate among a shard's owners.
+    /// The request router of each node. A router lives as long as its process, because it remembers
+    /// which owner of a shard gets the next forwarded request.
     pub(super) routers: BTreeMap<Address, Rc<Router>>,
     pub(super) conditions: NetworkConditions,
     /// The (sender, receiver) pairs whose messages are dropped.
     pub(super) blocked: BTreeSet<(Address, Address)>,
-    /// For each paused node, the time at which its messages move again.
+    /// The time at which each paused node resumes.
     pub(super) paused_until: BTreeMap<Address, Instant>,
     /// The delay added to each message to or from a node.
     pub(super) extra_delay: BTreeMap<Address, Duration>,
-    /// If true, the link between the two nodes of the next repair is blocked during that repair.
+    /// If true, the network interrupts the next repair by blocking the link that it uses.
     pub(super) interrupt_next_repair: bool,
     pub(super) started: Instant,
     pub(super) event_hash: Xxh3,

@@ -1,5 +1,5 @@
-//! Adds accidents to a plan: wrong clocks, and faults after which old data returns from a disk, a
-//! snapshot or a node that the cluster had forgotten (stopped waiting for).
+//! Adds accidents to a plan. An accident is a wrong clock, or a fault that brings old data back.
+//! The old data comes from a disk, a snapshot, or a node that the cluster had stopped waiting for.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
@@ -50,7 +50,8 @@ impl PlanBuilder {
         }
     }
 
-    /// Applies a fault that ends each node, `every_ms` apart, and starts each node again.
+    /// Schedules `fault` for each of `nodes` in turn, `every_ms` apart. The fault must stop the
+    /// node. Each node starts again 50 to 400 ms later.
     fn restart_each(
         &mut self,
         nodes: &[usize],
@@ -81,8 +82,8 @@ impl PlanBuilder {
         self.restart_each(&nodes, (end, every_ms), Fault::Restore);
     }
 
-    /// Crashes all owners of a shard and makes the cluster forget (stop waiting for) them. Without
-    /// shards, this applies to all nodes but one.
+    /// Crashes all owners of one shard and makes the other nodes stop waiting for them. In an
+    /// unsharded cluster, it crashes all nodes but one. The crashed nodes restart after `end`.
     fn add_forgotten_shard(&mut self, at: u64, end: u64) {
         let owners: Vec<usize> = match &self.plan.cluster.shards {
             Some(shards) => {
@@ -110,8 +111,8 @@ impl PlanBuilder {
         self.forget_all(&others, &side, (at + 1_000, end));
     }
 
-    /// A node that the cluster had stopped waiting for returns with writes that only it has, and
-    /// nodes lose power while these writes are merged.
+    /// Isolates a node until `end` and makes the others stop waiting for it. Then cuts the power of
+    /// random nodes while the cluster merges the isolated node's writes.
     fn add_crash_during_merge(&mut self, at: u64, end: u64) {
         let away = [self.random_node()];
         let others = self.all_but(&away);
@@ -123,7 +124,8 @@ impl PlanBuilder {
         }
     }
 
-    /// One clock is wrong by more than twice the allowed drift, and is then corrected.
+    /// Shifts one node's clock at `at` by more than twice the allowed drift, and corrects it at
+    /// `end`.
     fn add_wrong_clock(&mut self, at: u64, end: u64) {
         let (node, by_ms) = (self.random_node(), self.rng.random_range(130_000..200_000));
         let by_ms = if self.rng.random_bool(0.7) {
@@ -149,8 +151,8 @@ impl PlanBuilder {
         self.schedule(end, Fault::Heal);
     }
 
-    /// Makes one of `deciders` forget (stop waiting for) all `targets` at time `at`, and add them
-    /// again at `end`.
+    /// Picks one of `deciders` at random. That node stops waiting for all `targets` at `at`, and
+    /// adds them to its view again at `end`.
     fn forget_all(&mut self, deciders: &[usize], targets: &[usize], (at, end): (u64, u64)) {
         let decider = deciders[self.rng.random_range(0..deciders.len())];
         for target in targets {

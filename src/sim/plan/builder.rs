@@ -1,7 +1,7 @@
 //! Generates a plan from a seed: several kinds of faults at random times, and requests in waves.
 //!
-//! Tests pin seeds that once found bugs. Changing the order or number of random draws changes the
-//! plan of every seed, so new features draw from a separate generator.
+//! Some tests rerun seeds that once found bugs. Changing the order or number of random draws would
+//! change the plan of every seed, so new features must use a separate random generator.
 
 use std::collections::BTreeSet;
 
@@ -27,8 +27,8 @@ pub(super) fn plan(seed: u64) -> Plan {
     base_builder(seed).plan
 }
 
-/// Generates the plan for an unsharded cluster, and adds faults that stress restarts, forgetting
-/// members and tombstone collection.
+/// Generates the plan for an unsharded cluster, and adds faults that test restarts, tombstone
+/// collection and giving up on absent members.
 pub(super) fn plan_with_lifecycle_faults(seed: u64) -> Plan {
     let mut builder = base_builder(seed);
     builder.add_lifecycle_faults();
@@ -246,7 +246,7 @@ impl PlanBuilder {
         self.make_absent(node, at, end);
     }
 
-    /// From `at` to `end`, the node is either down, or isolated and receiving requests.
+    /// Crashes or isolates `node` from `at` to `end`. An isolated node still gets client requests.
     fn make_absent(&mut self, node: usize, at: u64, end: u64) {
         if self.rng.random_bool(0.5) {
             self.schedule(at, Fault::Crash(node));
@@ -295,8 +295,8 @@ impl PlanBuilder {
         }
     }
 
-    /// Takes a node down or isolates it while many keys are deleted, so that the others may have to
-    /// forget it (stop waiting for it) in order to collect tombstones.
+    /// Crashes or isolates a node while clients delete many keys. The other nodes may then have to
+    /// stop waiting for it, so that they can discard their tombstones.
     fn add_tombstone_overflow(&mut self) {
         let (node, at) = (self.random_node(), self.random_start_ms(40_000));
         let end = at + self.rng.random_range(12_000..38_000);
@@ -414,7 +414,7 @@ impl PlanBuilder {
         self.plan.operations.push(Timed { at_ms, event });
     }
 
-    /// Half of all requests go to one hot key.
+    /// Returns a random key number. Half of the calls return key 0, which makes it a hot key.
     fn random_key(&mut self) -> u32 {
         match self.rng.random_range(0..10) {
             0..5 => 0,
@@ -484,7 +484,7 @@ impl PlanBuilder {
         self.add_foreign_reads();
     }
 
-    /// Drops the faults that fall after the fault phase, and sorts all events by time.
+    /// Drops the faults that are scheduled after the fault phase, and sorts all events by time.
     pub(super) fn sort(&mut self) {
         let quiet_ms = self.plan.faults_end_ms;
         self.plan.faults.retain(|timed| timed.at_ms < quiet_ms);

@@ -42,10 +42,10 @@ pub enum FaultKind {
     /// A writer crashes before an isolated replica has its writes, so a third replica must relay
     /// them.
     LastCopy,
-    /// An operator makes the cluster forget (stop waiting for) a node, which may be up, down or
+    /// An operator tells the cluster to stop waiting for a node. That node may be up, down or
     /// isolated.
     Forget,
-    /// A node is down or isolated for so long that the others forget it (stop waiting for it).
+    /// A node is down or isolated for so long that the others stop waiting for it.
     LongAbsence,
     /// An isolated node restarts with its wall clock set back, and serves requests alone.
     IsolatedRestart,
@@ -53,8 +53,8 @@ pub enum FaultKind {
     ManyRestarts,
     /// Clients delete many keys within a few seconds.
     Deletes,
-    /// So many keys are deleted while a node is down or isolated that the others forget it (stop
-    /// waiting for it) in order to collect tombstones.
+    /// Clients delete many keys while a node is down or isolated. The other nodes stop waiting for
+    /// it, so that they can discard their tombstones.
     TombstonesMax,
     /// Some owners of a shard cannot reach its other owners.
     PartitionWithinShard,
@@ -64,11 +64,12 @@ pub enum FaultKind {
     ShardOutage,
     /// One node has a different `SHARD_COUNT` than the others, and restarts with it.
     WrongShardCount,
-    /// One or two nodes without a shard are added to shards during other activity.
+    /// An operator assigns one or two nodes that own no shard to existing shards.
     AddMember,
-    /// The cluster is resharded to any shard count, possibly twice at once or during a partition.
+    /// An operator changes the shard count. Two such changes may overlap, or one may happen during
+    /// a partition.
     Reshard,
-    /// A machine loses power, and with it unsynced data.
+    /// A machine loses power, which destroys the data that it has not synced.
     PowerCut,
     /// All nodes are down at once.
     Blackout,
@@ -81,17 +82,17 @@ pub enum FaultKind {
     /// All owners of a shard go down, the cluster stops waiting for them, and they return with
     /// their disks.
     ForgottenShard,
-    /// The two sides of a partition forget (stop waiting for) each other, and both accept writes.
+    /// Each side of a partition stops waiting for the other side, and both accept writes.
     MutualForgetting,
-    /// Nodes lose power while they merge the writes of a returning node that they had stopped
-    /// waiting for.
+    /// A node returns after the others have stopped waiting for it. Some nodes lose power while
+    /// they merge its writes.
     CrashDuringMerge,
     /// One wall clock is wrong by minutes, and is then corrected.
     WrongClock,
 }
 
 impl FaultKind {
-    /// The kinds from which every plan draws four to seven.
+    /// The basic kinds of faults. Every plan picks four to seven of them.
     pub const BASE: [Self; 18] = [
         Self::Loss,
         Self::Duplication,
@@ -113,8 +114,8 @@ impl FaultKind {
         Self::LastCopy,
     ];
 
-    /// The kinds that stress restarts, forgetting members and tombstone collection. A plan has them
-    /// only if the caller asks for them.
+    /// The faults that test restarts, tombstone collection and giving up on absent members. A plan
+    /// has them only if the caller asks for them.
     pub const LIFECYCLE: [Self; 6] = [
         Self::Forget,
         Self::LongAbsence,
@@ -133,10 +134,10 @@ impl FaultKind {
         Self::AddMember,
     ];
 
-    /// The kinds that involve disks. Every plan with disks has the first one.
+    /// The faults that involve disks. Every plan with disks includes `PowerCut`.
     pub const DISK: [Self; 3] = [Self::PowerCut, Self::Blackout, Self::FullDisk];
 
-    /// The kinds after which old data returns, plus a wrong clock. They require disks.
+    /// The faults that bring old data back, and `WrongClock`. Only plans with disks can have them.
     pub const ACCIDENTS: [Self; 6] = [
         Self::EmptyStart,
         Self::OldSnapshot,

@@ -33,8 +33,8 @@ pub(super) fn plan_with_reshards(seed: u64) -> Plan {
     builder.plan
 }
 
-/// Generates the plan with reshards, and adds faults that stress restarts, forgetting members and
-/// tombstone collection.
+/// Generates the plan with reshards, and adds faults that test restarts, tombstone collection and
+/// giving up on absent members.
 pub(super) fn plan_with_reshards_and_lifecycle_faults(seed: u64) -> Plan {
     let plan = plan_with_reshards(seed);
     let mut builder = PlanBuilder::extending(ChaCha8Rng::seed_from_u64(seed), plan);
@@ -43,8 +43,8 @@ pub(super) fn plan_with_reshards_and_lifecycle_faults(seed: u64) -> Plan {
     builder.plan
 }
 
-/// Returns a cluster of four to nine nodes. Up to two of them own no shard, provided that at least
-/// four do.
+/// Returns a cluster of four to nine nodes. At least four nodes own a shard, and at most two own
+/// none.
 fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
     let nodes: u8 = rng.random_range(4..=9);
     let others = *[0, 1, 1, 2].choose(rng).unwrap_or(&0);
@@ -129,8 +129,9 @@ impl PlanBuilder {
         }
     }
 
-    /// Gives one node a wrong shard count, restarts it, and sends it requests before it can learn
-    /// the others' shard map. Only one node gets it, because two would form a cluster of their own.
+    /// Restarts one node with a wrong shard count, and sends it requests before it can learn the
+    /// correct shard map. Two nodes with the wrong count would form a cluster of their own, so only
+    /// one gets it.
     fn add_wrong_count(&mut self, shards: &ShardLayout) {
         let owners: Vec<usize> = shards.owners().collect();
         let is_wrong = |at: &&usize| shards.configured_counts[**at] != Some(shards.count);

@@ -15,15 +15,15 @@ use crate::core::replication::replica::MemberProgress;
 use crate::messages::causality::DigestReport;
 
 /// The cluster must converge within this time after the faults end. Contract §3 allows 5 s after a
-/// partition, and a node that starts at that point waits another 0.5 s for a peer to copy data
-/// from.
+/// partition. A node that starts when the faults end needs another 0.5 s, in which it looks for a
+/// peer that has data.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// After this time every link has been probed, so the nodes have noticed even the latest fault.
+/// The time that the nodes need to notice a fault. Within this time they probe every link.
 const DETECTION_DELAY: Duration = Duration::from_secs(1);
 
-/// The most by which watermarks (the timestamps up to which no write is awaited) may lag behind the
-/// slowest wall clock. It includes time for a few heartbeats.
+/// The most by which a watermark may lag behind the slowest wall clock, including time for a few
+/// heartbeats. A watermark is the timestamp up to which a node expects no more writes.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The gauge values of an idle node: no writes are queued for peers, and all its links are steady
@@ -68,7 +68,7 @@ impl Run {
         }
     }
 
-    /// Describes one way in which the cluster has not yet converged; `None` if it has.
+    /// Returns one reason why the cluster has not converged yet, or `None` if it has converged.
     async fn disagreement(&self) -> Option<String> {
         let first = self.cluster.handle(0)?.topology().map.id();
         for (node, running) in self.cluster.running() {
@@ -95,7 +95,8 @@ impl Run {
         self.busy_gauge(&IDLE_GAUGES)
     }
 
-    /// Describes two owners of a shard that hold different values, apart from those that expire.
+    /// Returns an error text if two owners of a shard hold different values, or if a node does not
+    /// respond. Ignores values that expire.
     async fn differing_values(&self) -> Option<String> {
         let mut digests = Vec::new();
         for node in 0..self.cluster.addresses.len() {
@@ -126,9 +127,9 @@ impl Run {
         None
     }
 
-    /// Waits until the watermarks (the timestamps up to which no write is awaited) have passed
-    /// every timestamp of the run. By then tombstones must be collected, no merge may be pending,
-    /// and the recent part of each vector clock must hold no writers that have stopped.
+    /// Waits until the nodes expect no more writes up to the run's highest timestamp. Then records
+    /// a violation if garbage remains: a tombstone, a pending merge, or a stopped writer among a
+    /// vector clock's recent entries.
     async fn wait_for_watermarks(&mut self) {
         loop {
             let latest = self.latest_timestamp().await;
@@ -142,8 +143,8 @@ impl Run {
         }
     }
 
-    /// Waits for the nodes' watermarks to pass `latest`, so that no earlier write is awaited.
-    /// Describes any state, such as tombstones, that is not cleaned up in time.
+    /// Waits for the nodes to discard the garbage, such as tombstones, from writes up to `latest`.
+    /// Returns `None` if they do so in time, and otherwise a description of what remains.
     async fn garbage_after(&mut self, latest: Timestamp) -> Option<String> {
         // Values with a TTL have expired by this time.
         let latest = Timestamp::from_ms(latest.ms() + TTL_MAX_MS);
@@ -161,8 +162,8 @@ impl Run {
         }
     }
 
-    /// Returns the highest timestamp in any response, recent vector clock entry or merge mark (the
-    /// time at which a replica last merged returning writes).
+    /// Returns the highest timestamp of the run so far. It looks at all responses, at the recent
+    /// entries of the nodes' vector clocks, and at the time when each node last merged late writes.
     async fn latest_timestamp(&self) -> Timestamp {
         let clients = self.clients.clone();
         let mut latest = Timestamp::ZERO;
@@ -180,8 +181,8 @@ impl Run {
         latest
     }
 
-    /// Describes leftover state, such as tombstones, that should be gone once no write up to
-    /// `latest` is awaited; `None` if there is none.
+    /// Returns a description of garbage, such as tombstones, that some node still holds, or `None`
+    /// if there is none. A node whose watermark has not reached `latest` is reported too.
     async fn garbage(&self, latest: Timestamp) -> Option<String> {
         // A request may be parked for a lost write until the watermarks have passed that write.
         let idle_gauges = [

@@ -15,12 +15,13 @@ use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::placement::slot_of_str;
 use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse};
 
-/// The most metadata values from past responses that are replayed at the end of a run.
+/// The final checks resend the metadata of at most this many earlier responses.
 const METADATA_SAMPLES: usize = 100;
 
-/// An acknowledged write is assumed to reach all connected replicas within this many milliseconds.
+/// The checks assume that an acknowledged write reaches all connected replicas within this many
+/// milliseconds.
 const PROPAGATION_MS: u64 = 1_000;
-/// A clock that jumps by this much is beyond the allowed drift.
+/// The checks treat a clock as wrong if it jumps by at least this many milliseconds.
 const WRONG_CLOCK_MS: i64 = 60_000;
 
 impl Run {
@@ -99,8 +100,8 @@ impl Run {
         }
     }
 
-    /// Returns the write ID of each key's final value at the first node. It is `None` if the key is
-    /// absent or no client learned the ID.
+    /// Maps each key to the write ID of its final value at the first node. A key maps to `None` if
+    /// it is absent or if no client learned the ID.
     fn current_versions(&self, states: &[FinalState]) -> BTreeMap<String, Option<WriteId>> {
         let clients = self.clients.borrow();
         let written = clients
@@ -123,8 +124,8 @@ impl Run {
             .collect()
     }
 
-    /// True if the key's final state has lost this write: the key holds an older write, or it is
-    /// absent and no operation can have removed the value.
+    /// True if this write has disappeared. Either its key ends with an older value, or the key ends
+    /// absent although no operation can have removed the value.
     fn is_gone(
         &self,
         (id, write): (&OperationId, &AcknowledgedWrite),
@@ -165,9 +166,10 @@ impl Run {
         }
     }
 
-    /// Checks that the replicas never found a difference when they compared digests of their data.
-    /// A difference is allowed if a clock was wrong and a member was forgotten (no longer counted),
-    /// because a fast clock can then become the majority and expire values early.
+    /// Checks that the replicas' digests always matched when they compared their data.
+    ///
+    /// A run is exempt if it had a wrong clock and the cluster dropped a member. The remaining
+    /// members may then agree on a time that is too late, and expire values early.
     fn judge_digests(&mut self) {
         let counts = self.counts(0);
         let happened = |prefix: &str| {
@@ -201,9 +203,9 @@ impl Run {
         }
     }
 
-    /// Checks that each key holds every acknowledged write or a later one. Exempt are writes whose
-    /// last copy a fault destroyed, and the writes in `undone`, which were reverted when an older
-    /// write returned.
+    /// Checks that no acknowledged write has disappeared: its key must hold that write or a later
+    /// one. Skips writes whose last copy a fault destroyed. Also skips `undone`, the writes that
+    /// were reverted because an older write came back.
     fn judge_losses(
         &mut self,
         current: &BTreeMap<String, Option<WriteId>>,
@@ -223,8 +225,9 @@ impl Run {
         }
     }
 
-    /// Replays a sample of past metadata. Metadata that depends on a lost write must get a `"lost"`
-    /// field in the response, and no write may be reported as lost if nothing was lost.
+    /// Sends reads with metadata from earlier responses, and checks the `"lost"` field of each new
+    /// response. The field must be present if the metadata depends on a lost write. If the run lost
+    /// nothing, the field must name no acknowledged write.
     async fn judge_loss_reports(&mut self, current: &BTreeMap<String, Option<WriteId>>) {
         let clients = self.clients.clone();
         let issued: BTreeMap<String, Metadata> = clients

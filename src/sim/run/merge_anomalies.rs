@@ -1,9 +1,12 @@
 //! The anomalies that the final checks allow when old data returns and is merged (protocol §8).
 //!
-//! There are two, and both need a write that no remaining member had. Readers may miss such a
-//! write, and it may undo a later delete or expiry of its key. Writes that were never acknowledged
-//! are treated the same way. So are writes that an isolated node made with its clock set back, at
-//! timestamps for which its peers no longer awaited writes.
+//! Some writes are *out of reach* for a while. Readers may miss such a write, and it may undo a
+//! later delete or expiry of its key. A write counts as out of reach in three cases:
+//!
+//! - Only nodes that the cluster had dropped held it, or no node did.
+//! - Its client never learned the outcome.
+//! - An isolated node made it with its clock set back, so its peers no longer expected a write with
+//!   that timestamp.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +15,7 @@ use super::super::clock::EPOCH_MS;
 use super::Run;
 use crate::checker::{Action, FinalState, Held, Operation, OperationId, Outcome};
 
-/// A node's closed timestamp, at or below which it makes no more writes, is this many milliseconds
+/// A node promises to make no more writes with timestamps that are this many milliseconds or more
 /// behind the slowest wall clock.
 const MARGIN_MS: u64 = 2_000;
 
@@ -31,9 +34,9 @@ impl Run {
             .collect()
     }
 
-    /// True if the write's timestamp may be so old that peers no longer awaited it. This happens
-    /// when a node restarts isolated with its clock set back, and does not know up to which
-    /// timestamp its previous run had promised to make no more writes.
+    /// True if the write's timestamp may be so old that the peers no longer expected it. Each node
+    /// promises its peers to make no more writes below some timestamp. A node can break that
+    /// promise if it restarts in isolation with its clock set back.
     fn is_backdated(&self, operation: &Operation, write: &AcknowledgedWrite) -> bool {
         let mut addresses = self.cluster.addresses.iter();
         let writer = addresses.position(|it| *it == write.id.writer.member.address());
@@ -42,9 +45,9 @@ impl Run {
         write.id.timestamp.ms() + MARGIN_MS < closed_ms
     }
 
-    /// Returns the writes that were reverted when an older, unreachable write of the same key
-    /// returned: any later delete or expiring PUT, and the writes between the returned write and
-    /// that one.
+    /// Returns the writes that may have been reverted because an older write of the same key came
+    /// back. These are the later deletes and expiring PUTs of that key, and all writes between the
+    /// old write and one of those.
     pub(super) fn undone(
         &self,
         out_of_reach: &BTreeSet<OperationId>,
@@ -74,7 +77,7 @@ impl Run {
     }
 }
 
-/// True if the operation has, or may have, written a tombstone or a value that expires.
+/// True if the operation may have written a tombstone or a value that expires.
 fn removes(operation: &Operation) -> bool {
     match (&operation.action, &operation.outcome) {
         (Action::Get, _) | (_, Outcome::Refused) => false,
@@ -83,7 +86,8 @@ fn removes(operation: &Operation) -> bool {
     }
 }
 
-/// Returns when a PUT's value was last read, or `u64::MAX` if it is a replica's final value.
+/// Returns the time at which a client last read this PUT's value, or `None` if no client read it.
+/// Returns `u64::MAX` if a replica still holds the value at the end.
 fn last_seen_ms(put: &Operation, operations: &[Operation], states: &[FinalState]) -> Option<u64> {
     let Action::Put { value } = &put.action else {
         return None;

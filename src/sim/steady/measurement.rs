@@ -9,8 +9,8 @@ use super::super::samples::{metric_family, parse_samples};
 /// The name under which a measurement records the process's allocated bytes.
 pub(super) const ALLOCATED: &str = "bytes allocated by the process";
 
-/// The most heap that one more writer may cost in a small cluster, in bytes. Each restart of a node
-/// adds a writer.
+/// The number of bytes by which each node restart may grow the heap of a small cluster. A restart
+/// adds a writer to the vector clocks.
 const ALLOCATED_PER_WRITER: u64 = 512;
 
 /// The sizes of a cluster's state at one moment.
@@ -20,7 +20,7 @@ pub struct Measurement {
     pub after: Duration,
     /// The number of restarts so far.
     pub restarts: u32,
-    /// Each size by name, as the maximum over all nodes or all clients.
+    /// Maps the name of each size to its largest value at any node or client.
     pub sizes: BTreeMap<String, u64>,
 }
 

@@ -23,8 +23,8 @@ const SHARED_KEYS: u32 = 20;
 /// The longest time that a request may wait for its dependencies, in milliseconds.
 const WAIT_MS: u64 = 1_000;
 
-/// The pause that a client makes after each pass through the list of nodes while its request is
-/// refused.
+/// A client retries a refused request at the next node. It waits this long after each pass through
+/// the list of nodes.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The state that all clients share.
@@ -33,7 +33,7 @@ pub(super) struct Workload {
     network: Network,
     addresses: Vec<Address>,
     paused: Cell<bool>,
-    /// The number of entries and of bytes in each client's latest metadata.
+    /// The size of each client's latest metadata, as (entries, bytes).
     metadata: RefCell<BTreeMap<usize, (usize, usize)>>,
     counts: RefCell<BTreeMap<&'static str, u64>>,
     violations: RefCell<Vec<Violation>>,
@@ -60,7 +60,7 @@ impl Workload {
         *self.counts.borrow_mut().entry(name).or_default() += 1;
     }
 
-    /// Adds the size of the largest metadata that any client holds.
+    /// Records in `sizes` how large the largest client metadata is.
     pub(super) fn add_sizes(&self, sizes: &mut BTreeMap<String, u64>) {
         let metadata = self.metadata.borrow();
         let entries = metadata.values().map(|(entries, _)| *entries).max();
@@ -114,9 +114,9 @@ impl Worker {
         }
     }
 
-    /// Sends requests until the task is aborted. The client cycles through its private keys. Each
-    /// round puts the next one, deletes the one written half a cycle ago, puts a shared key, and
-    /// reads a random private key.
+    /// Sends requests in rounds until the task is aborted. In each round the client puts its next
+    /// private key, and deletes the private key that it wrote half a cycle earlier. It then puts a
+    /// shared key and reads a random private key.
     pub(super) async fn work(mut self) {
         tokio::time::sleep(self.start_delay).await;
         for round in 0_u64.. {

@@ -1,4 +1,4 @@
-//! Clients' requests that are served or refused at once (protocol §3).
+//! Tests the client requests that the actor serves or refuses without waiting (protocol §3).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

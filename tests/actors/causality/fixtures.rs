@@ -15,8 +15,8 @@ use causet::messages::causality::{
     ClientOutcome, ClientRefusal, ClientResponse, ClientWrite, Operation,
 };
 
-/// The wall time at which every test starts. It is a whole minute, because the set of expiring
-/// values that a digest leaves out changes each minute and must not change during a test.
+/// The wall time at which every test starts. It falls on a whole minute. Digests skip values that
+/// expire soon, and their cutoff moves once a minute; it must not move during a test.
 pub(super) const START_MS: u64 = 1_800_000_000_000;
 
 pub(super) const HOUR_MS: u64 = 3_600_000;
@@ -38,8 +38,7 @@ pub(super) fn generation(n: u8) -> Generation {
     Generation::new(START_MS - 1_000 + u64::from(n), 0)
 }
 
-/// Returns a generation (the ID of one run of a node) that is later than any that [`generation`]
-/// returns.
+/// Returns a run ID for a restarted node. It is later than every result of [`generation`].
 pub(super) fn later_generation() -> Generation {
     Generation::new(START_MS + 100, 0)
 }

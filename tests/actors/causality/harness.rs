@@ -199,8 +199,8 @@ impl Setup {
         harness
     }
 
-    /// Starts the actor and waits 501 ms, by which time it has stopped waiting for a peer to copy
-    /// data from and serves clients. The next heartbeat tick is due at 750 ms.
+    /// Starts the actor and waits until it serves clients. That takes 501 ms, because the actor
+    /// first looks for a peer that has data. The next heartbeat tick is due at 750 ms.
     pub(super) async fn serve(self) -> Harness {
         let harness = self.start();
         pass(CONFIG.replica.bootstrap_ms + 1).await;
@@ -211,7 +211,7 @@ impl Setup {
     }
 }
 
-/// The running actor, and the messages that it has sent to the probes that replace its neighbours.
+/// The running `Causality` actor, and the messages that it has sent to other actors.
 pub(super) struct Harness {
     pub(super) actor: Mailbox<Causality>,
     /// The cluster state that `View` and the peers report.
@@ -235,7 +235,8 @@ impl Harness {
         Setup::default().serve().await
     }
 
-    /// Sends a message and waits 1 ms, by which time the probes have received its effects.
+    /// Sends a message and waits 1 ms, so that the actor handles it and the probes record what the
+    /// actor sends.
     pub(super) async fn send<M: Send + 'static>(&self, message: M)
     where
         Causality: Handler<Mail<M>>,
@@ -248,7 +249,8 @@ impl Harness {
         self.actor.ask(|reply| ReadStatus { reply }).await
     }
 
-    /// Sends a client's request. Dropping the receiver disconnects the client.
+    /// Sends a client's request, and returns the receiver of the response. Dropping the receiver
+    /// simulates a client that disconnects.
     pub(super) fn request(
         &self,
         operation: Operation,
@@ -358,9 +360,9 @@ impl Harness {
         self.send(ViewChanged { membership }).await;
     }
 
-    /// Returns the progress report of a healthy peer `n` that has applied these writes. The peer
-    /// neither makes nor awaits writes older than the true time minus `margin_ms`: that time is its
-    /// closed timestamp and its watermark.
+    /// Returns the progress report of a healthy peer `n` that has applied these writes. Its closed
+    /// timestamp and its watermark are both the true time minus `margin_ms`. The peer will neither
+    /// make nor wait for writes older than that.
     pub(super) fn report(&self, n: u8, applied: &[WriteId]) -> ProgressReport {
         let wall_ms = self.wall.true_ms();
         let closed_timestamp = Timestamp::from_ms(wall_ms - CONFIG.replica.margin_ms);
@@ -399,8 +401,8 @@ impl Harness {
         }
     }
 
-    /// Encodes and decodes a heartbeat as the network would, and delivers it. The encoding replaces
-    /// the stable part of each clock (the entries of writers that have ended) with an ID.
+    /// Encodes a heartbeat, decodes it and delivers it, as the network would. The encoding shortens
+    /// each vector clock: one ID replaces the entries of writers that have stopped.
     pub(super) async fn receive(&self, heartbeat: &Heartbeat) {
         let heartbeat = Arc::new(wire::decode(&wire::encode(heartbeat)).unwrap());
         self.send(PeerReported { heartbeat }).await;
@@ -464,7 +466,7 @@ impl Harness {
         }
     }
 
-    /// Ends a repair request with this result.
+    /// Tells the actor that its repair request has ended with this result.
     pub(super) async fn end_repair(
         &self,
         fetch: &FetchRepair,

@@ -1,4 +1,5 @@
-//! The serving states (starting, serving, removed, stopping), heartbeats and generations.
+//! Tests the node's states (starting, serving, removed, stopping), its heartbeats, and the
+//! generations that identify its runs.
 
 use causet::core::id::writer::ShardRange;
 use causet::core::wire::{PushRefusal, PushResponse, ServingStatus};

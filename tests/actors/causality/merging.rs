@@ -1,5 +1,5 @@
-//! Merging of writes that arrive after the node has stopped waiting for them, and the comparison of
-//! digests (protocol §4 and §8).
+//! Tests how a node merges writes that arrive after it has stopped waiting for them, and how it
+//! compares digests with its peers (protocol §4 and §8).
 
 use causet::core::causality::clock::Clock;
 use causet::core::sharding::slots::SlotSet;
@@ -12,15 +12,16 @@ use super::harness::{CONFIG, Harness, Periodic, Setup, ToStore};
 use super::repair::{request_repair, writes_query};
 use crate::support::{in_virtual_time, pass};
 
-/// Asks for a digest report and takes the request that the store receives.
+/// Asks the actor for a digest report, and returns the `ReadSummary` request that the actor then
+/// sends to `Store`.
 async fn read_digest(node: &Harness) -> ReadSummary {
     let _report = node.actor.request(|reply| ReadDigest { reply });
     pass(1).await;
     only(take!(node.store, ToStore::ReadSummary))
 }
 
-/// Returns an actor in a two-node cluster that has just received the write `id(2, 1)` by repair.
-/// The write is below the watermark, so the actor had stopped waiting for it.
+/// Returns an actor that has just fetched the write `id(2, 1)` from its only peer. The write is so
+/// old that the actor had stopped waiting for it.
 async fn after_a_late_write() -> Harness {
     let node = Setup::of_size(2).serve().await;
     node.hear_for(12, &[2], &[]).await;

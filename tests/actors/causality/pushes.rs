@@ -8,7 +8,7 @@ use super::fixtures::{at, id, only, write};
 use super::harness::{Harness, Setup, ToStore};
 use crate::support::{answered, in_virtual_time};
 
-/// Takes the acknowledgements that were passed to the store.
+/// Removes and returns the push responses that the actor has asked `Store` to send to peers.
 fn acknowledged(node: &Harness) -> Vec<PushResponse> {
     let acknowledgements = take!(node.store, ToStore::AcknowledgePush);
     acknowledgements.iter().map(|it| it.response).collect()

@@ -54,8 +54,8 @@ async fn serving_with_shards(shards: usize) -> Harness {
     setup.serve().await
 }
 
-/// Tells the actor about a proposed, not yet active shard map with `shards` shards, and returns the
-/// map's ID.
+/// Tells the actor that a shard map with `shards` shards is proposed but not yet active. Returns
+/// the map's ID.
 async fn propose(node: &mut Harness, shards: usize) -> MapId {
     let origin = MapOrigin {
         author: member(2),

@@ -11,7 +11,7 @@ use super::fixtures::{address, id, key, member};
 use super::harness::{Harness, Setup};
 use crate::support::{answered, in_virtual_time, pass};
 
-/// Starts to wait for a condition, and lets the actor handle the request.
+/// Asks the actor to reply once `condition` holds, and returns the receiver of that reply.
 pub(super) async fn await_condition(
     node: &Harness,
     condition: ClusterCondition,
@@ -43,8 +43,8 @@ async fn acknowledge(node: &Harness, peer: u8, write: WriteId) {
     node.send(acknowledged).await;
 }
 
-/// Returns how many copies of the write have been counted, and whether the wait for copies has
-/// ended.
+/// Returns the number of copies of a write that the actor has counted, and whether the actor has
+/// stopped counting.
 fn progress(count: &watch::Receiver<usize>) -> (usize, bool) {
     (*count.borrow(), count.has_changed().is_err())
 }

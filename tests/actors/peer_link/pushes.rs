@@ -20,8 +20,9 @@ impl Fixture {
     }
 }
 
-/// Starts a push and lets `end` make it fail. Checks that the metrics count the push under
-/// `result`, that the queued writes are dropped, and that only later writes are pushed afterwards.
+/// Starts a push and calls `end`, which must make the push fail. Checks that the metrics count the
+/// push with the label `result`. Also checks that the link drops its queued writes and pushes only
+/// newer ones.
 async fn check_failed_push(link: &Fixture, result: &str, end: impl AsyncFnOnce(PendingCall)) {
     link.push([1, 2]).await;
     end(link.take_push().1).await;

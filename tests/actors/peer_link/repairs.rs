@@ -18,7 +18,7 @@ fn page() -> RepairResponse {
 }
 
 impl Fixture {
-    /// Asks the link for a repair, and returns the call that it makes.
+    /// Asks the link to start a repair, and returns the link's unanswered call to the peer.
     async fn begin_repair(&self) -> PendingCall {
         self.actor.tell(fetch_repair(2));
         pass(1).await;

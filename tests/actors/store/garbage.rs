@@ -1,5 +1,5 @@
-//! Expiry of values, collection of tombstones, and removal of slots that their new owners have
-//! copied.
+//! Tests how the store expires values, discards tombstones, and drops slots after their new owners
+//! have copied them.
 
 use causet::messages::store::{CollectGarbage, ReleaseSlots};
 

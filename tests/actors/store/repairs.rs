@@ -1,4 +1,5 @@
-//! Reading repair pages for a peer, and applying the pages of a peer.
+//! Tests how the store reads pages of writes for a peer's repair, and how it applies the pages that
+//! a peer sends.
 
 use causet::core::causality::clock::Clock;
 use causet::core::causality::range_state::RangeState;

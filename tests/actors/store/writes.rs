@@ -14,7 +14,7 @@ use super::{Fixture, Outcome, Setup, put_bytes};
 use crate::builders::{at, delete, key, put, put_expiring, value};
 use crate::support::{answered, in_virtual_time, pass};
 
-/// The time at which conditions are checked, in milliseconds.
+/// The time at which the store checks the conditions of conditional writes, in milliseconds.
 const NOW_MS: u64 = 100;
 
 impl Fixture {
@@ -42,7 +42,8 @@ impl Fixture {
     }
 }
 
-/// Returns a PUT of key "k" on the condition that the key still has the version that was `read`.
+/// Returns a conditional PUT of key "k". It succeeds only if `read` is still the key's current
+/// version.
 fn put_if_unchanged(read: Option<Write>) -> ClientWrite {
     ClientWrite {
         if_unchanged: Some(read_token(&key("k"), read.map(|write| write.id()))),

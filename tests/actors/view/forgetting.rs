@@ -1,5 +1,5 @@
-//! Forgetting members, which means no longer waiting for them: on an operator's request, after a
-//! long downtime, and when there are too many tombstones.
+//! Tests when a node forgets a member, that is, stops waiting for it. It does so if an operator
+//! asks, if the member is down for long, or if there are too many tombstones.
 
 use causet::core::membership::cluster::{ClusterState, ForgetDecision};
 use causet::core::membership::view::MembershipConfig;
@@ -10,8 +10,8 @@ use crate::builders::{address, addresses, at, generation, identity, member, rest
 use crate::support::{in_virtual_time, pass};
 
 impl Fixture {
-    /// Starts a node that has finished its initial copy of the data, and that forgets (stops
-    /// waiting for) a member that has been down for 8 s.
+    /// Starts a node that stops waiting for any member that has been down for 8 s. The node has
+    /// already finished its initial copy of the data.
     async fn forgetting_after_8_s(size: u8) -> Self {
         let config = MembershipConfig {
             forget_after_ms: 8_000,
@@ -35,15 +35,15 @@ impl Fixture {
         pass(1).await;
     }
 
-    /// Returns how many members this node has decided to forget (stop waiting for) for this reason.
+    /// Returns how many members this node has stopped waiting for because of `reason`.
     fn forgotten_count(&self, reason: &str) -> u64 {
         let forgotten = &self.metrics.members_forgotten;
         forgotten.with_label_values(&[reason]).get()
     }
 }
 
-/// Records in `cluster` that node 2 has decided, without an operator, to forget (stop waiting for)
-/// `node`.
+/// Records in `cluster` that node 2 has decided to stop waiting for `node`. The decision is
+/// automatic, not an operator's.
 fn forget_by_node_2(cluster: &mut ClusterState, node: u8) {
     let decision = ForgetDecision {
         decided_at: at(WALL_MS),

@@ -1,4 +1,4 @@
-//! Merging the cluster state in peers' heartbeats and in their responses.
+//! Tests how `View` merges the cluster state that peers send in heartbeats and heartbeat responses.
 
 use std::sync::Arc;
 
