@@ -4,9 +4,8 @@
 //! Nodes assign each write a [`WriteId`](writer::WriteId), which consists of a
 //! [`Writer`](writer::Writer) and a [`Timestamp`](timestamp::Timestamp).
 //!
-//! An address is accepted in any spelling of its IP address or host name. Every other identifier
-//! has exactly one text form, and parsing rejects text that would print differently, so two
-//! spellings never refer to the same thing.
+//! The parser accepts an address in any spelling of its IP address or host name. Every other
+//! identifier has exactly one text form, and the parser rejects all other spellings.
 
 mod address;
 mod host;
@@ -28,7 +27,7 @@ pub use self::key::Key;
 pub struct ParseIdError {
     /// The rejected text, truncated to 80 characters.
     pub text: String,
-    /// The expected kind of identifier, with its article, such as "an IP:PORT address".
+    /// The expected kind of identifier, worded for the error message: "an IP:PORT address".
     pub expected: &'static str,
 }
 

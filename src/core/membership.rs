@@ -6,10 +6,10 @@
 //! - [`view`] combines the two into this node's view, and handles requests to add, remove or forget
 //!   a member and to change the shard map.
 //!
-//! Being a member and being up are separate on purpose. A member that is down leaves the view
-//! within seconds, but it may hold the only copy of a write, so watermarks wait for it until it is
-//! forgotten. There is no consensus protocol: any node may decide, and concurrent decisions merge
-//! (ADR 3).
+//! A member that is down is still a member. It leaves the view within seconds, but it may hold the
+//! only copy of a write. The other nodes therefore keep waiting for its writes until they *forget*
+//! it. There is no consensus protocol: any node may change the membership, and concurrent changes
+//! merge (ADR 3).
 
 pub mod cluster;
 pub mod swim;

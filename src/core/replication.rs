@@ -1,14 +1,15 @@
-//! The replication protocol: how the owners of a shard come to hold the same writes.
+//! The replication protocol, which makes all owners of a shard hold the same writes.
 //!
-//! [`replica`] is the state machine of one node. It admits client requests, applies pushed writes,
-//! repairs missing ones and raises the watermarks, using the peers' reports that [`stability`]
-//! collects (protocol §3, §4 and §6).
+//! [`replica`] is the state machine of one node. It checks the dependencies of client requests,
+//! applies the writes that peers push, and fetches missing writes. It also raises the watermarks,
+//! using the peers' progress reports that [`stability`] collects (protocol §3, §4 and §6).
 //!
 //! Each [`peer`] has a [`link`], which decides when the connection may be used, and an [`outbox`]
 //! of writes to push (protocol §5). [`persistence`] schedules checkpoints, and [`pauses`] detects
 //! that the process was suspended.
 //!
-//! Pushes are best effort and no write waits for them by default. Repairs guarantee convergence.
+//! A push may be lost, and by default a client's write does not wait for it. Replicas still
+//! converge, because each one fetches its missing writes in a *repair*.
 
 pub mod link;
 pub mod outbox;

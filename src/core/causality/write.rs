@@ -55,7 +55,8 @@ impl fmt::Debug for Value {
 }
 
 impl<'de> Deserialize<'de> for Value {
-    /// Checks that a peer has sent exactly one JSON value, since clients receive the text verbatim.
+    /// Rejects a peer's text unless it is exactly one JSON value. The check is needed because
+    /// clients receive this text unchanged.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = <&str>::deserialize(deserializer)?;
         serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(serde::de::Error::custom)?;
@@ -112,10 +113,11 @@ impl Content {
 /// A set of writes that a client has observed or that a write depends on.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Dependencies {
-    /// The set includes all observed writes up to this timestamp without listing them, because
-    /// every owner already has them.
+    /// The set implicitly includes every observed write up to this timestamp. Every replica that
+    /// owns such a write's key already has the write, so `clock` need not list it.
     pub base: Timestamp,
-    /// The last observed write of each writer, except for the old writes that `base` summarizes.
+    /// The timestamp of the last observed write of each writer. Old writes that `base` already
+    /// includes are left out.
     pub clock: Clock,
 }
 
@@ -126,18 +128,18 @@ impl Dependencies {
         self.clock.merge(&other.clock);
     }
 
-    /// Returns the largest timestamp among the base and the clock entries.
+    /// Returns the largest timestamp in `base` and `clock`.
     pub fn latest(&self) -> Timestamp {
         let timestamps = self.clock.iter().map(|(_, timestamp)| timestamp);
         timestamps.fold(self.base, Timestamp::max)
     }
 }
 
-/// The state of a key as one write left it.
+/// The state of a key after one write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// The ID of the write. Its timestamp is above those of all dependencies, and of two versions
-    /// of a key, the one with the larger ID wins.
+    /// The ID of the write. Of two versions of a key, the one with the larger ID wins. The ID's
+    /// timestamp is larger than the timestamp of every dependency.
     pub id: WriteId,
     /// The writes that the client had observed, in all shards, when it made this write.
     pub deps: Arc<Dependencies>,
@@ -165,7 +167,7 @@ impl Version {
     }
 }
 
-/// A key with a new version: the unit of replication. Cheap to clone.
+/// A key and its new version. Replicas exchange data in this form. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write {
     /// The key that was written.
@@ -191,8 +193,8 @@ impl Write {
     }
 }
 
-/// Hashes a key together with its current write ID, if it has one. The result is the same on every
-/// replica and in every build.
+/// Hashes a key together with the ID of the key's current write, if there is one. The hash is the
+/// same on every replica and does not depend on how the program was compiled.
 pub fn fingerprint(key: &Key, id: Option<WriteId>) -> u64 {
     let mut hash = Xxh3::new();
     hash.update(key.as_str().as_bytes());

@@ -12,12 +12,13 @@ use super::host::HostId;
 
 /// The `HOST:PORT` at which peers reach a node. Addresses sort by host, IPv4 first, then by port.
 ///
-/// An address is stored as integers because every write contains one and every clock lookup
-/// compares them.
+/// An address is stored as integers for speed. Every write contains an address, and every vector
+/// clock lookup compares addresses.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
-    /// The two halves of an IPv6 address, or the first 128 bits of a `HostId`. Zero for IPv4; no
-    /// node can have the all-zero IPv6 address.
+    /// The two halves of an IPv6 address, or the first 128 bits of a host name's `HostId`. Both
+    /// halves are zero for IPv4. This is unambiguous, because no node can have the all-zero IPv6
+    /// address.
     high: (u64, u64),
     /// The IPv4 address, or the last 32 bits of a `HostId`. Zero for IPv6.
     low: u32,
@@ -57,9 +58,8 @@ impl Address {
         }
     }
 
-    /// Parses an address in the form in which nodes print it. The host name is not added to the
-    /// process-wide table of names, because the text comes from clients, which could otherwise fill
-    /// that table.
+    /// Parses an address from a client, accepting only the form that nodes print. Does not add the
+    /// host name to the process-wide table of names, so clients cannot fill that table.
     pub(super) fn parse_canonical(text: &str) -> Result<Self, ParseIdError> {
         let error = || ParseIdError::new(text, EXPECTED_ADDRESS);
         let parsed = match text.strip_prefix(HOST_ID_PREFIX) {
@@ -127,7 +127,8 @@ impl TryFrom<SocketAddr> for Address {
 
 const EXPECTED_ADDRESS: &str = "an IP:PORT or HOST:PORT address that peers can reach";
 
-/// The prefix of a host that is printed as its hexadecimal ID, because its name is not known here.
+/// Marks a host that is printed as a hexadecimal ID. This process prints the ID when it does not
+/// know the host's name.
 const HOST_ID_PREFIX: char = '~';
 
 impl FromStr for Address {

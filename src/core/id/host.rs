@@ -1,16 +1,16 @@
 //! Fixed-size IDs for host names, so that addresses are cheap to copy, compare and encode.
 //!
-//! The ID depends only on the name, so all nodes compute the same one. It consists of the first 12
-//! characters and a hash, which keeps most names in alphabetical order. A process-wide table maps
-//! IDs back to names.
+//! The ID depends only on the name, so all nodes compute the same ID. It consists of the name's
+//! first 12 characters, followed by a hash of the name. Most IDs therefore sort in the alphabetical
+//! order of their names. A process-wide table maps IDs back to names.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The capacity of the name table. Names are never removed, and new ones are rejected at this
-/// limit.
+/// The maximum number of host names in the process-wide table. The table never removes a name, and
+/// rejects new names once it is full.
 const NAMES_MAX: usize = 10_000;
 /// The maximum lengths of a host name and of one of its dot-separated labels (RFC 1035).
 const LENGTHS_MAX: (usize, usize) = (253, 63);
@@ -22,8 +22,8 @@ static NAMES: RwLock<BTreeMap<HostId, Arc<str>>> = RwLock::new(BTreeMap::new());
 pub(super) struct HostId(pub(super) u64, pub(super) u64, pub(super) u32);
 
 impl HostId {
-    /// Computes the ID of a host name, ignoring case. Returns `None` if the name is invalid or ends
-    /// in a numeric label, as a mistyped IP address does.
+    /// Computes the ID of a host name, ignoring case. Returns `None` if the name is invalid. A name
+    /// whose last part is a number counts as invalid, because it is probably a mistyped IP address.
     pub(super) fn from_name(name: &str) -> Option<Self> {
         let labels = || name.split('.');
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';

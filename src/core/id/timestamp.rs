@@ -8,8 +8,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// An HLC reading: milliseconds since the Unix epoch times 1,024, plus a counter. It is below 2^53,
-/// so JSON libraries that use doubles preserve it.
+/// A reading of a hybrid logical clock: milliseconds since the Unix epoch times 1,024, plus a
+/// counter. Timestamps stay below 2^53, so JSON libraries that use doubles do not round them.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -46,8 +46,8 @@ impl Timestamp {
         Self(ms.saturating_mul(1 << Self::COUNT_BITS)).min(Self::MAX)
     }
 
-    /// Returns the physical part, in milliseconds since the Unix epoch. It can be ahead of the wall
-    /// clock of the node that made the timestamp.
+    /// Returns the timestamp without its counter, in milliseconds since the Unix epoch. The result
+    /// can be ahead of the wall clock of the node that made the timestamp.
     pub fn ms(self) -> u64 {
         self.0 >> Self::COUNT_BITS
     }

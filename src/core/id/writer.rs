@@ -1,8 +1,9 @@
 //! Write IDs and their parts (protocol §1).
 //!
 //! A [`Member`] is a node that belongs to the cluster, and a [`Generation`] is one run of that
-//! node. A [`Writer`] is one generation in one [`ShardRange`]. A [`WriteId`] is a writer and a
-//! timestamp. It refers to no shard map, so it stays valid across reshards.
+//! node. A [`Writer`] is one run of a node while it writes to one [`ShardRange`]. A [`WriteId`] is
+//! a writer and a timestamp. A write ID does not depend on a shard map, so it stays valid after a
+//! reshard.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,7 +18,8 @@ use crate::core::id::{Address, ParseIdError, ShardId};
 pub struct Member(Address);
 
 impl Serialize for Member {
-    /// Encodes the address as integers, which is cheaper than text: every write contains members.
+    /// Encodes the address as integers. Every write contains several addresses, and integers are
+    /// cheaper to encode than text.
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.0.to_parts().serialize(serializer)
     }
@@ -57,8 +59,9 @@ impl fmt::Debug for Member {
 
 /// Identifies one run of a node. A later run has a larger generation, and zero means unknown.
 ///
-/// A generation consists of the start time in milliseconds and 12 random bits. These make a repeat
-/// unlikely if a node restarts within a millisecond or with its clock set back.
+/// A generation consists of the start time in milliseconds and 12 random bits. The random bits make
+/// it unlikely that two runs get the same generation, even if the node restarts within a
+/// millisecond or its clock is set back.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -70,7 +73,8 @@ const EXPECTED_GENERATION: &str = "a generation in lower-case hexadecimal";
 impl TryFrom<u64> for Generation {
     type Error = ParseIdError;
 
-    /// Rejects values beyond any real start time, so that every generation has a successor.
+    /// Rejects a number whose upper bits, the start time of the run, lie beyond the year 73,000.
+    /// This limit keeps the computation of a later generation from overflowing.
     fn try_from(value: u64) -> Result<Self, ParseIdError> {
         let is_valid = value >> Self::RANDOM_BITS < Self::WALL_MS_END;
         is_valid
@@ -86,8 +90,8 @@ impl Generation {
     /// The exclusive upper bound of a start time (the year 73,000).
     const WALL_MS_END: u64 = 1 << 51;
 
-    /// Creates the generation of a run that starts at `wall_ms` since the Unix epoch, which must be
-    /// below 2^51. Only the low 12 bits of `random` are used.
+    /// Creates the generation of a run that starts at `wall_ms`, in milliseconds since the Unix
+    /// epoch. `wall_ms` must be below 2^51. Only the low 12 bits of `random` are used.
     pub fn new(wall_ms: u64, random: u64) -> Self {
         let low = random & ((1 << Self::RANDOM_BITS) - 1);
         Self((wall_ms << Self::RANDOM_BITS | low).max(1))
@@ -109,9 +113,9 @@ impl Generation {
         Self(self.0 + 1)
     }
 
-    /// Returns a later generation that starts no earlier than `wall_ms`. It skips at least 4,096
-    /// values, because the old run may have used them: each change of shard range takes one with
-    /// [`next`](Self::next).
+    /// Returns a later generation whose start time is at least `wall_ms`. The result skips at least
+    /// 4,096 values after `self`. The old run may have used those values, because it calls
+    /// [`next`](Self::next) whenever its shard range changes.
     #[must_use]
     pub fn successor(self, wall_ms: u64, random: u64) -> Self {
         Self::new(wall_ms.max(self.wall_ms() + 2), random)
@@ -175,7 +179,8 @@ impl ShardRange {
         self.shard_count
     }
 
-    /// True if the ranges are different shards of the same shard count, and therefore disjoint.
+    /// True if the ranges have the same shard count but different shards, such as `0/2` and `1/2`.
+    /// Such ranges share no slot.
     pub fn is_sibling_of(self, other: Self) -> bool {
         self.shard_count == other.shard_count && self != other
     }
@@ -217,11 +222,11 @@ impl FromStr for ShardRange {
     }
 }
 
-/// The author of a write: one generation (run) of a node in one shard range. A node that changes
-/// range becomes a new writer.
+/// The author of a write: one run of a node, while the node owns one shard range. When its shard
+/// range changes, the node becomes a new writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Writer {
-    /// The shard range that contains all keys of this writer's writes.
+    /// The shard range to which this writer writes. It contains every key that the writer changes.
     pub range: ShardRange,
     /// The node that makes the writes.
     pub member: Member,

@@ -1,8 +1,8 @@
 //! The replicated membership state: members, their generations, and the shard maps.
 //!
 //! Every heartbeat carries the sender's whole [`ClusterState`]. Merging is commutative, associative
-//! and idempotent, so all nodes converge on the same state. Only reports from peers whose state
-//! [agrees](ClusterState::agrees_with) with this node's advance the watermarks.
+//! and idempotent, so all nodes converge on the same state. A node uses a peer's progress reports
+//! to advance its watermarks only if their two states [agree](ClusterState::agrees_with).
 //!
 //! - Each member has a record of its latest generation and of whether that generation is forgotten.
 //!   No node waits for a forgotten generation.
@@ -26,8 +26,8 @@ use crate::core::id::writer::{Generation, Member};
 use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
 use crate::core::sharding::slots::SlotSet;
 
-/// The number of forgotten members whose records are kept. Beyond it, the records of the members
-/// that were forgotten first are dropped.
+/// The maximum number of records of forgotten members. Above this limit, the state drops the
+/// records of the members that were forgotten first.
 const FORGOTTEN_MAX: usize = 256;
 
 /// The membership state that nodes exchange in heartbeats and merge.
@@ -35,15 +35,15 @@ const FORGOTTEN_MAX: usize = 256;
 pub struct ClusterState {
     #[serde(with = "addressed")]
     records: BTreeMap<Member, MemberRecord>,
-    /// The latest decision to forget each member.
+    /// For each member, the latest decision to forget it, that is, to stop waiting for its writes.
     forget_decisions: BTreeMap<Member, ForgetDecision>,
     removals: BTreeMap<Member, RemovalMark>,
     active_map: ShardMap,
     newest_map: ShardMap,
 }
 
-/// The latest known generation (run) of a member. Merging keeps the larger record, so a member that
-/// restarts after it was forgotten becomes a member again.
+/// The latest known generation (run) of a member. A merge keeps the record with the later
+/// generation. A forgotten member that restarts therefore becomes a member again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 struct MemberRecord {
     generation: Generation,
@@ -52,8 +52,8 @@ struct MemberRecord {
 }
 
 impl ClusterState {
-    /// Returns the state of a node that starts without stored state. The members are the node
-    /// itself and the nodes in `view` and `map`.
+    /// Returns the membership state for a node that starts with nothing on disk. The members are
+    /// the node itself and the nodes in `view` and `map`.
     pub fn new(own: Member, generation: Generation, view: &[Member], map: ShardMap) -> Self {
         let members = view.iter().copied().chain(map.nodes());
         let mut cluster = Self {
@@ -67,9 +67,7 @@ impl ClusterState {
         cluster
     }
 
-    /// Rebuilds the state from its stored parts: each member's generation and whether it is
-    /// forgotten, the decisions to forget, the removal marks, and the active and the newest shard
-    /// map.
+    /// Rebuilds the membership state from the parts that a checkpoint stores.
     pub fn from_parts(
         generations: impl Iterator<Item = (Member, (Generation, bool))>,
         forget_decisions: BTreeMap<Member, ForgetDecision>,
@@ -105,9 +103,11 @@ impl ClusterState {
         self
     }
 
-    /// Records that a node has moved from the address `old`, where it last ran as `generation`, to
-    /// the address `origin.author`. Forgets `old` and replaces it with the new address in the shard
-    /// map, unless a later generation already runs at the old address.
+    /// Records that a node has moved from the address `old` to the address `origin.author`.
+    /// `generation` identifies the node's last run at `old`.
+    ///
+    /// The cluster stops waiting for that run, and a new shard map replaces `old` with the new
+    /// address. If a node with a later generation already runs at `old`, nothing changes.
     pub fn record_address_change(
         &mut self,
         old: Member,
@@ -131,7 +131,8 @@ impl ClusterState {
         }
     }
 
-    /// Returns the members that are not forgotten, up or down, sorted.
+    /// Returns the current members in address order. Includes members that are down, but not those
+    /// that the cluster has forgotten (stopped waiting for).
     pub fn members(&self) -> impl Iterator<Item = Member> + '_ {
         let members = self.records.iter().filter(|(_, record)| !record.forgotten);
         members.map(|(member, _)| *member)
@@ -148,8 +149,9 @@ impl ClusterState {
         record.is_some_and(|record| !record.forgotten)
     }
 
-    /// Returns the latest known generation (run) of `member`. For a forgotten member this is the
-    /// last generation that is forgotten; for an unknown member it is [`Generation::UNKNOWN`].
+    /// Returns the latest known generation (run) of `member`, or [`Generation::UNKNOWN`] for an
+    /// unknown member. If the cluster has forgotten the member, returns the highest generation that
+    /// this decision applies to.
     pub fn generation(&self, member: Member) -> Generation {
         self.records
             .get(&member)
@@ -203,8 +205,8 @@ impl ClusterState {
         owned.union(&self.newest_map.slots_of(node))
     }
 
-    /// Returns the members to which `own` pushes its writes: those that own a slot in the current
-    /// shard range of `own`, under either the active map or the newest map.
+    /// Returns the members to which `own` pushes its writes. These members own at least one slot of
+    /// the current shard range of `own`, in the active map or in the newest map.
     pub fn shard_peers(&self, own: Member) -> BTreeSet<Member> {
         let slots = self.active_map.slots_of(own);
         let others = self.members().filter(|member| *member != own);
@@ -213,9 +215,9 @@ impl ClusterState {
             .collect()
     }
 
-    /// Makes `map` the newest map if it has a larger ID than the current newest map. The nodes in
-    /// `map` become members even if they are down, because they may hold the only copy of some
-    /// writes.
+    /// Adopts `map` as the newest shard map, unless the state already has a map with the same or a
+    /// larger ID. The nodes in `map` become members even if they are down, because they may hold
+    /// the only copy of some writes.
     pub fn merge_map(&mut self, map: &ShardMap) {
         if map.id() > self.newest_map.id() {
             self.newest_map = map.clone();
@@ -225,15 +227,16 @@ impl ClusterState {
         }
     }
 
-    /// Starts to route requests by the newest map, if that map has this ID. Does nothing if a later
-    /// map has superseded it.
+    /// Makes the newest shard map the one that routes requests, if its ID is `map`. Does nothing if
+    /// the newest map has another ID.
     pub fn activate_map(&mut self, map: MapId) {
         if self.newest_map.id() == map {
             self.active_map = self.newest_map.clone();
         }
     }
 
-    /// True if both states have the same member records, decisions to forget, and newest map.
+    /// True if both states have the same members and generations, the same decisions to forget
+    /// members, and the same newest shard map.
     pub fn agrees_with(&self, other: &Self) -> bool {
         let outline = |state: &Self| {
             (

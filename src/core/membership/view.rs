@@ -1,12 +1,12 @@
 //! This node's view of the cluster: which members are up, down, removed or forgotten.
 //!
-//! - The *members* are the nodes in the [`ClusterState`]: those listed in `VIEW` here or at a peer,
-//!   and those that have sent a heartbeat, until they are forgotten. An added address that never
-//!   responds does not become a member, and is dropped when its grace period ends.
-//! - The *view* is the nodes that SWIM reports up, plus those within their *grace period*, minus
-//!   those that an operator has removed. A grace period begins at start-up or with `PUT /view`. It
-//!   ends early if the node is seen, or if a peer reports it down.
-//! - SWIM cannot exclude a node that is running, so removal marks filter its output.
+//! - The *members* are the nodes in the [`ClusterState`]. A node becomes a member when any node
+//!   lists it in `VIEW`, or when it sends a heartbeat. It stays a member until it is forgotten.
+//! - The *view* holds the nodes that the SWIM failure detector reports up, and the nodes within
+//!   their *grace period*. It omits the nodes that an operator has removed, even if they are up.
+//! - A grace period gives a node time to respond. It begins at start-up or with `PUT /view`, and
+//!   ends early if the node responds or a peer reports it down. An added address that never
+//!   responds is dropped at the end of its grace period, without becoming a member.
 //!
 //! Every [`ANNOUNCE_MS`] this node announces itself to each member that is neither up nor removed.
 //! It therefore finds a member within that time after a start or the end of a partition.
@@ -39,14 +39,14 @@ use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::swim::{Datagram, DatagramError, Identity, Swim, Timing};
 use crate::core::sharding::map::MapId;
 
-/// The interval between announcements to members that are not up. It bounds the time to notice that
-/// a partition has healed.
+/// How often this node announces itself to the members that are not up. It notices within this time
+/// that a partition has healed.
 pub const ANNOUNCE_MS: u64 = 250;
 
 /// After this many announcement rounds (3 s) without any datagram, the node assumes that it is
-/// isolated and marks all peers down. SWIM probes one member at a time, which is too slow for an
-/// isolated node with ten or more members. The limit counts rounds rather than time, so a process
-/// that was paused does not conclude that it is isolated.
+/// isolated and marks all peers down. SWIM probes one member at a time, so it would take too long
+/// to find ten or more members down. The limit counts rounds rather than time, so a process that
+/// was paused does not conclude that it is isolated.
 const SILENT_ROUNDS_MAX: u32 = 12;
 
 /// The result of a request to add a node to the view.
@@ -63,14 +63,17 @@ pub enum AddOutcome {
 /// The result of a request to remove a node from the view or to forget it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RemoveOutcome {
-    /// The node is out of this view, and leaves the other views as the removal mark spreads.
+    /// The node has left this node's view. Other nodes remove it when heartbeats bring them the
+    /// news.
     Removed,
-    /// The node is out of the view and no longer waited for. Peers follow as the decision spreads.
+    /// The node has left the view, and this node no longer waits for its writes. Other nodes do the
+    /// same when heartbeats bring them the news.
     Forgotten,
     /// The node to remove is not in the view, or the node to forget is unknown; nothing was
     /// changed.
     NotInView,
-    /// The cluster has forgotten this node, so it may not forget others; nothing was changed.
+    /// The cluster has forgotten (stopped waiting for) the node that received the request. Such a
+    /// node may not forget others, so nothing was changed.
     SelfForgotten,
 }
 
@@ -79,8 +82,7 @@ pub enum RemoveOutcome {
 pub struct MembershipConfig {
     /// The failure detector's probe interval and timeouts.
     pub timing: Timing,
-    /// The grace period: how long a node stays in the view before it is first seen, in
-    /// milliseconds.
+    /// The grace period in milliseconds: how long a new node stays in the view without responding.
     pub grace_ms: u64,
     /// How long a member may be down before this node forgets it, in milliseconds; 0 for never.
     pub forget_after_ms: u64,
@@ -94,19 +96,22 @@ pub struct Membership {
     own_address: Address,
     config: MembershipConfig,
     swim: Swim,
-    /// The other members, and the non-members that are up or within their grace period.
+    /// A record for every other member. A node that is not a member has a record only while it is
+    /// up or still has time to respond.
     peers: BTreeMap<Address, PeerRecord>,
     cluster: ClusterState,
     /// The address and generation that wrote the checkpoint from which this node started, if any.
     previous_identity: Option<(Member, Generation)>,
-    /// True once the replica has copied its initial data. Only then may it forget on its own.
+    /// True once the replica has copied its initial data. Until then, this node does not forget
+    /// members automatically.
     bootstrapped: bool,
     /// Events that have not been returned as effects yet.
     events: Vec<MembershipEvent>,
-    /// The last time that this node forgot a member or was not allowed to. The delay before the
-    /// next automatic decision to forget is measured from this time.
+    /// The start of the delay before this node may automatically forget another member. The delay
+    /// restarts whenever this node forgets a member or finds that it is not allowed to.
     forget_delay_start: Millis,
-    /// The forgotten member that this node last announced itself to; `None` when a cycle starts.
+    /// This node announces itself to the forgotten members in turn. This is the member that had the
+    /// last turn, or `None` if the next turn goes to the first member.
     last_announced_forgotten: Option<Member>,
     /// Whether this node was removed from the view, as of the last `take_events` call.
     reported_removed: bool,
@@ -118,7 +123,7 @@ pub struct Membership {
     /// The snapshot in the last [`MembershipEffect::Changed`]; `None` before the first one.
     published: Option<MembershipSnapshot>,
     rng: ChaCha8Rng,
-    /// True once [`Membership::leave`] has been called.
+    /// True once this node has announced, through [`Membership::leave`], that it is leaving.
     left: bool,
 }
 
@@ -225,14 +230,14 @@ impl Membership {
         Ok(self.reconcile(now))
     }
 
-    /// Records whether the replica has copied its initial data, a condition of automatic
-    /// forgetting.
+    /// Records whether the replica has copied its initial data. Until it has, this node does not
+    /// forget members automatically.
     pub fn set_bootstrapped(&mut self, bootstrapped: bool) {
         self.bootstrapped = bootstrapped;
     }
 
-    /// Adds `address` to the view. Lifts its removal, if any, and starts a grace period if the node
-    /// is not up.
+    /// Adds `address` to the view, undoing any earlier removal. If the node is not up, it gets a
+    /// grace period in which to respond.
     pub fn add(
         &mut self,
         address: Address,
@@ -267,8 +272,8 @@ impl Membership {
         (AddOutcome::Added, self.reconcile(now))
     }
 
-    /// Removes the current generation of `address` from the view. The removal mark spreads to the
-    /// other nodes with heartbeats.
+    /// Removes the node at `address` from the view until it restarts or an operator adds it again.
+    /// Heartbeats carry the removal to the other nodes.
     pub fn remove(
         &mut self,
         address: Address,
@@ -296,8 +301,8 @@ impl Membership {
         self.take_datagrams()
     }
 
-    /// Returns a peer record for an address that an operator adds. If SWIM already considers the
-    /// address down, that old report does not end the new grace period.
+    /// Creates the record for an address that an operator adds. The record ignores any earlier SWIM
+    /// report that the address is down, so the node gets its full time to respond.
     fn new_peer_record(&self, address: Address) -> PeerRecord {
         let mut peer = PeerRecord::discovered();
         for (identity, up) in self.swim.members() {
@@ -357,7 +362,8 @@ impl Membership {
         }
     }
 
-    /// Drops gossip about nodes beyond the member limit, and rejects a datagram from such a node.
+    /// Keeps a datagram from adding more nodes than `members_max` allows. Removes the gossip about
+    /// unknown nodes that do not fit, and rejects the datagram if its sender does not fit.
     fn enforce_member_limit(&self, datagram: &mut Datagram) -> Result<(), DatagramError> {
         let sender = datagram.sender().address;
         let max = self.config.members_max;

@@ -2,8 +2,8 @@
 //!
 //! A link is *broken* after [`LinkRules::break_ms`] without a response, and then carries only
 //! heartbeats. Once the peer responds again, the link is *settling* for a time that depends on the
-//! length of the outage, and *steady* after that. This damping keeps a flapping link from causing a
-//! storm of repairs.
+//! length of the outage. After that it is *steady* and carries writes again. The wait keeps a link
+//! that fails often from starting many repairs.
 //!
 //! Each end applies the rule independently. A receiver refuses batches on a link that it does not
 //! consider steady, because the kernel may deliver queued bytes after a partition heals. Only
@@ -25,8 +25,8 @@ pub struct LinkRules {
     pub outage_long_ms: u64,
     /// The maximum time that a link waits after one outage before it carries writes again.
     pub settle_ms: u64,
-    /// Repairs may use a link that has been settling (waiting after an outage) for this long, even
-    /// if short outages keep extending the wait. A long outage restarts this period.
+    /// The longest time that short outages can keep repairs off a link. It counts from the first
+    /// response after an outage. Each outage of at least `outage_long_ms` restarts the count.
     pub settle_at_most_ms: u64,
 }
 
@@ -35,14 +35,15 @@ pub struct LinkRules {
 pub enum LinkState {
     /// The peer has never responded, or not recently. The link carries only heartbeats.
     Broken,
-    /// The peer responds again after an outage, but has not done so for long enough. The link
-    /// carries heartbeats. It carries repairs only after [`LinkRules::settle_at_most_ms`].
+    /// The peer is responding again after an outage, but the link must wait before it carries
+    /// writes. It carries heartbeats, and also repairs once [`LinkRules::settle_at_most_ms`] has
+    /// passed.
     Settling,
     /// The link carries heartbeats, pushes and repairs.
     Steady,
 }
 
-/// The effect of a response on a link.
+/// How a response from the peer has changed the state of the link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkChange {
     /// The link was not broken, so the response only keeps it alive.
@@ -65,15 +66,15 @@ pub struct Link {
     last_response_of_any_generation: Option<Millis>,
     /// When the waiting period after the latest outage ends, and the link may carry writes again.
     steady_from: Millis,
-    /// When the link began to recover: the time of the first response after it stopped being steady
-    /// (healthy and carrying writes), or after the last long outage.
+    /// When the link began to recover: the time of the first response after an outage. Further
+    /// short outages during the recovery leave this time unchanged. A long outage resets it.
     settling_since: Option<Millis>,
     /// The end of the latest outage of at least `outage_long_ms`.
     long_outage_until: Option<Millis>,
 }
 
 impl Link {
-    /// Returns a link that is broken until its first response.
+    /// Returns a link that counts as broken until the peer first responds.
     pub fn new(rules: LinkRules) -> Self {
         Self {
             rules,
@@ -113,9 +114,9 @@ impl Link {
         LinkChange::Recovered(outage)
     }
 
-    /// Records the peer's generation (the ID of its run), and returns true if it is later than the
-    /// known one. A later generation resets the link: it is broken until the first response, and
-    /// then carries writes at once.
+    /// Records the peer's generation (the ID of its run). Returns true if it is later than the
+    /// known one, and then resets the link. The link counts as broken until the peer responds, and
+    /// carries writes immediately after that.
     pub fn record_generation(&mut self, generation: Generation) -> bool {
         let is_new = generation > self.peer_generation;
         if is_new {
@@ -158,11 +159,12 @@ impl Link {
     }
 
     /// True if an outage of at least `outage_long_ms` has ended since `sent_at`, or is in progress.
-    /// The response to a request sent at that time must then be discarded: the kernel may have held
-    /// the response through a partition, and using it would bypass the wait after an outage.
+    /// The caller must then discard the response to a request that it sent at `sent_at`. The kernel
+    /// may have held that response during a partition, and the link must not carry data so soon
+    /// after one.
     ///
-    /// Shorter outages are tolerated although they break the link, because a peer that is busy with
-    /// the request responds to nothing else meanwhile.
+    /// A shorter outage breaks the link but leaves the response usable. The peer may only have been
+    /// too busy with the request to answer heartbeats.
     pub fn had_long_outage_since(&self, sent_at: Millis, now: Millis) -> bool {
         let is_long = |last: Millis| now - last >= self.rules.outage_long_ms;
         let has_ended = self.long_outage_until.is_some_and(|until| until > sent_at);
@@ -176,9 +178,9 @@ impl Link {
         last.is_some_and(|last| now - last < self.rules.break_ms)
     }
 
-    /// Returns whether the peer is reachable, or `None` if this node has only just started and the
-    /// peer has not had `break_ms` to respond. The node may already serve clients in that time, and
-    /// must not refuse to forward their requests.
+    /// Returns whether the peer is reachable, or `None` if that is not known yet. It is unknown
+    /// during this node's first `break_ms`, until the peer responds. The node must still try to
+    /// forward client requests to the peer in that time.
     pub fn reachability(&self, now: Millis) -> Option<bool> {
         let is_known = self.last_response_of_any_generation.is_some() || now >= self.rules.break_ms;
         is_known.then(|| self.is_reachable(now))

@@ -18,7 +18,8 @@ pub struct OutboxLimits {
     pub bytes: usize,
     /// The maximum number of writes in a batch.
     pub batch_writes: usize,
-    /// The maximum total weight of a batch. A single larger write is sent in a batch of its own.
+    /// The maximum estimated size of a batch, in bytes. A larger write is sent in a batch of its
+    /// own.
     pub batch_bytes: usize,
 }
 
@@ -50,8 +51,8 @@ impl Outbox {
     /// Queues a write.
     ///
     /// # Errors
-    /// [`OutboxOverflow`] if a limit is exceeded. All queued writes are dropped, including this
-    /// one, but a batch in flight still awaits its response.
+    /// [`OutboxOverflow`] if the write exceeds a limit of the queue. The outbox then drops this
+    /// write and all queued writes. A batch that was already sent is not affected.
     pub fn push(&mut self, pushed: PushedWrite) -> Result<(), OutboxOverflow> {
         let bytes = self.waiting_bytes + pushed.write.weight();
         if self.waiting.len() >= self.limits.writes || bytes > self.limits.bytes {

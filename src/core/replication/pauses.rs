@@ -5,8 +5,8 @@
 
 use crate::core::Millis;
 
-/// A gap between ticks must exceed this to count as a pause. A pause is also reported for this long
-/// after it ends, which is enough to drain the requests that waited through it.
+/// A gap between ticks counts as a pause if it is longer than this. The detector also keeps
+/// reporting a pause for this long afterwards, while the node handles the requests that queued up.
 const PAUSE_MS: Millis = 1_000;
 
 /// Detects process pauses from the gaps between heartbeat ticks.
@@ -36,8 +36,8 @@ impl PauseDetector {
         }
     }
 
-    /// True if the process has just been paused for longer than `ms`, and for longer than one
-    /// second. Also detects a pause before the first tick after it.
+    /// True if the process has just resumed from a pause that was longer than both `ms` and one
+    /// second. This works even if no tick has been recorded since the pause.
     pub fn was_paused(&self, ms: Millis, now: Millis) -> bool {
         let pause_ms = self.last_pause.filter(|(end, _)| now - end < PAUSE_MS);
         let pause_ms = pause_ms.map_or(0, |(_, pause_ms)| pause_ms);

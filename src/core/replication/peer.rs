@@ -30,8 +30,8 @@ pub struct PeerChannel {
     last_state: LinkState,
 }
 
-/// A counter that increases whenever a peer's backlog (its queued and in-flight writes) is dropped.
-/// It identifies responses to batches that were dropped while in flight.
+/// Counts how often the queued and in-flight writes for a peer were dropped. Each push remembers
+/// the count, so the channel can recognize a response to a batch that it has dropped since.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PushEpoch(u64);
 
@@ -43,18 +43,17 @@ pub enum LinkTransition {
     /// The peer has stopped responding, and its queued and in-flight writes were dropped. The
     /// caller must close the connections to the peer.
     Broke,
-    /// The waiting period after an outage is over, so the link is steady: it may carry writes
-    /// again.
+    /// The wait after an outage is over, and the link may carry writes again.
     Settled,
 }
 
-/// The result of offering a write for a push to a peer.
+/// The result of trying to queue a write for a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PublishOutcome {
     /// The write is in the outbox.
     Queued,
-    /// The write was not queued, because the peer is removed or the link is not steady (it is down,
-    /// or still in its waiting period after an outage).
+    /// The write was not queued. An operator has removed the peer, or the link is down or still
+    /// recovering from an outage.
     Skipped,
     /// The outbox was full. All queued writes were dropped, including this one.
     Overflow,
@@ -65,7 +64,7 @@ pub enum PublishOutcome {
 pub enum PushOutcome {
     /// The batch had already been dropped; nothing was changed.
     Stale,
-    /// The peer has accepted the batch. Its response had this effect on the link.
+    /// The peer has accepted the batch. The field says how its response changed the link's state.
     Admitted(LinkChange),
     /// The push failed or was refused, and the peer's queued and in-flight writes were dropped.
     Failed,
@@ -114,8 +113,8 @@ impl PeerChannel {
         self.link.may_repair(now)
     }
 
-    /// True if the response to a repair request sent at `sent_at` is still usable, because no long
-    /// outage has occurred since.
+    /// True if the caller may still use the response to a repair request that it sent at `sent_at`.
+    /// A long outage of the link since that time makes the response unusable.
     pub fn may_use_response(&self, sent_at: Millis, now: Millis) -> bool {
         !self.link.had_long_outage_since(sent_at, now)
     }
@@ -155,9 +154,9 @@ impl PeerChannel {
     /// Records a heartbeat from the peer. This does not keep the link alive, because it does not
     /// prove that this node can reach the peer.
     ///
-    /// Returns true if the generation (run) of the peer is new. The queued and in-flight writes are
-    /// then dropped, and the caller should send a heartbeat at once, since only a response lets the
-    /// link carry writes again.
+    /// Returns true if the peer has a new generation (run). In that case, the channel drops its
+    /// queued and in-flight writes. The caller should then send a heartbeat at once, because the
+    /// link carries no writes until the peer responds.
     pub fn record_inbound_heartbeat(&mut self, generation: Generation) -> bool {
         let is_new = self.link.record_generation(generation);
         if is_new {
@@ -175,8 +174,8 @@ impl PeerChannel {
         }
     }
 
-    /// Queues a local write for the peer, unless the peer is removed or the link is not steady
-    /// (healthy and carrying writes).
+    /// Queues a local write for the peer. Skips the write if an operator has removed the peer, or
+    /// if the link is down or still recovering from an outage.
     pub fn publish(&mut self, pushed: PushedWrite, now: Millis) -> PublishOutcome {
         if self.removed || self.link_state(now) != LinkState::Steady {
             PublishOutcome::Skipped
@@ -217,8 +216,9 @@ impl PeerChannel {
         }
     }
 
-    /// Returns the reason to refuse a batch from the peer now, if any. During or shortly after an
-    /// outage, the batch may be old: the kernel may have queued it through a partition.
+    /// Returns why this node must refuse a batch of writes from the peer, or `None` if it may
+    /// accept the batch. A batch that arrives during or shortly after an outage may be old, because
+    /// the kernel may have held it during a partition.
     pub fn batch_refusal(&self, now: Millis) -> Option<PushRefusal> {
         if self.removed {
             Some(PushRefusal::NotServing)

@@ -7,16 +7,16 @@ use crate::core::Millis;
 pub enum SyncPolicy {
     /// Every checkpoint is synced, so an acknowledged write survives a power failure.
     Always,
-    /// The log is synced at this interval, in milliseconds. An acknowledged write survives a
-    /// process crash at once, and a power failure after the next sync.
+    /// The log is synced at this interval, in milliseconds. An acknowledged write always survives a
+    /// process crash. It survives a power failure only once the next sync has completed.
     Interval(Millis),
     /// Syncing is left to the operating system. An acknowledged write survives a process crash, but
     /// may be lost in a power failure.
     Never,
 }
 
-/// The interval between checkpoints while no data changes. The replica's progress timestamps change
-/// with every heartbeat, so they do not trigger a checkpoint by themselves.
+/// The interval between checkpoints while no data changes. These checkpoints save the replica's
+/// progress timestamps, which change too often to write a checkpoint for each change.
 const PROGRESS_EVERY_MS: Millis = 1_000;
 
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
@@ -49,8 +49,8 @@ impl PersistSchedule {
         }
     }
 
-    /// Records a change. Returns true if the caller must schedule a call of [`begin`](Self::begin),
-    /// because no checkpoint is in progress or requested.
+    /// Records that data has changed. Returns true if the caller must schedule a call of
+    /// [`begin`](Self::begin). Returns false if a checkpoint is already in progress or requested.
     pub fn mark_dirty(&mut self) -> bool {
         self.is_dirty = true;
         self.in_progress.is_none() && !std::mem::replace(&mut self.is_requested, true)

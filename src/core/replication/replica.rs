@@ -1,15 +1,15 @@
-//! The protocol state of one replica: its range states and its peers' reports. It decides which
-//! requests may be served, and never touches a value.
+//! The protocol state of one replica: which writes it has applied, and which writes its peers
+//! report. It decides which requests the node may serve, and never reads or changes a value.
 //!
 //! Invariants:
-//! - A write that the vector clock covers was given to the store before, so a later read finds it
-//!   or a version that has replaced it.
-//! - A new write's timestamp is above everything that its client has seen, the closed timestamp and
-//!   the watermark.
-//! - The watermark rises only to the least closed timestamp of all members, and only once the clock
-//!   covers what each of them reported with it.
-//! - Only the vector clock proves that a write was applied; the watermark only ends the wait for
-//!   it.
+//! - If the vector clock covers a write, the replica has already passed that write to the store. A
+//!   later read finds the write or a newer version.
+//! - A new write's timestamp is larger than every timestamp that its client has seen. It is also
+//!   larger than the closed timestamp and the watermark.
+//! - Each member reports a *closed timestamp*, up to which it makes no more writes. The *watermark*
+//!   rises to the least of these once the replica has all writes that the members reported.
+//! - The replica stops waiting for writes at or below the watermark. Only the vector clock proves
+//!   that it has applied them.
 //!
 //! Values live in the store, and membership is decided elsewhere and passed to
 //! [`Replica::set_cluster`]. Each submodule implements one part of the protocol on [`Replica`].
@@ -58,20 +58,20 @@ pub use self::repair::{RepairOutcome, RepairPlan};
 /// The timeouts and limits of a [`Replica`]. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicaConfig {
-    /// How far the closed timestamp trails the slowest member's wall clock. Pushed writes at or
-    /// below the closed timestamp are dropped, so this limits how late a push may arrive.
+    /// Limits how late a pushed write may arrive. The replica drops pushed writes at or below its
+    /// closed timestamp, and keeps that timestamp this far behind the slowest member's wall clock.
     pub margin_ms: u64,
-    /// How long a node that needs a first copy of some slots waits for a peer that has them. After
-    /// this time, the slots start empty.
+    /// How long a node looks for a peer from which to copy its new slots. If it finds none in this
+    /// time, the slots start empty.
     pub bootstrap_ms: Millis,
-    /// How long after its last heartbeat a peer counts as unreachable.
+    /// A peer counts as unreachable once it has sent no heartbeat for this long.
     pub silence_ms: Millis,
     /// How long a repair request waits for its response. A later response is discarded.
     pub repair_timeout_ms: Millis,
-    /// The maximum difference between wall clocks that still counts as agreement.
+    /// Two nodes' wall clocks count as agreeing if they differ by at most this much.
     pub max_drift_ms: u64,
-    /// The maximum number of entries in one response when a peer fetches the stable part of a
-    /// vector clock (the entries of ended writers). At least 1.
+    /// The maximum number of vector clock entries in one response; at least 1. Peers fetch the
+    /// entries of writers that no longer write in pages of this size.
     pub clock_page_entries: usize,
     /// The capacity of the causal buffer, where pushed writes wait for the writes that precede
     /// them.
@@ -89,59 +89,65 @@ pub struct Replica {
     up: BTreeSet<Member>,
     /// The state of the slots that this node owns under the active or the pending shard map.
     range_states: RangeStates,
-    /// The state of slots that this node no longer owns and keeps until their new owners have them.
+    /// The state of the slots that this node no longer owns. The node keeps these slots until their
+    /// new owners have copied them.
     handoff_copies: RangeStates,
     stability: StabilityTracker,
     buffer: CausalBuffer,
     stable_clocks: StableClocks,
-    /// True if the vector clocks may have entries for writers whose shard range contains none of
-    /// this replica's slots.
+    /// True if the vector clocks may list writers that cannot write to any of this replica's slots.
+    /// The next tick removes those entries.
     has_foreign_writers: bool,
     merge_marks: MergeMarks,
-    /// The merge mark (the time at which old data returned to the cluster) for which full repairs
-    /// are in progress, if any.
+    /// `Some` while the replica compares all its data with the other owners because old data has
+    /// returned to the cluster. Holds the time of that return.
     settling: Option<Timestamp>,
-    /// For each peer, the slots that are still to be repaired in full.
+    /// For each peer, the slots whose whole content this replica still has to compare with that
+    /// peer.
     full_repairs: BTreeMap<Member, SlotSet>,
     comparisons: Comparisons,
     clock_vote: ClockVote,
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
     closed_timestamp: Timestamp,
-    /// The stable watermark: all owners have the writes at or below it. Requests that pass the
-    /// dependency check share this allocation.
+    /// The stable watermark: all owners have the writes at or below it. It is in an `Arc` so that
+    /// each request can hold it without a copy.
     stable: Arc<Watermark>,
     /// The writer identity that this node puts into new write IDs, or `None` if the active shard
     /// map gives the node no shard.
     writer: Option<Writer>,
-    /// The `generation` field for the writer that this node will start when its shard range next
-    /// changes.
+    /// The `generation` that this node will put into its write IDs after its next change of shard
+    /// range.
     next_writer_generation: Generation,
     last_written: Timestamp,
     /// A cache of the slots of recently used shard ranges.
     range_slots: BTreeMap<ShardRange, Arc<SlotSet>>,
-    /// True once a peer has confirmed this node's generation (its current run), or no peer was
-    /// found that could confirm it. Until then the node must not write, because the peers might
-    /// raise their watermarks without waiting for its writes.
+    /// True once a peer's heartbeat has listed this node's current generation (run), or the node
+    /// has given up looking for a peer. Until then the node must not write: peers that do not know
+    /// of this run would not wait for its writes.
     is_acknowledged: bool,
-    /// When the node started or its slots last changed. The bootstrap timeout counts from here.
+    /// When the node started or its slots last changed. From this time, the node waits
+    /// `bootstrap_ms` for a peer from which to copy new slots.
     bootstrap_started_at: Millis,
     repair_in_flight: Option<RepairInFlight>,
-    /// The number of the latest repair request. It also rotates requests among the eligible peers.
+    /// The sequence number of the latest repair request. The number also selects the peer to ask,
+    /// so that the suitable peers take turns.
     repair_number: u64,
-    /// When this node last received a repair request. Slots that the node has given up are kept
-    /// while that repair may still be reading them.
+    /// When this node last received a repair request. The node does not drop slots that it no
+    /// longer owns while that repair may still be reading them.
     last_repair_served_at: Option<Millis>,
-    /// For each peer, the timestamp up to which it has acknowledged the pushes of a local writer.
+    /// For each peer, the writer and timestamp of the latest write that this node pushed and the
+    /// peer acknowledged.
     push_acks: BTreeMap<Member, (Writer, Timestamp)>,
-    /// The latest persisted report, which heartbeats carry. `None` without a data directory.
+    /// The progress report from the latest durable checkpoint. Heartbeats carry this report. `None`
+    /// if the node has no data directory.
     persisted_report: Option<Arc<ProgressReport>>,
     slot_counters: SlotCounters,
     config: ReplicaConfig,
 }
 
 impl Replica {
-    /// Creates an empty replica that still has to bootstrap: to copy its slots from the peers.
+    /// Creates an empty replica, which still has to copy the data of its slots from the peers.
     pub fn new(
         own: Member,
         generation: Generation,
@@ -191,8 +197,8 @@ impl Replica {
         replica
     }
 
-    /// Switches this node to a later generation, as a restart would, and starts a new writer. All
-    /// data is kept.
+    /// Switches this node to a later generation (run ID), as a restart would. New write IDs contain
+    /// the new generation. The node keeps all its data.
     pub fn renew(&mut self, generation: Generation) {
         debug_assert!(generation > self.generation, "generations only grow");
         (self.generation, self.next_writer_generation) = (generation, generation);
@@ -213,9 +219,9 @@ impl Replica {
         &self.cluster
     }
 
-    /// Updates the membership state and the set of members that are up. Slots that the node loses
-    /// are kept as handoff copies until their new owners have them. Slots that it gains start to
-    /// bootstrap from the peers.
+    /// Updates the membership state and the set of members that are up. If the node loses slots, it
+    /// keeps their data until the new owners have it. If it gains slots, it starts to copy them
+    /// from the peers.
     pub fn set_cluster(&mut self, cluster: Arc<ClusterState>, up: BTreeSet<Member>, now: Millis) {
         self.up = up;
         if self.cluster == cluster {
@@ -273,9 +279,9 @@ impl Replica {
         reports.filter(move |reports| now - reports.received_at < self.config.silence_ms)
     }
 
-    /// True once the node may serve and write: it has bootstrapped all its slots under the active
-    /// shard map, and a peer has confirmed the node's generation (run) or no peer was found to do
-    /// so.
+    /// True once the node may serve reads and writes. It must have copied all slots that the active
+    /// shard map assigns to it. A peer must also have confirmed the node's current generation
+    /// (run), unless the node found no peer.
     pub fn is_bootstrapped(&self) -> bool {
         let mut unbootstrapped = self.range_states.iter().filter(|it| !it.bootstrapped);
         self.is_acknowledged && unbootstrapped.all(|it| !it.slots.intersects(&self.owned_slots()))
@@ -286,8 +292,9 @@ impl Replica {
         self.cluster.active_map().slots_of(self.own)
     }
 
-    /// Starts a new writer if the node's shard range has changed. All writes of one writer then go
-    /// to the same owners, which receive them without gaps.
+    /// Gives this node a new writer identity for its write IDs if its shard range has changed. Each
+    /// identity thus writes to only one shard range, whose owners receive all its writes without
+    /// gaps.
     fn update_writer(&mut self) {
         let range = self.cluster.active_map().range_of(self.own);
         if range == self.writer.map(|writer| writer.range) {
@@ -324,8 +331,8 @@ impl Replica {
         &self.stable
     }
 
-    /// Returns the stable watermark as one timestamp, the least of its entries: all owners have
-    /// every member's writes up to it.
+    /// Returns the timestamp up to which all owners have every member's writes. This is the
+    /// smallest entry of the stable watermark.
     fn stable_watermark(&self) -> Timestamp {
         let watermarks = self.cluster.members().map(|it| self.stable.get(&it));
         watermarks.min().unwrap_or_default()
@@ -356,8 +363,8 @@ impl Replica {
     }
 }
 
-/// Returns the status that a node reports. The first that applies wins: stopping, removed, then the
-/// bootstrap state.
+/// Returns the status that a node reports. `Stopping` takes precedence over `Removed`. If neither
+/// applies, the node is `Starting` until it has copied its initial data, and then `Serving`.
 pub fn status_of(is_bootstrapped: bool, is_removed: bool, is_stopping: bool) -> ServingStatus {
     match (is_stopping, is_removed, is_bootstrapped) {
         (true, ..) => ServingStatus::Stopping,

@@ -6,21 +6,23 @@ const DAY_MS: u64 = 86_400_000;
 /// The true wall time when the monotonic clock reads zero.
 const EPOCH_MS: u64 = 100 * DAY_MS;
 
-/// Records heartbeats from members 2, 3 and so on. `clocks` holds what their wall clocks showed at
-/// monotonic time zero.
+/// Records one heartbeat each from members 2, 3 and so on. `clocks` lists the wall clock of each
+/// member at monotonic time zero.
 fn record_peers(vote: &mut ClockVote, clocks: &[u64], now: Millis) {
     for (n, clock) in (2..).zip(clocks) {
         vote.record(member(n), clock + now, now);
     }
 }
 
-/// Returns the wall time that the vote chooses, minus `now`, and whether other members confirm it.
+/// Asks `vote` which wall time a node should use at monotonic time `now`. Returns that time and how
+/// well the other members' clocks support it. Both the node's clock `own` and the returned time are
+/// given as of monotonic time zero, so tests can compare them with constants.
 fn read(vote: &mut ClockVote, own: u64, now: Millis) -> (u64, TimeSupport) {
     let wall = vote.read(own + now, now);
     (wall.ms - now, wall.support)
 }
 
-/// Returns the vote of one node in a three-member cluster in which all clocks are correct.
+/// Returns the `ClockVote` of a node whose wall clock agrees with those of its two peers.
 fn confirmed() -> ClockVote {
     let mut vote = ClockVote::new(DRIFT_MS, 3, 0);
     record_peers(&mut vote, &[EPOCH_MS, EPOCH_MS], 0);

@@ -1,5 +1,5 @@
-//! Serializes a map keyed by member with full addresses as keys. A receiver must be able to contact
-//! the members that it learns of, so it needs their host names too.
+//! Serializes a map whose keys are members, and writes each key as a full address with its host
+//! name. The receiver needs the host names to contact members that are new to it.
 
 use std::collections::BTreeMap;
 

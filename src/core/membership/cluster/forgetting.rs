@@ -1,8 +1,9 @@
 //! Decisions to forget a member.
 //!
-//! Forgetting only means that no member waits for the node: watermarks advance and tombstones are
-//! collected without it. If the node returns, it takes a later generation, keeps its data, and
-//! repairs as usual. Decisions merge like all membership state, entry by entry.
+//! To forget a node means only that the other members stop waiting for its writes. They can then
+//! advance their watermarks and collect tombstones without it. If the node returns, it takes a
+//! later generation, keeps its data, and fetches the writes that it missed. Nodes merge these
+//! decisions separately for each member.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,8 +11,8 @@ use super::ClusterState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 
-/// A decision to forget also applies to generations that start up to this long after it, because
-/// the nodes' wall clocks differ.
+/// A decision to forget a member also applies to runs of that member that start up to this long
+/// after the decision. The margin allows for differences between the nodes' wall clocks.
 const CLOCK_MARGIN_MS: u64 = 100;
 
 /// A decision to forget a member, that is, to stop waiting for its writes. Of two decisions about
@@ -22,7 +23,7 @@ pub struct ForgetDecision {
     pub decided_at: Timestamp,
     /// The node that decided.
     pub decided_by: Member,
-    /// True if an operator asked for it, false if the node decided by itself.
+    /// True if an operator requested the decision, false if the node made it automatically.
     pub by_operator: bool,
 }
 
@@ -46,20 +47,22 @@ impl ClusterState {
         self.prune_forgotten();
     }
 
-    /// Returns the latest decision to forget each member, for all members that were ever forgotten.
+    /// Returns each member that the cluster has forgotten at some time, with the latest such
+    /// decision.
     pub fn forget_decisions(&self) -> impl Iterator<Item = (Member, ForgetDecision)> + '_ {
         let decisions = self.forget_decisions.iter();
         decisions.map(|(member, decision)| (*member, *decision))
     }
 
-    /// True if this run of the node is over: its generation is forgotten, or a later one is known.
+    /// True if this run of the node is over: the cluster has stopped waiting for it, or knows of a
+    /// later run.
     pub fn has_ended(&self, node: NodeIdentity) -> bool {
         self.is_forgotten(node.member, node.generation)
             || self.generation(node.member) > node.generation
     }
 
-    /// True if an operator has forgotten the member and has not added it since. Its address may
-    /// belong to another cluster by now, so no node contacts it.
+    /// True if an operator has told the cluster to forget the member, and has not added it back. No
+    /// node contacts such a member, because its address may belong to another cluster by now.
     pub fn is_retired(&self, member: Member) -> bool {
         let decision = self.forget_decisions.get(&member);
         let by_operator = decision.is_some_and(|decision| decision.by_operator);

@@ -1,8 +1,8 @@
 //! Removal marks: operators' decisions to remove a member from the view or to add it back.
 //!
 //! Each member has at most one mark and the latest mark wins, so nodes agree regardless of the
-//! order in which marks arrive. A mark applies to generations rather than to an address, so a
-//! restart lifts the removal.
+//! order in which marks arrive. A mark applies only to the member's runs so far. A removed node
+//! that restarts is therefore back in the view.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,8 @@ use super::ClusterState;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 
-/// The number of removal marks that are kept. Beyond it, the oldest marks are dropped.
+/// The maximum number of recorded decisions to remove a member or add it back. Above this limit,
+/// the state drops the oldest decisions.
 const REMOVALS_MAX: usize = 256;
 
 /// An operator's decision to remove a member from the view or to add it back. Merging keeps the

@@ -22,13 +22,14 @@ pub enum MembershipEvent {
     Restarted(Address),
     /// The peer is no longer up.
     Lost(Address),
-    /// The time allowed for the peer to appear has run out, or another peer has reported it down.
+    /// The peer has left the view without responding. Its time to respond ran out, or another peer
+    /// reported it down.
     GraceEnded(Address),
     /// An operator has added the peer. It now has a grace period in which to respond.
     Added(Address),
     /// An operator has removed the node from the view.
     Removed(Address),
-    /// The node's removal was lifted, by an operator or by a restart of that node.
+    /// A removed node is allowed in the view again, because an operator added it or it restarted.
     Readmitted(Address),
     /// This node has decided to forget the member, that is, to stop waiting for its writes.
     ForgottenLocally(Address, ForgetReason),
@@ -39,11 +40,12 @@ pub enum MembershipEvent {
         /// The node that decided.
         decided_by: Member,
     },
-    /// This node has taken a later generation without restarting, because the cluster had forgotten
-    /// its previous generation or knew of a later one.
+    /// This node has taken a later generation (run ID) without restarting. The cluster had stopped
+    /// waiting for its previous generation, or knew of a later one at this address.
     GenerationRenewed,
-    /// The node holds too many tombstones, but cannot forget any member to get them collected.
-    /// Unlike the other events, this one repeats with every attempt.
+    /// This node holds too many tombstones. Forgetting a member that is down would let it collect
+    /// them, but it cannot forget any. Unlike the other events, this one repeats with every
+    /// attempt.
     ForgetBlocked(ForgetBlocker),
     /// A new shard map has become active.
     MapActivated {
@@ -53,21 +55,24 @@ pub enum MembershipEvent {
         shards: u32,
         /// The shard that this node owns in the new map, if any.
         own_shard: Option<ShardId>,
-        /// True if the old and the new map are both initial maps, which means that nodes were
-        /// started with different shard settings.
+        /// True if nodes were started with different shard settings. This is the case when both the
+        /// old and the new map come from start-up settings.
         settings_conflict: bool,
     },
 }
 
-/// The reason why this node forgets no member, although it holds more tombstones than its limit.
+/// The reason why this node cannot forget (stop waiting for) a member in order to collect its
+/// excess tombstones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ForgetBlocker {
-    /// No member is down, so a member that is up holds back tombstone collection.
+    /// No member is down, so there is none to forget. Tombstone collection is waiting for a member
+    /// that is up.
     NoMemberDown,
-    /// The member at this address was never seen. Only an operator can know whether it will start.
+    /// The member at this address has never responded. Only an operator can know whether it will
+    /// still start, so this node does not forget it automatically.
     NeverSeen(Address),
-    /// This node is not on the larger side of a partition, or is itself removed, forgotten, leaving
-    /// or still bootstrapping.
+    /// This node may not forget members automatically. It is on the smaller side of a partition, or
+    /// it is itself removed, forgotten, leaving or still copying its initial data.
     Minority,
 }
 
@@ -104,7 +109,8 @@ pub struct MembershipSnapshot {
     pub view: Vec<Address>,
     /// True if an operator has removed this node, which then serves no clients.
     pub removed: bool,
-    /// The peers to send heartbeats to, sorted by address. The flag is true for a removed peer.
+    /// The peers to send heartbeats to, sorted by address. The `bool` is true if an operator has
+    /// removed the peer from the view.
     pub links: Vec<(Address, bool)>,
     /// The peers to which this node pushes its writes.
     pub shard_peers: BTreeSet<Address>,

@@ -1,9 +1,9 @@
-//! Decides when to forget a member: on an operator's request, after a long downtime, or because too
-//! many tombstones are waiting for it (protocol §8).
+//! Decides when to forget a member, that is, to stop waiting for its writes (protocol §8). The
+//! reasons are an operator's request, a long downtime, and too many uncollected tombstones.
 //!
-//! A node that is forgotten and down is not a member any more. If the two sides of a partition have
-//! forgotten each other, neither would contact the other again. So a node still announces itself to
-//! one forgotten address in each round, skipping the addresses that an operator has forgotten.
+//! A node that is forgotten and down is not a member any more. If the two sides of a partition
+//! forgot each other, they might never make contact again. To prevent this, a node announces itself
+//! to one forgotten address in each round. It skips the addresses that an operator has forgotten.
 
 use super::{
     ForgetBlocker, ForgetReason, Membership, MembershipEffect, MembershipEvent, RemoveOutcome,
@@ -15,18 +15,17 @@ use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ForgetDecision;
 use crate::core::membership::swim::Identity;
 
-/// The members that are up take turns, in address order, to forget a member automatically. Each
-/// waits this much longer than the previous one, so that the first decision spreads before a second
-/// is made.
+/// The delay between two nodes' turns to forget a member automatically. The nodes that are up take
+/// turns in address order. The delay lets one node's decision spread before the next node decides.
 ///
-/// When the reason is the tombstone limit, the first member also waits this long. The missing
-/// member may only be restarting, and an earlier decision needs time to raise the watermarks before
-/// tombstones are collected.
+/// If the reason is the tombstone limit, even the first node waits this long. The missing member
+/// may only be restarting, or an earlier decision may not have freed its tombstones yet.
 const FORGET_STAGGER_MS: u64 = 5_000;
 
 impl Membership {
-    /// Removes `address` from the view and forgets all generations that it has started so far,
-    /// whether it is up or down. If the node restarts afterwards, the request must be repeated.
+    /// Removes `address` from the view and stops waiting for its writes, whether it is up or down.
+    /// This applies only to the node's runs so far. If the node restarts, the operator must repeat
+    /// the request.
     pub fn forget(
         &mut self,
         address: Address,
@@ -83,9 +82,10 @@ impl Membership {
         self.reconcile(now)
     }
 
-    /// Forgets the member that has been down longest, because the tombstone limit has been exceeded
-    /// for `over_limit_ms`. Logs a [`ForgetBlocker`] if no member can be forgotten. Forgets one
-    /// member at a time, and waits again before the next.
+    /// Forgets the member that has been down longest, so that tombstones can be collected.
+    /// `over_limit_ms` says how long this node has had too many tombstones. Each decision forgets
+    /// one member and is preceded by a delay. Logs a [`ForgetBlocker`] if no member can be
+    /// forgotten.
     pub fn forget_longest_down(
         &mut self,
         over_limit_ms: Millis,
@@ -123,9 +123,9 @@ impl Membership {
             .count() as u64
     }
 
-    /// True if this node may forget members automatically. It must be a member in the view that has
-    /// copied its initial data, and be on the larger side of any partition. Of two equal sides, the
-    /// one with the lowest address counts as larger. Operators' requests skip this check.
+    /// True if this node may forget members without an operator's request. The node must be a
+    /// member, be in the view, and have copied its initial data. It must also be on the larger side
+    /// of any partition. If the sides are equal, the side with the lowest address counts as larger.
     fn may_forget(&self) -> bool {
         let own = Member::new(self.own_address);
         let members: Vec<(Member, bool)> = self
@@ -148,8 +148,8 @@ impl Membership {
         peer.is_some_and(|peer| peer.up)
     }
 
-    /// Returns the members that are down, each with the time at which it went down. Members that
-    /// were never seen are omitted, because this node may be the isolated one.
+    /// Returns the members that are down, each with the time at which it went down. Omits members
+    /// that have never responded: they may be running, with this node cut off from them.
     fn down_members(&self) -> impl Iterator<Item = (Millis, Address)> {
         let members = self.peers.iter().filter(|(address, peer)| {
             peer.generation != Generation::UNKNOWN && self.cluster.is_member(Member::new(**address))
@@ -157,7 +157,7 @@ impl Membership {
         members.filter_map(|(address, peer)| Some((peer.down_since()?, *address)))
     }
 
-    /// Returns a member that was never seen and whose grace period has ended, if any.
+    /// Returns a member that has never responded and whose time to do so has run out, if any.
     fn never_seen_member(&self) -> Option<Address> {
         let mut members = self.peers.iter();
         let never_seen = members.find(|(address, peer)| {
@@ -185,8 +185,8 @@ impl Membership {
             .push(MembershipEvent::ForgottenLocally(address, reason));
     }
 
-    /// True if `identity` is a forgotten node that has no peer record any more. SWIM's reports that
-    /// such a node is down must be ignored.
+    /// True if the cluster has forgotten `identity` and this node has dropped its record of that
+    /// peer. The caller must ignore SWIM's reports that such a node is down.
     pub(super) fn is_stale(&self, identity: Identity) -> bool {
         let Identity {
             address,
@@ -197,8 +197,9 @@ impl Membership {
             && self.cluster.is_forgotten(Member::new(address), generation)
     }
 
-    /// Drops the records of non-members that are neither up nor within a grace period. At the
-    /// member limit, also drops forgotten nodes from SWIM.
+    /// Drops the record of each node that is not a member, unless it is up or still has time to
+    /// respond. If SWIM tracks `members_max` nodes or more, also removes the forgotten nodes from
+    /// SWIM.
     pub(super) fn prune_peers(&mut self) {
         let cluster = &self.cluster;
         self.peers.retain(|address, peer| {
@@ -214,8 +215,9 @@ impl Membership {
         }
     }
 
-    /// Announces this node to the next forgotten member, in round-robin order. Skips the members
-    /// that an operator has forgotten.
+    /// Announces this node to one member that the cluster has stopped waiting for, in case it is
+    /// running again. Such members take turns. Skips those that an operator told the cluster to
+    /// forget.
     pub(super) fn announce_to_forgotten(&mut self, now: Millis) {
         let forgotten = self
             .cluster

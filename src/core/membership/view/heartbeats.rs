@@ -1,5 +1,5 @@
-//! Merges the membership state in peers' heartbeats, and gives this node a later generation if that
-//! state shows its current one as forgotten or superseded.
+//! Merges the membership state that peers send in heartbeats. If that state says that this node's
+//! current run has ended, the node takes a later generation (run ID).
 
 use std::collections::BTreeSet;
 
@@ -12,12 +12,13 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::swim::{Identity, is_plausible};
 
-/// Whether the rest of a heartbeat is used, once its membership state has been merged.
+/// Tells the caller whether to use a heartbeat's contents beyond its membership state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SenderState {
     /// The sender is a member, and the heartbeat comes from its latest generation (run).
     Current,
-    /// The sender's generation (run) is forgotten or superseded, or the sender cannot be a member.
+    /// The caller must ignore the heartbeat. The sender's run is forgotten or has been replaced by
+    /// a later one, or this node cannot accept the sender as a member.
     Ignored,
 }
 
@@ -71,9 +72,11 @@ impl Membership {
         }
     }
 
-    /// Gives this node a later generation if the cluster has forgotten its current one or knows of
-    /// a later one. A node that an operator has forgotten waits until it is added again, because a
-    /// later generation would put it back in the view.
+    /// Gives this node a later generation (run ID) if the cluster has forgotten its current run or
+    /// knows of a later one.
+    ///
+    /// If an operator had the node forgotten, it keeps its generation until an operator adds it
+    /// again. A later generation would put the node back in the view.
     pub(super) fn renew_if_ended(&mut self, now: Millis, wall_ms: u64) {
         let own = self.identity();
         let is_kept_out =

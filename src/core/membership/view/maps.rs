@@ -13,7 +13,7 @@ use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
 /// A requested change of the shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MapChange {
-    /// Adds an owner to a shard. No key changes its shard.
+    /// Makes a node an additional owner of a shard. Every key stays in its current shard.
     AddMember {
         /// The new owner.
         node: Address,
@@ -36,7 +36,7 @@ pub enum MapOutcome {
     AlreadyMember(MapId),
     /// The shard does not exist; nothing was changed.
     NoSuchShard,
-    /// The node to add is not in the view, or was never seen; nothing was changed.
+    /// The node to add is not in the view, or has never responded; nothing was changed.
     NotInView,
     /// The node to add owns another shard; nothing was changed.
     InAnotherShard,
@@ -125,8 +125,8 @@ impl Membership {
         self.reconcile(now)
     }
 
-    /// Activates the pending map with this ID. Call it once all nodes that are up have copied the
-    /// slots that the map assigns to them.
+    /// Starts to route requests by the pending shard map with this ID. Call it once every node that
+    /// is up has copied the slots that the map assigns to that node.
     pub fn activate_map(&mut self, map: MapId, now: Millis) -> Vec<MembershipEffect> {
         self.cluster.activate_map(map);
         self.reconcile(now)

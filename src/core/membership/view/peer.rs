@@ -1,4 +1,4 @@
-//! This node's record of one peer, and the events that its changes produce.
+//! Tracks the status of one peer, and produces a log event when that status changes.
 
 use super::effect::MembershipEvent;
 use crate::core::Millis;
@@ -26,13 +26,14 @@ pub(super) struct PeerRecord {
     pub(super) generation: Generation,
     /// True if SWIM reports the peer up.
     pub(super) up: bool,
-    /// The time since which the peer has not been up. `None` while it is up, and before the first
+    /// When the peer's current downtime began. `None` while the peer is up, and before the first
     /// call of [`PeerRecord::advance`].
     down_since: Option<Millis>,
-    /// The time until which the peer stays in the view without being up; `None` if there is none.
+    /// The end of the peer's grace period, if it has one. Until then, the peer stays in the view
+    /// even if it is not up.
     awaited_until: Option<Millis>,
-    /// The peer's identity in SWIM's last report that it is down. A repeat of that report does not
-    /// end a later grace period.
+    /// The identity under which SWIM last reported the peer down. If SWIM repeats that report, the
+    /// record ignores it, so that old news does not end a new grace period.
     reported_down: Option<Identity>,
     /// True if the peer has ever been up, which distinguishes a return from a first appearance.
     was_up: bool,
@@ -68,8 +69,8 @@ impl PeerRecord {
         self.awaited_until = Some(until);
     }
 
-    /// Marks the report that `identity` is down as already known, so that it does not end a grace
-    /// period.
+    /// Makes the record ignore SWIM's report that `identity` is down. That report would otherwise
+    /// end the grace period, during which the peer stays in the view without responding.
     pub(super) fn ignore_down_report(&mut self, identity: Identity) {
         self.reported_down = Some(identity);
     }
@@ -79,8 +80,8 @@ impl PeerRecord {
         self.awaited_until = None;
     }
 
-    /// Records a generation (run) of the peer. A later generation than the known one proves that
-    /// the peer has been running, so its downtime is counted from zero again.
+    /// Records a generation (run) of the peer. A new generation proves that the peer has been
+    /// running, so it restarts the count of the peer's downtime.
     pub(super) fn record_generation(&mut self, generation: Generation) {
         self.down_since = self.down_since.filter(|_| generation <= self.generation);
         self.generation = self.generation.max(generation);
@@ -131,7 +132,7 @@ impl PeerRecord {
         }
     }
 
-    /// Returns the event for the peer's change of status or generation since the last call, if any.
+    /// Returns a log event if the peer's status or generation has changed since the last call.
     pub(super) fn take_event(
         &mut self,
         address: Address,

@@ -158,7 +158,8 @@ impl Network {
         self.run_until(self.now + ms);
     }
 
-    /// Runs until `holds` is true, and returns the elapsed time; `None` if that exceeds `limit`.
+    /// Runs the simulation until `holds` is true. Returns the elapsed time, or `None` if `holds` is
+    /// still false after `limit` milliseconds.
     fn time_until(&mut self, limit: Millis, holds: impl Fn(&Self) -> bool) -> Option<Millis> {
         let start = self.now;
         while !holds(self) {
@@ -169,8 +170,8 @@ impl Network {
         Some(self.now - start)
     }
 
-    /// Runs for `limit`, and returns how long `holds` took to become true and stay true; `None` if
-    /// it is false at the end.
+    /// Runs the simulation for `limit` milliseconds. Returns the elapsed time after which `holds`
+    /// stayed true, or `None` if it is false at the end.
     fn time_until_steady(
         &mut self,
         limit: Millis,
@@ -194,7 +195,8 @@ impl Network {
         self.nodes[&address].view()
     }
 
-    /// True if SWIM reports all peers up at every node, so that no view relies on a grace period.
+    /// True if SWIM at every node reports all peers up. Unlike a check of the views, this does not
+    /// count peers that still have time to respond.
     fn all_up(&self) -> bool {
         self.nodes
             .values()

@@ -36,7 +36,7 @@ pub(super) fn identity(number: u8, ms: u64) -> NodeIdentity {
     }
 }
 
-/// Returns the state of a node that knows only itself.
+/// Returns the membership state of node `number`, which started at `ms` and knows no other node.
 pub(super) fn cluster(number: u8, ms: u64) -> ClusterState {
     let member = Member::new(address(number));
     ClusterState::new(member, generation(ms), &[], ShardMap::unsharded())
@@ -128,7 +128,8 @@ pub(super) fn view(numbers: &[u8]) -> Vec<Address> {
     numbers.iter().map(|number| address(*number)).collect()
 }
 
-/// Returns node 2's failure detector, which saw node 3 (started at `third_ms`) and now has it down.
+/// Returns the failure detector of node 2, after it has met node 3 and then marked it down.
+/// `third_ms` is the start time of node 3.
 fn second_that_lost_third(third_ms: u64) -> Swim {
     let (mut second, mut third) = (swim(2, 1_000), swim(3, third_ms));
     third.announce(second.identity(), 0);
@@ -191,8 +192,9 @@ fn the_loss_return_and_restart_of_a_peer_each_produce_one_event() {
     assert_eq!(events(&restarted), [MembershipEvent::Restarted(address(2))]);
 }
 
-/// After a node takes a new generation, it discards the responses addressed to the old one. Unless
-/// it announces itself again, it waits for a dead member until that member's grace period ends.
+/// A node that takes a new generation discards the responses addressed to its old one. It must
+/// announce itself again to learn which members are down. Otherwise a dead member would stay in its
+/// view for the whole grace period.
 #[test]
 fn a_node_that_renews_its_generation_announces_again_and_learns_which_members_are_down() {
     let mut node = node(3);

@@ -1,10 +1,10 @@
-//! Checkpoints: the state that a replica persists, so that a restart is only a short absence
-//! (protocol §14).
+//! Checkpoints: the state that a replica persists, so that it can continue after a restart without
+//! copying all data again (protocol §14).
 //!
-//! A replica with a data directory reports only what it has persisted. Peers discard tombstones and
-//! handoff copies based on these reports, so a report must not include anything that a power
-//! failure could lose. After a restart, the replica repairs the writes since its last checkpoint as
-//! it would after a partition.
+//! A replica with a data directory reports only the state that it has persisted. Peers rely on
+//! these reports when they discard tombstones and the slots that they no longer own. A report must
+//! therefore include nothing that a power failure could lose. After a restart, the replica fetches
+//! the writes since its last checkpoint from its peers.
 
 use std::sync::Arc;
 
@@ -29,14 +29,15 @@ pub struct ReplicaCheckpoint {
     pub generation: Generation,
     /// The latest reading of the hybrid logical clock.
     pub hlc: Timestamp,
-    /// The replica's progress as it reports it to peers: its range states, watermark and closed
-    /// timestamp.
+    /// The progress that the replica reports to its peers: which writes it has applied, which it
+    /// still waits for, and up to which timestamp it makes no more writes.
     pub report: Arc<ProgressReport>,
     /// The stable watermark: all owners have the writes at or below it.
     pub stable: Arc<Watermark>,
     /// The membership state and the shard maps.
     pub cluster: Arc<ClusterState>,
-    /// The timestamps that record whether full repairs are still due because old data returned.
+    /// Records whether the replica still has to compare all its data with the other owners. It must
+    /// do so after old data returns to the cluster.
     pub merge_marks: MergeMarks,
 }
 
@@ -86,8 +87,8 @@ impl Replica {
         self.persisted_report.get_or_insert_with(empty_report);
     }
 
-    /// Returns the current checkpoint. It must be persisted together with all writes that were
-    /// passed to the store so far.
+    /// Returns a checkpoint of the current state. The caller must persist it together with all
+    /// writes that the store has received so far.
     pub fn checkpoint(&self, status: ServingStatus, wall_ms: u64) -> ReplicaCheckpoint {
         ReplicaCheckpoint {
             member: self.own,
@@ -100,8 +101,8 @@ impl Replica {
         }
     }
 
-    /// True if every applied write is at or below the GC horizon (the limit of tombstone
-    /// collection). Only the replica's timestamps then change until the next write.
+    /// True if every applied write is old enough for tombstone collection (at or below the GC
+    /// horizon). Until the next write, only the replica's progress timestamps will change.
     pub fn is_fully_stable(&self) -> bool {
         let mut held = self.held_states();
         held.all(|range_state| range_state.unstable_writes().next().is_none())

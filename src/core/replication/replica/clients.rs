@@ -1,7 +1,8 @@
-//! Client requests: checks their metadata against the range states, and creates their writes.
+//! Checks the dependencies of client requests, and creates their writes.
 //!
-//! A request is *admitted* if none of its dependencies in the requested slots is still awaited
-//! (protocol §2). A dependency that is neither awaited nor applied is reported as lost.
+//! The replica *admits* (serves) a request unless it is still waiting for one of the request's
+//! dependencies in the requested slots (protocol §2). If the replica lacks a dependency but has
+//! stopped waiting for it, the response reports that dependency as lost.
 
 use std::sync::Arc;
 
@@ -26,21 +27,21 @@ pub enum AdmitError {
     Unmet(Dependencies),
 }
 
-/// The result of a request's successful dependency check, with everything needed to build the
-/// response's metadata.
+/// The result of a successful check of a request's dependencies. It holds the information needed to
+/// build the response's metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Admission {
     /// The stable watermark. All owners have the writes at or below it, so the response's metadata
-    /// omits their entries.
+    /// need not list those writes.
     pub stable: Arc<Watermark>,
     /// The writes in the request's metadata that are lost: the replica lacks them and no longer
     /// waits for them.
     pub lost: LostWrites,
-    /// True if the writes up to the metadata's `base` timestamp are lost, because the slots started
-    /// empty after the client got that metadata.
+    /// True if the client's dependencies up to its `base` timestamp are lost. This happens when the
+    /// slots started again without data after the client received its metadata.
     pub base_is_lost: bool,
-    /// The time against which the request checks expiry. [`Replica::admit`] leaves it at zero for
-    /// the caller to set from [`Replica::time_for`].
+    /// The time that decides whether a value has expired for this request. [`Replica::admit`]
+    /// leaves it at zero. The caller sets it to the result of [`Replica::time_for`].
     pub now: Timestamp,
 }
 
@@ -50,8 +51,8 @@ impl Admission {
         self.base_is_lost || !self.lost.is_empty()
     }
 
-    /// Removes the lost writes from a request's metadata, so that a write made with it does not
-    /// pass them on to its readers as dependencies.
+    /// Removes the lost writes from a request's metadata. Otherwise the request's own write would
+    /// depend on them, and so would every client that reads it.
     #[must_use]
     pub fn without_losses(&self, sent: Metadata) -> Metadata {
         if self.has_losses() {
@@ -61,8 +62,9 @@ impl Admission {
         }
     }
 
-    /// Returns the metadata for the response: the request's metadata `sent` plus the version `seen`
-    /// that was read or written. It omits the writes that are lost or that all owners already have.
+    /// Returns the metadata for the response. Starts from the request's metadata `sent`, and adds
+    /// `seen`, the version that the request read or wrote. Leaves out writes that are lost or that
+    /// all owners already have.
     #[must_use]
     pub fn response_metadata(&self, sent: Metadata, seen: Option<&Version>) -> Metadata {
         let mut metadata = sent;
@@ -103,7 +105,8 @@ impl Replica {
     /// request's dependencies are lost.
     ///
     /// # Errors
-    /// Returns [`AdmitError`] if a dependency is still awaited or the slots are not held here.
+    /// Returns [`AdmitError`] if the replica is still waiting for a dependency, or does not hold
+    /// the requested slots.
     pub fn admit(&self, scope: RequestScope, metadata: &Metadata) -> Result<Admission, AdmitError> {
         let mut admission = Admission {
             stable: self.stable.clone(),
@@ -132,8 +135,9 @@ impl Replica {
         is_held.then_some(admission).ok_or(AdmitError::NotOwner)
     }
 
-    /// Returns the replication state of the slots that a request accesses. If the request accesses
-    /// only one slot, that slot is returned with the state.
+    /// Returns the replication states of the slots that a request accesses. Each state is paired
+    /// with `Some(slot)` if the request accesses only that slot, and with `None` if it accesses all
+    /// slots.
     fn states_in_scope(
         &self,
         scope: RequestScope,
@@ -156,7 +160,8 @@ impl Replica {
             .chain(all.map(|range_state| (range_state, None)))
     }
 
-    /// True if `range` contains `slot` or, without a slot, any slot of `range_state`.
+    /// True if `range` contains `slot`. If `slot` is `None`, true if `range` contains any slot of
+    /// `range_state`.
     fn range_overlaps(
         &self,
         range: ShardRange,
@@ -171,7 +176,7 @@ impl Replica {
         }
     }
 
-    /// Returns the dependencies that affect the accessed slots and are still awaited.
+    /// Returns the dependencies in the accessed slots for which this replica is still waiting.
     fn missing_deps(
         &self,
         range_state: &RangeState,
@@ -196,9 +201,9 @@ impl Replica {
         }
     }
 
-    /// True if a request need not wait for this write, because the write was applied or the
-    /// watermark has passed it. If its writer is not a member, the watermark entries of all members
-    /// must have passed it.
+    /// True if a request need not wait for this write: the replica has applied it or has stopped
+    /// waiting for it. For a write from a node that is not a member, the replica stops waiting once
+    /// every member's watermark has reached the write's timestamp.
     fn is_write_met(&self, range_state: &RangeState, id: &WriteId) -> bool {
         let has_watermark_passed = || {
             let watermark = &range_state.coverage.watermark;
@@ -209,8 +214,8 @@ impl Replica {
         !range_state.coverage.awaits(id) || has_watermark_passed()
     }
 
-    /// True if a waiting request can stop waiting for this dependency: a write or, without a
-    /// writer, the watermark reaching the timestamp.
+    /// True if a request can stop waiting for this dependency. If `writer` is set, the dependency
+    /// is one write. Otherwise it is met once the replica's watermark reaches `timestamp`.
     pub fn is_met(&self, scope: RequestScope, (writer, timestamp): &AwaitedWrite) -> bool {
         self.states_in_scope(scope)
             .all(|(range_state, _)| match *writer {
@@ -230,8 +235,8 @@ impl Replica {
         self.slot_counters.get(slot_of(key))
     }
 
-    /// Returns the milliseconds by which the client's timestamp is ahead of the wall clock, or 0 if
-    /// this replica's HLC has already reached the timestamp (ADR 10).
+    /// Returns how many milliseconds the client's timestamp is ahead of the wall clock. Returns 0
+    /// if this replica's hybrid logical clock has already reached that timestamp (ADR 10).
     pub fn skew_ms(&self, metadata: &Metadata, wall_ms: u64) -> u64 {
         if metadata.timestamp <= self.hlc {
             return 0;
@@ -239,9 +244,11 @@ impl Replica {
         metadata.timestamp.ms().saturating_sub(wall_ms)
     }
 
-    /// Creates a write and records it in the vector clocks; the caller must pass the write to the
-    /// store. Returns the write and the timestamp of the writer's previous write, or `None` if the
-    /// key is outside this node's shard range.
+    /// Creates a write and records it in the vector clocks. The caller must pass the write to the
+    /// store.
+    ///
+    /// Returns the new write and the timestamp of the same writer's previous write. Returns `None`
+    /// if the key is outside this node's shard range.
     pub fn write(
         &mut self,
         key: Key,

@@ -7,8 +7,9 @@ use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::sharding::placement::slot_of;
 
 impl Replica {
-    /// Returns the timestamp up to which this replica has applied the writer's writes. Only the
-    /// owned slots within the writer's shard range count; the result is zero if there are none.
+    /// Returns the timestamp up to which this replica has applied the writes of `writer`. Considers
+    /// only the slots that this node owns in the writer's shard range. Returns zero if it owns
+    /// none.
     pub fn applied_upto(&mut self, writer: Writer) -> Timestamp {
         let range_slots = self.slots_of(writer.range);
         let overlapping = self
@@ -19,13 +20,14 @@ impl Replica {
         upto.min().unwrap_or_default()
     }
 
-    /// Records that peer `by` has acknowledged all writes of a local writer up to `upto`.
+    /// Records that the peer `by` has acknowledged all writes up to `upto` that this node made as
+    /// `writer`.
     pub fn record_push_ack(&mut self, by: Member, writer: Writer, upto: Timestamp) {
         self.push_acks.insert(by, (writer, upto));
     }
 
-    /// Returns how many owners of `key` are known to have a local write, and how many owners there
-    /// are. Both counts include this node.
+    /// Returns `(copies, owners)` for a write that this node made. `owners` counts the owners of
+    /// `key`, and `copies` counts those known to have the write. Both counts include this node.
     pub fn count_copies(&self, key: &Key, id: &WriteId) -> (usize, usize) {
         let slot = slot_of(key);
         let others = self.cluster.members().filter(|it| *it != self.own);

@@ -1,8 +1,9 @@
 //! Detects divergence: replicas with the same vector clocks compare digests of their values.
 //!
-//! When its clocks have not changed for a second, a replica has its store compute a digest and puts
-//! it in its heartbeats. Two digests are comparable if they have the same [`DigestScope`]. A
-//! difference is reported and starts a full repair, at most once a minute for each peer.
+//! A digest is a hash of a replica's values. When its vector clocks have not changed for a second,
+//! a replica asks its store for a digest and sends it in heartbeats. Two digests are comparable if
+//! they have the same [`DigestScope`]. If they differ, the replica reports the difference and
+//! compares all its data with that peer, at most once a minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,24 +16,24 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::wire::{Digest, DigestScope};
 
-/// A digest is computed only after the vector clocks have not changed for this long. Digests can be
-/// compared only at equal clocks, and under load the clocks are hardly ever equal.
+/// How long the vector clocks must stay unchanged before the replica hashes its values. Two
+/// replicas can compare hashes only while their vector clocks are equal, which is rare under load.
 const QUIET_MS: Millis = 1_000;
 
-/// Digests divide wall time into periods of this length, and omit values that expire in the current
-/// period or the next. Replicas whose wall clocks are in the same period therefore use the same
-/// cutoff, which is later than both clocks.
+/// The length of the periods into which wall time is divided for digests (hashes of a replica's
+/// values). A digest omits values that expire before the end of the next period. Two replicas in
+/// the same period thus omit the same values, including all that either sees as expired.
 const PERIOD_MS: u64 = 60_000;
 
-/// The minimum time between two full repairs with a peer whose digest differs.
+/// The minimum time between two full comparisons of data with a peer whose values hash differently.
 const REPAIR_EVERY_MS: Millis = 60_000;
 
 /// A replica's own digest (a hash of its values) and the results of comparing it with the peers'
 /// digests.
 #[derive(Debug, Default)]
 pub(super) struct Comparisons {
-    /// The state that a digest would describe now (vector clocks and expiry cutoff), and when that
-    /// state last changed.
+    /// The current vector clocks and expiry cutoff, which determine the values to hash, and the
+    /// time at which either last changed.
     scope: Option<(DigestScope, Millis)>,
     own: Option<Digest>,
     differing: BTreeSet<Member>,
@@ -54,8 +55,8 @@ impl Comparisons {
         self.differing.remove(&peer);
     }
 
-    /// Drops the comparison results for peers that have restarted or no longer share slots with
-    /// `own`.
+    /// Drops the comparison results of each peer that has restarted or no longer shares slots with
+    /// this node (`own`).
     pub(super) fn prune(&mut self, own: Member, before: &ClusterState, after: &ClusterState) {
         let peers = after.shard_peers(own);
         let stays = |peer: &Member| {
@@ -67,8 +68,8 @@ impl Comparisons {
 }
 
 impl Replica {
-    /// If the store should compute a digest now, returns the state that the digest will describe:
-    /// the vector clocks and the expiry cutoff.
+    /// Returns `Some` if the store should now compute a digest (a hash of its values). The result
+    /// identifies the current vector clocks, and says which expiring values the digest must omit.
     pub(super) fn digest_due(&mut self, now: Millis, wall_ms: u64) -> Option<DigestScope> {
         // Replicas may differ until a merge has settled.
         if self.pending_merge().is_some() || !self.unbootstrapped_slots().is_empty() {
@@ -102,8 +103,9 @@ impl Replica {
         }
     }
 
-    /// Compares a peer's digest with the local one, if both were computed for the same vector
-    /// clocks and expiry cutoff. A mismatch schedules a full repair.
+    /// Compares a peer's digest (the hash of its values) with this replica's digest. A mismatch
+    /// schedules a full comparison of their data. Does nothing unless both digests were computed
+    /// for the same vector clocks and expiry cutoff.
     pub(super) fn compare(&mut self, peer: Member, theirs: Digest, now: Millis) {
         let comparisons = &mut self.comparisons;
         let Some(own) = comparisons.own.filter(|own| own.scope == theirs.scope) else {

@@ -24,13 +24,14 @@ use crate::core::wire::{DigestScope, Heartbeat, ProgressReport, ServingStatus};
 pub struct Maintenance {
     /// Values whose deadline is at most this time can be removed.
     pub expire_upto: Timestamp,
-    /// The writers in the recent part of the vector clocks. The store has to remember the latest
-    /// collected tombstone of each.
+    /// The writers that may still write, or whose last write is recent. The store must remember the
+    /// latest tombstone that it has collected for each of them.
     pub recent_writers: BTreeSet<Writer>,
-    /// If set, the store has to compute a digest (a hash of the values) of these slots, with this
-    /// scope's expiry cutoff.
+    /// If set, the store must hash the values in these slots. The `DigestScope` says which expiring
+    /// values to omit.
     pub digest: Option<(DigestScope, SlotSet)>,
-    /// True if the replica has just completed the full repairs that follow a return of old data.
+    /// True if the replica has just finished comparing all its data with the other owners, after
+    /// old data returned to the cluster.
     pub has_merged: bool,
     /// Tombstones at or below this timestamp can be collected.
     pub collect_upto: Timestamp,
@@ -39,14 +40,17 @@ pub struct Maintenance {
     pub released_slots: SlotSet,
     /// The slots that the store must keep until their new owners have them.
     pub handoff_copies: SlotSet,
-    /// The pending shard map to activate, once all members that are up have copied their slots.
+    /// The shard map that the caller must activate. It is set once all members that are up have
+    /// copied the slots that this map assigns to them.
     pub activate_map: Option<MapId>,
 }
 
 impl Replica {
-    /// Advances the closed timestamp (up to which this node makes no more writes) and the
-    /// watermarks (up to which it awaits none) as far as the peers' reports allow. Returns the
-    /// maintenance that is due. Call this once per heartbeat interval.
+    /// Advances the replica's progress as far as the peers' reports allow, and returns the work
+    /// that is now due. Call this once per heartbeat interval.
+    ///
+    /// It raises the closed timestamp, up to which this node makes no more writes. It also raises
+    /// the watermarks, up to which this node no longer waits for writes.
     pub fn tick(&mut self, now: Millis, wall: WallTime) -> Maintenance {
         self.update_voters(now);
         self.advance_closed_timestamp(wall);
@@ -96,8 +100,8 @@ impl Replica {
         }
     }
 
-    /// Raises the stable watermark (up to which all owners have all writes) and the GC horizons (up
-    /// to which tombstones may be collected).
+    /// Raises the stable watermark, up to which all owners have all writes. Then raises the GC
+    /// horizons, up to which the store may collect tombstones.
     fn raise_horizons(&mut self) {
         let own = (self.own, self.watermark());
         let stable = self.stability.stable(own, &self.cluster);
@@ -118,9 +122,9 @@ impl Replica {
         }
     }
 
-    /// Compacts the vector clocks: an ended writer moves to a clock's stable part once the GC
-    /// horizon (the limit of tombstone collection) has passed its last write. Then combines the
-    /// range states that have become equivalent.
+    /// Compacts the vector clocks. A writer's entry moves to the clock's stable part once the
+    /// writer has stopped writing and its last write is old enough for tombstone collection. Groups
+    /// of slots whose states have become equivalent are then merged.
     fn compact_clocks(&mut self) {
         if std::mem::take(&mut self.has_foreign_writers) {
             let slots = self.range_states.slots();
@@ -149,9 +153,9 @@ impl Replica {
         self.handoff_copies.unite();
     }
 
-    /// Returns the least watermark of the owned slots: the node awaits no write at or below it. A
-    /// node without slots has no watermark of its own, and returns its closed timestamp (up to
-    /// which it makes no more writes) instead.
+    /// Returns this node's watermark: the node no longer waits for any write at or below it. This
+    /// is the minimum over the slots that the node owns. A node without slots uses its closed
+    /// timestamp instead, the time up to which it makes no more writes.
     fn watermark(&self) -> Watermark {
         let watermarks = self
             .range_states
@@ -178,9 +182,9 @@ impl Replica {
         horizons.min().unwrap_or_default()
     }
 
-    /// Drops the handoff copies (slots that this node no longer owns) whose new owners are all
-    /// reachable and have all writes in them. Returns the dropped slots. Nothing is dropped while a
-    /// peer may still be reading a repair page.
+    /// Drops slots that this node no longer owns, and returns them. A slot is dropped once all its
+    /// new owners are reachable and have all its writes. Nothing is dropped while a peer's repair
+    /// request may still be reading from the store.
     fn release_handoff_copies(&mut self, now: Millis) -> SlotSet {
         let may_be_in_progress = |served_at| now - served_at < self.config.repair_timeout_ms;
         let mut released = self.handoff_copies.slots();
@@ -205,8 +209,8 @@ impl Replica {
         released
     }
 
-    /// Returns the slots that this node keeps for their new owners, and in which the peer has not
-    /// yet reported having all of this node's data.
+    /// Returns the slots that this node no longer owns and whose writes the peer may still lack,
+    /// according to the peer's `reports`.
     fn handoff_slots_missing_at(&self, reports: &PeerReports) -> SlotSet {
         let mut missing = self.handoff_copies.slots();
         for copy in self.handoff_copies.iter() {
@@ -218,8 +222,8 @@ impl Replica {
         missing
     }
 
-    /// Returns the pending shard map, if every member that is up has copied the slots that this map
-    /// assigns to it.
+    /// Returns the ID of the pending shard map if it is ready to become active. It is ready once
+    /// every member that is up has copied the slots that the map assigns to that member.
     fn map_to_activate(&self) -> Option<MapId> {
         let next = self.cluster.newest_map().id();
         let is_ready = |reports: &PeerReports| {
@@ -229,9 +233,9 @@ impl Replica {
         (pending && self.all_up(is_ready)).then_some(next)
     }
 
-    /// True once the node has copied all slots that the newest shard map assigns to it. While that
-    /// map is pending, this includes the writes that peers made before they began to push to this
-    /// node.
+    /// True once the node has copied all slots that the newest shard map assigns to it. If that map
+    /// is not active yet, the node must also have fetched the writes that peers made before they
+    /// learned of the map.
     pub(super) fn is_ready(&self) -> bool {
         let next = self.cluster.newest_map().id();
         let is_caught_up = |reports: &PeerReports| {
@@ -246,8 +250,8 @@ impl Replica {
             && (!is_pending || self.all_up(is_caught_up))
     }
 
-    /// Builds the heartbeat to send to all peers. With a data directory, it reports the persisted
-    /// state.
+    /// Builds the heartbeat to send to all peers. If the node has a data directory, the heartbeat
+    /// reports only the state that is already on disk.
     pub fn heartbeat(&self, status: ServingStatus, wall: WallTime) -> Heartbeat {
         let wall_ms = wall.ms;
         let report = match &self.persisted_report {

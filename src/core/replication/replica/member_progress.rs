@@ -8,7 +8,7 @@ use crate::core::id::writer::{Member, ShardRange};
 use crate::core::replication::stability::{PeerReports, includes_all};
 use crate::core::sharding::map::MapId;
 
-/// One member's progress towards the newest shard map, as this node knows it.
+/// How far one member is in switching to the newest shard map, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberProgress {
     /// The member that this entry describes.
@@ -35,8 +35,8 @@ impl Replica {
         self.cluster.active_map().id() >= map && self.all_up(has_activated)
     }
 
-    /// True if every peer that is up has reported having all writes that this node has, in the
-    /// slots that both hold.
+    /// True if every peer that is up has reported that it has all of this node's writes. For each
+    /// peer, only the slots that both nodes hold count.
     pub fn is_replicated_everywhere(&self) -> bool {
         let range_states: Vec<_> = self.held_states().cloned().collect();
         self.all_up(|reports| {
@@ -51,8 +51,8 @@ impl Replica {
         range.map(ShardRange::shard)
     }
 
-    /// Returns the down member that holds back tombstone collection the most: the one whose last
-    /// reported closed timestamp is the earliest.
+    /// Returns the member that delays tombstone collection the most, among those that are down.
+    /// This is the member whose last reported progress (its closed timestamp) is the oldest.
     pub fn held_back_by(&self) -> Option<Member> {
         let closed_timestamp_of = |member: &Member| {
             let reports = self.stability.peer(*member, &self.cluster);
@@ -65,8 +65,8 @@ impl Replica {
         down.min_by_key(closed_timestamp_of)
     }
 
-    /// Returns each member's progress towards the newest shard map, sorted by address. This node is
-    /// listed even if the cluster has forgotten it (stopped waiting for it).
+    /// Returns how far each member is in switching to the newest shard map, sorted by address. The
+    /// list includes this node even if the cluster has forgotten it (stopped waiting for it).
     pub fn member_progress(&self) -> Vec<MemberProgress> {
         let progress_of = |member: Member| {
             let reports = self.stability.peer(member, &self.cluster);

@@ -1,11 +1,15 @@
-//! Settles the merge of returning data: a forgotten node, a disk or a snapshot (protocol §8).
+//! Makes replicas agree again after old data returns, for example with a forgotten node, a disk or
+//! a snapshot (protocol §8).
 //!
-//! A write that arrives below the watermark may meet its key's tombstone on one replica and miss it
-//! on another, which has collected it already. Both then have the same clock and different values,
-//! which a repair by difference cannot see. So a replica that applies such a write, or makes a full
-//! repair other than a bootstrap, sets its *merge mark*, and repairs pass the mark on. Once the
-//! stable watermark has passed the mark, all replicas cover the same writes. Each replica that
-//! knows the mark then makes one full repair with each other owner of its slots.
+//! An old write may arrive after its key was deleted. One replica may still hold the tombstone and
+//! reject the write, while another has collected the tombstone and accepts it. The two then have
+//! equal vector clocks but different values. Only a *full repair*, which compares all data, finds
+//! this.
+//!
+//! A replica therefore records the time as its *merge mark* when it applies a write below its
+//! watermark, or finds that it has missed deletes. Repairs pass the mark to other replicas. Once
+//! the stable watermark has passed the mark, all replicas have applied the same writes. Each
+//! replica that knows the mark then makes one full repair with each other owner of its slots.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,29 +24,29 @@ use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{RepairPage, RepairPart};
 
-/// The timestamps that record whether a replica still has to make full repairs because old data
-/// returned to the cluster, for example from a disk. They are part of the checkpoint.
+/// Records whether a replica still has to compare all its data with the other owners. It must do so
+/// after old data returns to the cluster, for example from a disk. Checkpoints store this record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct MergeMarks {
-    /// The latest merge mark (a time at which old data returned) that the replica has set or
-    /// received; zero if there is none.
+    /// The latest time at which old data returned, as far as this replica knows; zero if none has.
     pub latest: Timestamp,
-    /// The latest merge mark (a time at which old data returned) for which the replica has
-    /// completed its full repairs.
+    /// The value that `latest` had when the replica began its last completed comparison with the
+    /// other owners.
     pub settled: Timestamp,
 }
 
 impl Replica {
-    /// Returns the merge mark (the time at which old data returned), if the full repairs for it are
-    /// not complete. After those repairs, the mark is not passed on: a replica that copies the
-    /// repaired data need not repeat them.
+    /// Returns the time at which old data last returned to the cluster, if this replica has not
+    /// finished comparing its data with the other owners since. Otherwise returns `None`, so a peer
+    /// that copies this replica's data does not repeat the comparison.
     pub fn pending_merge(&self) -> Option<Timestamp> {
         let MergeMarks { latest, settled } = self.merge_marks;
         (latest > settled).then_some(latest)
     }
 
-    /// Updates the merge mark (the time at which old data last returned) before a repair page is
-    /// applied. The page must hold only writes that are new to this replica.
+    /// Updates the time at which old data last returned to the cluster, based on a page of writes
+    /// fetched from a peer. Call it before applying the page. The page must hold only writes that
+    /// are new to this replica.
     pub(super) fn update_merge_mark(&mut self, page: &RepairPage, now: Millis) {
         let mut mark = self.merge_marks.latest.max(page.merge_mark);
         if page.writes.iter().any(|write| self.is_late(write))
@@ -73,9 +77,9 @@ impl Replica {
             })
     }
 
-    /// Schedules the full repairs that follow a return of old data, once the stable watermark has
-    /// passed the time of that return (the merge mark). Returns true when the last of these repairs
-    /// has completed.
+    /// Schedules a full comparison of data with each other owner after old data has returned to the
+    /// cluster. Waits until all owners have all writes up to the time of that return. Returns true
+    /// once, when the last comparison has completed.
     pub(super) fn settle_merge(&mut self) -> bool {
         let own = self.range_states.slots();
         self.full_repairs.retain(|owner, slots| {
@@ -99,7 +103,8 @@ impl Replica {
         false
     }
 
-    /// Returns the slots for which a full repair with this peer is scheduled and possible.
+    /// Returns the slots whose whole content this replica still has to compare with the peer. Omits
+    /// slots that the peer has not finished copying.
     pub(super) fn full_repair_slots(&self, peer: &PeerReports) -> SlotSet {
         let due = self.full_repairs.get(&peer.latest.from.member);
         due.map_or_else(SlotSet::empty, |due| {

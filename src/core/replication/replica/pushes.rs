@@ -11,18 +11,20 @@ use crate::core::wire::WriteBatch;
 /// The result of delivering a batch of pushed writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Delivery {
-    /// The writes that the store has to apply, causes before effects.
+    /// The writes that the store has to apply, in order. Each write comes after its dependencies.
     pub ready: Vec<Write>,
-    /// The number of the batch's writes that were put into the causal buffer.
+    /// The number of writes in the batch that were buffered, because earlier writes are still
+    /// missing.
     pub waiting: usize,
-    /// The number of writes that were dropped because they arrived too late (at or below the closed
-    /// timestamp) or the buffer was full. A repair fetches them later.
+    /// The number of writes that were dropped because they arrived too late or the buffer was full.
+    /// A write is too late if it is at or below the closed timestamp. The replica fetches them
+    /// later.
     pub dropped: usize,
 }
 
 impl Replica {
-    /// Applies, buffers or drops each write of a pushed batch, and releases the buffered writes
-    /// that the batch unblocks.
+    /// Applies, buffers or drops each write of a batch that a peer has pushed. Then applies the
+    /// buffered writes that were waiting for this batch.
     pub fn deliver(&mut self, batch: WriteBatch) -> Delivery {
         let mut delivery = Delivery::default();
         let mut previous_timestamp = batch.previous_timestamp;
@@ -48,7 +50,8 @@ impl Replica {
         delivery
     }
 
-    /// Applies the buffered writes that are no longer blocked, and returns them for the store.
+    /// Applies the buffered writes whose predecessors have now arrived. Returns them, so that the
+    /// caller can pass them to the store.
     pub(super) fn release_buffered(&mut self) -> Vec<Write> {
         let mut ready = Vec::new();
         if self.buffer.writes() > 0 {
@@ -61,10 +64,12 @@ impl Replica {
         ready
     }
 
-    /// Records the write in the vector clock of each range state (group of slots) that overlaps its
-    /// shard range, provided that the writer's previous write is applied there and no dependency is
-    /// awaited. Adds the write to `ready` when it is recorded for its key's slot. Returns false if
-    /// any range state still awaits the write.
+    /// Tries to apply a pushed write. Returns false if the write must still wait for earlier
+    /// writes.
+    ///
+    /// Each group of slots in the write's shard range records the write in its own vector clock. A
+    /// group does so only if it has the writer's previous write and is not waiting for a
+    /// dependency. The write is added to `ready` when the group that contains its key records it.
     fn try_apply(&mut self, pushed: &PushedWrite, ready: &mut Vec<Write>) -> bool {
         let (id, previous) = (pushed.write.id(), pushed.previous());
         let range_slots = self.slots_of(id.writer.range);
@@ -91,7 +96,8 @@ impl Replica {
     }
 }
 
-/// True if `range_state` awaits none of the write's dependencies from the write's own shard range.
+/// True if `range_state` is not waiting for any dependency of the write. Only dependencies in the
+/// write's own shard range count.
 fn has_causes(range_state: &RangeState, write: &Write) -> bool {
     let range = write.id().writer.range;
     let causes = write.version.deps.clock.iter();

@@ -1,9 +1,10 @@
 //! Repairs: a replica asks a peer for the writes that its vector clock does not cover (protocol
 //! §4).
 //!
-//! Repairs bootstrap an empty replica, heal partitions, replace lost pushes, move slots and merge
-//! returning data. One request is in flight at a time. A response is complete for a prefix of the
-//! requested slots and is applied at once; the replica then requests the rest.
+//! A replica uses repairs to copy its initial data or new slots, and to catch up after a partition
+//! or a lost push. Repairs also spread old data that returns to the cluster. One request is in
+//! flight at a time. A response holds all missing writes for the first of the requested slots, as
+//! many slots as fit. The replica applies it at once and then requests the remaining slots.
 //!
 //! A replica never applies a write that its clock covers, so a deleted value cannot return.
 
@@ -25,20 +26,21 @@ use crate::core::wire::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct RepairInFlight {
     peer: Member,
-    /// The generation (run) of the peer that was asked. The response is discarded if that
-    /// generation has ended.
+    /// The generation (run) of the peer when the request was sent. The replica discards the
+    /// response if that run has ended since.
     generation: Generation,
     sent_at: Millis,
     number: u64,
-    /// True for a scheduled full repair, false for a request for missing writes.
+    /// True if the request compares the whole content of slots, false if it asks only for missing
+    /// writes.
     is_scheduled: bool,
 }
 
 /// How a replica responds to a repair request.
 #[derive(Debug)]
 pub enum RepairPlan {
-    /// The store has to read one page of versions for these queries before the response can be
-    /// sent.
+    /// The caller must have the store run these queries, and then respond with the resulting page
+    /// of versions.
     ReadPage(Vec<PageQuery>),
     /// The response is ready and needs nothing from the store.
     Respond(RepairResponse),
@@ -50,15 +52,17 @@ pub enum RepairOutcome {
     /// The request failed, or the response was ignored: it was late, a newer request was sent, or
     /// the peer has begun a later generation (run).
     Discarded,
-    /// The replica is still fetching the stable part of the peer's vector clock (the entries of
-    /// ended writers). The next request may follow at once.
+    /// The replica needs more of the peer's vector clock before it can fetch writes. The caller may
+    /// send the next request at once.
     ClockFetch,
-    /// The store has to apply the page, then the writes that left the causal buffer.
+    /// The store has to apply the page first. It then applies the listed writes, which were
+    /// buffered until their dependencies arrived.
     Apply(RepairPage, Vec<Write>),
 }
 
 impl Replica {
-    /// Returns the next repair request and its receiver, unless none is due or one is in flight.
+    /// Returns the peer to ask for missing data, and the request to send. Returns `None` if no
+    /// repair is needed or a request is already in flight.
     pub fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
         let is_pending =
             |in_flight: RepairInFlight| now - in_flight.sent_at < self.config.repair_timeout_ms;
@@ -97,8 +101,9 @@ impl Replica {
         (!ranges.is_empty()).then_some((peer, RepairQuery::Writes { ranges, full }))
     }
 
-    /// Returns this replica's vector clocks for `slots`, for a repair request. Each clock refers
-    /// only to a stable part (the entries of ended writers) that the peer already knows.
+    /// Returns this replica's vector clocks for `slots`, to send in a repair request. A message
+    /// refers to a clock's old entries by an ID, so each clock is rewritten to use an ID that the
+    /// peer knows.
     fn requested_ranges(&self, slots: &SlotSet, peer: &PeerReports) -> Vec<RequestedRange> {
         let mut ranges = Vec::new();
         for theirs in self.resolved(&peer.latest.report.range_states) {
@@ -113,16 +118,16 @@ impl Replica {
         ranges
     }
 
-    /// True while a repair may have delivered a write to one slot but not yet the write's
-    /// dependencies to another slot.
+    /// True while a repair in progress may leave the slots inconsistent with each other. One slot
+    /// may then hold a write whose dependency has not yet arrived in another slot.
     pub fn is_repairing(&self) -> bool {
         let is_split = self.range_states.iter().nth(1).is_some();
         self.repair_in_flight
             .is_some_and(|it| !it.is_scheduled || is_split)
     }
 
-    /// Picks a peer that has writes or stable vector clock entries that this replica lacks. Returns
-    /// the peer and the slots to request from it.
+    /// Picks a peer from which to fetch missing writes or missing vector clock entries. Returns the
+    /// peer and the slots to request from it.
     fn repair_source(&mut self, now: Millis) -> Option<(Member, SlotSet)> {
         let unbootstrapped = self.unbootstrapped_slots();
         let has_waited = now - self.bootstrap_started_at >= self.config.bootstrap_ms;
@@ -161,8 +166,8 @@ impl Replica {
             .slots_where(|range_state| !range_state.bootstrapped)
     }
 
-    /// Returns the slots in which a peer, according to its reported state `theirs`, has something
-    /// that this replica lacks.
+    /// Returns the slots in which a peer has data that this replica lacks. `theirs` is the state
+    /// that the peer has reported.
     fn missing_slots(&self, theirs: &[RangeState]) -> SlotSet {
         let mut missing = SlotSet::empty();
         for theirs in self.resolved(theirs) {
@@ -173,7 +178,8 @@ impl Replica {
         missing
     }
 
-    /// Picks a reachable peer for which `slots_of` returns any slot, rotating among such peers.
+    /// Picks a reachable peer for which `slots_of` is not empty, and returns it with those slots.
+    /// Successive requests take such peers in turn.
     fn pick_peer(
         &self,
         now: Millis,
@@ -276,7 +282,7 @@ impl Replica {
     }
 }
 
-/// Returns the slots that a peer has finished bootstrapping.
+/// Returns the slots for which a peer has finished copying its initial data.
 pub(super) fn bootstrapped_slots(peer: &PeerReports) -> SlotSet {
     let bootstrapped = peer
         .latest

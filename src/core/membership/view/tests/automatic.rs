@@ -1,4 +1,5 @@
-//! Automatic forgetting: after a long downtime, and at the tombstone limit.
+//! Tests that a node stops waiting for a member after a long downtime, or when it holds too many
+//! tombstones.
 
 use super::*;
 
@@ -6,8 +7,8 @@ const FORGET_AFTER_MS: u64 = 60_000;
 /// A time by which every member that went down at the start has been down for `FORGET_AFTER_MS`.
 const OVERDUE: Millis = FORGET_AFTER_MS + 4_000;
 
-/// Returns node 1 at 20 s. It saw the nodes in `others` go down within the first 4 s, and those in
-/// `returned` are up again.
+/// Returns node 1 as it is 20 s after its start. The nodes in `others` went down within the first 4
+/// s. The nodes in `returned` have just restarted and are up again.
 fn after_outage(others: &[u8], returned: &[u8]) -> Membership {
     let config = MembershipConfig {
         forget_after_ms: FORGET_AFTER_MS,
@@ -52,7 +53,8 @@ fn forgets_at_limit(node: &mut Membership, over_limit_ms: Millis, now: Millis) -
     decisions.into_iter().map(|(address, _)| address).collect()
 }
 
-/// Asserts that `node` forgets no member by either rule, and logs `blocker` at the tombstone limit.
+/// Asserts that `node` forgets no member, whether for a long downtime or for too many tombstones.
+/// In the second case, `node` must log `blocker` as the reason.
 fn assert_blocked(node: &mut Membership, blocker: ForgetBlocker) {
     let now = 10 * FORGET_AFTER_MS;
     let effects = node.forget_longest_down(now, now, now);

@@ -1,4 +1,4 @@
-//! Forgetting members, and their return.
+//! Tests how a node stops waiting for a member, and what happens when that member returns.
 
 use super::*;
 use crate::core::id::timestamp::Timestamp;
@@ -134,7 +134,7 @@ fn learning_of_a_later_generation_restarts_the_downtime_of_a_member() {
     assert_eq!(members(&node), view(&[1, 2]));
 }
 
-/// Delivers a heartbeat from node 2, which has automatically forgotten these nodes.
+/// Delivers a heartbeat which says that node 2 has automatically forgotten the nodes in `numbers`.
 fn learn_forgotten(node: &mut Membership, numbers: &[u8], now: Millis) -> Vec<MembershipEffect> {
     let mut theirs = cluster(2, 1_000);
     for number in numbers {
