@@ -34,12 +34,12 @@ pub struct Settings {
     pub address: Address,
     /// The interface to listen on, for TCP and UDP. The port is that of `address`.
     pub listen: IpAddr,
-    /// `VIEW`: the initial members, including this node, sorted.
+    /// `VIEW`: the sorted addresses of the initial members, including this node.
     pub view: Vec<Address>,
-    /// `SHARD_COUNT`: the number of shards to which the nodes of `view` are assigned. With `None`
-    /// the node starts without shards, and adopts the cluster's shard map if there is one.
+    /// `SHARD_COUNT`: the number of shards among which the nodes in `view` are divided. If it is
+    /// `None`, the node starts unsharded, and adopts the cluster's shard map if there is one.
     pub shard_count: Option<usize>,
-    /// The settings of links, pushes and repairs.
+    /// The settings that control how writes reach the other replicas.
     pub replication: ReplicationSettings,
     /// The settings of failure detection and membership.
     pub membership: MembershipSettings,
@@ -47,8 +47,8 @@ pub struct Settings {
     pub limits: Limits,
     /// The settings of persistence.
     pub storage: StorageSettings,
-    /// The web origins whose scripts may call this node (CORS), in the form that browsers send, or
-    /// [`ANY_ORIGIN`].
+    /// The web origins whose scripts may call this node (CORS). Each entry is [`ANY_ORIGIN`], or an
+    /// origin spelled as in a browser's `Origin` header.
     pub allowed_origins: Vec<String>,
     /// The log filter, in the syntax of `env_logger`. The default logs causet's own events and the
     /// warnings of libraries.
@@ -80,11 +80,12 @@ impl Settings {
         }
     }
 
-    /// Returns the initial shard map that these settings describe. The cluster may have a later
-    /// one.
+    /// Returns the initial shard map that these settings describe. A running cluster may already
+    /// use a newer map.
     ///
     /// # Errors
-    /// Fails if a shard would have fewer than two nodes, which validation rules out.
+    /// Fails if a shard would have fewer than two nodes. This cannot happen with validated
+    /// settings.
     pub fn shard_map(&self) -> Result<ShardMap, TooFewNodes> {
         match self.shard_count {
             None => Ok(ShardMap::unsharded()),
@@ -100,40 +101,41 @@ fn is_ipv6(address: Address) -> bool {
 /// The settings that control how writes are pushed to peers, and how missing writes are repaired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReplicationSettings {
-    /// The time between heartbeats, which report progress and test the link. It must be at most
-    /// half of `link_break_ms`.
+    /// The time between heartbeats. A heartbeat tells a peer which writes this node has, and shows
+    /// that the link works. This time must be at most half of `link_break_ms`.
     pub heartbeat_ms: u64,
     /// How long a peer may be silent before its link counts as broken.
     pub link_break_ms: u64,
-    /// After an outage of at least this length, a link must work for the whole `settle_ms` before
-    /// it carries data again. After a shorter outage it must work for twice the outage's length.
+    /// The length from which a link's outage counts as long. After a long outage, the link must
+    /// work for `settle_ms` before it carries data again. After a shorter outage, it must work for
+    /// twice the length of the outage.
     pub outage_long_ms: u64,
     /// How long a link must work after a long outage before it carries data again (contract §3).
     pub settle_ms: u64,
-    /// If a link keeps breaking briefly, repairs may use it anyway once this time has passed since
-    /// the peer's first response.
+    /// The longest time that repairs wait for a link that keeps breaking briefly. The time counts
+    /// from the peer's first response after an outage. A long outage restarts it.
     pub settle_at_most_ms: u64,
-    /// How long a starting replica waits for a live peer before it serves without one (contract
-    /// §3).
+    /// How long a starting replica looks for a live peer. If it finds none in this time, it starts
+    /// serving clients alone (contract §3).
     pub bootstrap_ms: u64,
     /// The longest wait for the response to a push, a repair request or a forwarded request.
     pub call_timeout_ms: u64,
-    /// The most writes queued for one peer. Beyond it the queue is dropped, and the peer catches up
-    /// by a repair.
+    /// The maximum number of writes queued for one peer. If the queue overflows, the node discards
+    /// it. The peer later fetches the missing writes in a repair.
     pub outbox_max_writes: usize,
-    /// The most bytes queued for one peer. Beyond it the queue is dropped, and the peer catches up
-    /// by a repair.
+    /// The maximum number of bytes queued for one peer. If the queue overflows, the node discards
+    /// it. The peer later fetches the missing writes in a repair.
     pub outbox_max_bytes: usize,
-    /// The most writes in one pushed batch.
+    /// The maximum number of writes that a node sends to a peer in one batch.
     pub batch_max_writes: usize,
-    /// The most bytes in one pushed batch; a larger write is sent alone. The size of a repair page
-    /// is derived from it.
+    /// The maximum number of bytes that a node sends to a peer in one batch. A larger write is sent
+    /// alone. This limit also determines the size of each response in a repair.
     pub batch_max_bytes: usize,
-    /// The most pushed writes that wait for their dependencies in the causal buffer. Further writes
-    /// are dropped, and a repair fetches them later.
+    /// The maximum number of writes from peers that may wait for their dependencies. The node drops
+    /// further writes, and fetches them later in a repair.
     pub buffer_max_writes: usize,
-    /// The most bytes of pushed writes that wait for their dependencies. Further writes are
-    /// dropped, and a repair fetches them later.
+    /// The maximum total size of the writes from peers that wait for their dependencies. The node
+    /// drops further writes, and fetches them later in a repair.
     pub buffer_max_bytes: usize,
     /// Ignored; accepted so that existing configurations still start.
     pub join_sessions_max: usize,
@@ -166,26 +168,29 @@ impl Default for ReplicationSettings {
     }
 }
 
-/// The settings of failure detection (SWIM), and of when the cluster stops waiting for a down
-/// member.
+/// The settings that control failure detection (SWIM), and how long the cluster waits for a member
+/// that is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipSettings {
     /// The time between probes; each probe goes to one member.
     pub probe_period_ms: u64,
-    /// How long to wait for a probe's response before other members are asked to probe. It must be
-    /// less than `probe_period_ms`.
+    /// How long a node waits for the response to a probe. It then asks other members to probe the
+    /// same target. This time must be less than `probe_period_ms`.
     pub probe_rtt_ms: u64,
     /// How long a suspected member has to respond before it counts as down.
     pub suspicion_ms: u64,
-    /// How long a configured member that has never been seen stays in the view (contract §3).
+    /// How long a member from `VIEW` counts as up after the start, if it has not yet responded
+    /// (contract §3).
     pub startup_grace_ms: u64,
-    /// How long a member may be down before the cluster forgets (stops waiting for) it; 0 means
-    /// never. Until then, tombstones are kept for the member, and requests are refused if they
-    /// depend on writes that no other member has. The default outlasts a long weekend, during which
-    /// a partitioned site may still accept writes.
+    /// How long a member may be down before the cluster forgets (stops waiting for) it. 0 means
+    /// never.
+    ///
+    /// While the cluster waits, it keeps tombstones for the member. It also refuses requests that
+    /// depend on writes that only this member has. The default is longer than a long weekend,
+    /// because a partitioned site may keep accepting writes for that long.
     pub forget_after_ms: u64,
-    /// The most members and records of removed members that are kept. A request to add one more is
-    /// refused.
+    /// The maximum number of members that a node keeps records of, including removed members. At
+    /// the limit, the node refuses to add a member.
     pub members_max: usize,
 }
 
@@ -261,36 +266,40 @@ impl SyncMode {
 /// The limits on the resources that clients can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// The most open connections of clients and peers. Further connections wait to be accepted.
+    /// The maximum number of open connections from clients and peers. Further connections wait to
+    /// be accepted.
     pub connections_max: usize,
     /// The largest body of a client's request. A larger one gets 413.
     pub body_max_bytes: usize,
-    /// The most bytes of clients' request bodies held at once, including requests that wait for
-    /// dependencies; further requests get 503. Peers have a separate budget of the same size. The
-    /// value of a waiting PUT is held twice.
+    /// The maximum total size of the client request bodies that the node holds at once. Further
+    /// requests get 503. Requests that wait for their dependencies count too, and a waiting PUT
+    /// holds two copies of its value. Peers' requests have a separate budget of the same size.
     pub bodies_max_bytes: usize,
-    /// How long a client may take to send a request's head. It has the same time again for the
-    /// body. A slower client gets 408, and its connection is closed.
+    /// How long a client may take to send a request's headers. The body has a separate timeout of
+    /// the same length. A slower client gets 408, and the node closes its connection.
     pub client_timeout_ms: u64,
-    /// The most bytes of keys, values and their metadata. Beyond it PUTs get 507.
+    /// The maximum total size of the stored keys, values and metadata. A PUT beyond it gets 507.
     pub store_max_bytes: u64,
-    /// The number of tombstones at which the cluster forgets (stops waiting for) down members,
-    /// starting with the one that has been down longest. At about 400 bytes per tombstone, the
-    /// default takes a tenth of the default `store_max_bytes`.
+    /// The number of tombstones at which the cluster forgets (stops waiting for) members that are
+    /// down, so that it can discard tombstones. The member that has been down longest goes first. A
+    /// tombstone takes about 400 bytes, so the default uses a tenth of the default
+    /// `store_max_bytes`.
     pub tombstones_max: u64,
     /// How many replicas must have a write before its client gets the response, unless the request
     /// specifies another number.
     pub replicas: usize,
-    /// The most requests that wait for their dependencies. Further ones get 503 at once.
+    /// The maximum number of requests that may wait for their dependencies. Further requests get
+    /// 503 at once.
     pub parked_max: usize,
     /// The longest wait that a client can request with `Prefer: wait=`; longer ones are shortened.
     pub wait_max_ms: u64,
-    /// How long a request that specifies no wait may wait for its dependencies; 0 means not at all.
+    /// How long a request without `Prefer: wait=` may wait for its dependencies. 0 means no wait.
     pub wait_default_ms: u64,
-    /// How far a timestamp in a client's metadata may be ahead of the wall clock before its write
-    /// gets 503. Also how far wall clocks may differ and still count as agreeing.
+    /// The tolerated difference between clocks. A write gets 503 if a timestamp in its client's
+    /// metadata is further ahead of the wall clock than this. Two members' wall clocks count as
+    /// agreeing if they differ by at most this much.
     pub max_drift_ms: u64,
-    /// The most messages that wait in one actor's mailbox. Beyond it requests get 503.
+    /// The maximum number of messages in one actor's mailbox. Requests get 503 while it is full.
     pub mailbox_max: usize,
 }
 

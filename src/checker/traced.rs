@@ -1,7 +1,8 @@
 //! Traces each read of a history to the write that it returned.
 //!
-//! Tracing also finds the violations that need no causal order: values that were never written or
-//! belong to another key, identities used twice, and malformed histories.
+//! Tracing also finds the violations that can be detected without ordering the operations. These
+//! are a read of a value that no PUT wrote, a read of another key's value, a write ID that two
+//! writes share, and a malformed history.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,13 +12,14 @@ use super::report::{Kind, Violation};
 /// The origin of a read's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadSource {
-    /// The state before every write.
+    /// The read saw the key's initial state, before any write.
     Initial,
-    /// The write at this index among the graph's nodes.
+    /// The read returned a write. The number is that write's index in the list of graph nodes.
     Write(usize),
-    /// The key was absent, and the response does not identify a delete.
+    /// The read found the key absent, and the response does not say whether a delete caused that.
     Unspecified,
-    /// No write can explain the result. This is already reported, and later checks skip the read.
+    /// No write explains the result. Tracing has reported a violation, so later checks skip the
+    /// read.
     Invalid,
 }
 
@@ -34,16 +36,18 @@ pub(super) enum Role {
 
 /// A vertex of the causal graph: a read that got a response, or a write that was not refused.
 ///
-/// A read may identify a delete whose own response never arrived. Unless exactly one recorded
-/// DELETE matches, that delete becomes a node with no operation and no parents.
+/// A read can return the write ID of a delete that was never acknowledged. If that ID cannot be
+/// matched to exactly one DELETE in the history, the graph gets an extra node for the delete. Such
+/// a node has no operation and no parents.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
-    /// The operation's index in the history; `None` for a delete that is known only from reads.
+    /// The operation's index in the history. `None` for a delete that was inferred from a read.
     pub(super) operation: Option<usize>,
     /// The key's index in [`TracedHistory::keys`].
     pub(super) key: usize,
     pub(super) role: Role,
-    /// The graph nodes of the operations whose response metadata this request carried.
+    /// The graph nodes of the direct predecessors. This operation's request carried the metadata
+    /// from their responses.
     pub(super) parents: Vec<usize>,
 }
 
@@ -61,15 +65,16 @@ pub(super) struct TracedHistory<'h> {
     /// The names of the keys, by key index.
     pub(super) keys: Vec<&'h str>,
     key_numbers: HashMap<&'h str, usize>,
-    /// Maps each value to the history index of the PUT that wrote it. A refused PUT counts only if
-    /// no other PUT has that value.
+    /// Maps each value to the history index of the PUT that wrote it. If several PUTs sent the same
+    /// value, a PUT that the store did not refuse takes precedence.
     values: HashMap<&'h str, usize>,
     /// The history index of each operation.
     positions: HashMap<OperationId, usize>,
-    /// Maps each history index to its graph node; `None` for an operation outside the causal order.
+    /// Maps each history index to its graph node. The entry is `None` for a refused operation and
+    /// for a read that got no response.
     node_at: Vec<Option<usize>>,
-    /// Maps each write ID to its graph node. The IDs come from acknowledgements or from reads that
-    /// identify a delete.
+    /// Maps each write ID to its graph node. An ID comes from the response to a write, or from a
+    /// read that names the delete that removed its key.
     identities: HashMap<&'h str, usize>,
 }
 
@@ -77,7 +82,7 @@ impl<'h> TracedHistory<'h> {
     /// Builds the graph, and appends the violations found while tracing reads to `violations`.
     ///
     /// # Errors
-    /// The history is malformed, so no other check is meaningful.
+    /// Fails if the history is malformed. The caller should then run no other check.
     pub(super) fn new(
         history: &'h History,
         violations: &mut Vec<Violation>,
@@ -109,14 +114,14 @@ impl<'h> TracedHistory<'h> {
         Ok(traced)
     }
 
-    /// Returns a node's operation, or `None` for a delete that is known only from reads.
+    /// Returns a graph node's operation, or `None` for a delete that was inferred from a read.
     pub(super) fn operation(&self, node: usize) -> Option<&'h Operation> {
         let position = self.nodes[node].operation?;
         Some(&self.history.operations[position])
     }
 
-    /// Returns the node of the PUT that wrote `value`; `None` if there was no such PUT or it was
-    /// refused.
+    /// Returns the graph node of the PUT that wrote `value`. Returns `None` if no PUT sent that
+    /// value, or if the store refused the PUT.
     pub(super) fn put_of_value(&self, value: &str) -> Option<usize> {
         self.node_at[*self.values.get(value)?]
     }
@@ -131,10 +136,11 @@ impl<'h> TracedHistory<'h> {
         self.key_numbers.get(name).copied()
     }
 
-    /// True if the node is a DELETE that returned "absent" but may still have written a tombstone.
+    /// True if the graph node is a DELETE that returned "absent" but may have written a tombstone.
     ///
-    /// That happens when the DELETE finds a value and a concurrent DELETE is applied just before
-    /// its own write. The metadata in its response then covers its own write, not the other one.
+    /// A DELETE can find a value, and then lose a race: a concurrent DELETE removes the value
+    /// first. The slower DELETE still writes its tombstone. The metadata in its response includes
+    /// that tombstone, but not the tombstone of the faster DELETE.
     pub(super) fn may_have_deleted(&self, node: usize) -> bool {
         self.nodes[node].role == Role::Read(ReadSource::Unspecified)
             && self.operation(node).is_some_and(|o| {
@@ -142,8 +148,8 @@ impl<'h> TracedHistory<'h> {
             })
     }
 
-    /// True if the node is a DELETE that wrote, or may have written, a tombstone whose write ID is
-    /// unknown.
+    /// True if the graph node is a DELETE that may have written a tombstone, and the history does
+    /// not record the tombstone's write ID.
     pub(super) fn is_anonymous_delete(&self, node: usize) -> bool {
         let has_no_identity = |o: &Operation| {
             matches!(
@@ -156,13 +162,14 @@ impl<'h> TracedHistory<'h> {
         wrote || self.may_have_deleted(node)
     }
 
-    /// Records that the node has turned out to have written a tombstone.
+    /// Changes a graph node's role to a delete. Call it on finding that the operation wrote a
+    /// tombstone.
     pub(super) fn mark_as_delete(&mut self, node: usize) {
         self.nodes[node].role = Role::Delete;
     }
 
-    /// True if the node is a write that the history lists as forgiven, meaning that the store was
-    /// allowed to lose it.
+    /// True if the history lists this graph node's write as forgiven. The store may lose a forgiven
+    /// write without causing a violation.
     pub(super) fn is_forgiven(&self, node: usize) -> bool {
         let forgiven = &self.history.forgiven;
         !forgiven.is_empty()
@@ -171,13 +178,14 @@ impl<'h> TracedHistory<'h> {
                 .is_some_and(|o| forgiven.contains(&o.id))
     }
 
-    /// Returns the operation IDs of these nodes, skipping nodes without an operation.
+    /// Returns the operation IDs of these graph nodes. Skips the graph nodes that have no
+    /// operation.
     pub(super) fn ids(&self, nodes: &[usize]) -> Vec<OperationId> {
         let ids = nodes.iter().filter_map(|n| self.operation(*n));
         ids.map(|operation| operation.id).collect()
     }
 
-    /// Returns a one-line description of a node for reports.
+    /// Returns a one-line description of a graph node, for use in violation reports.
     pub(super) fn describe(&self, node: usize) -> String {
         match self.operation(node) {
             Some(operation) => operation.to_string(),
@@ -278,9 +286,10 @@ impl<'h> TracedHistory<'h> {
         }
     }
 
-    /// Matches the delete IDs that appear in reads but in no acknowledgement with the DELETEs whose
-    /// write IDs are unknown. Each such DELETE made at most one write, so it can explain at most
-    /// one ID of its key.
+    /// Assigns graph nodes to the deletes whose write IDs appear only in reads.
+    ///
+    /// Such an ID must belong to a DELETE of the same key whose own write ID is unknown. Each
+    /// DELETE makes at most one write, so it accounts for at most one ID.
     fn match_anonymous_deletes(&mut self) {
         let mut anonymous: Vec<Vec<usize>> = vec![Vec::new(); self.keys.len()];
         let mut unclaimed: Vec<Vec<&'h str>> = vec![Vec::new(); self.keys.len()];

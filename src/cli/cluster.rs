@@ -1,9 +1,11 @@
 //! `causet cluster`: runs a trial cluster on this machine, with one process for each replica.
 //!
-//! No replica outlives this process. Each replica watches its standard input, a pipe that only this
-//! process holds and that the kernel closes however this process ends. Closing the pipe is also how
-//! this process requests a graceful stop. The replicas run in their own process groups, so that
-//! Ctrl-C reaches only this process, which then controls the shutdown.
+//! No replica outlives this process. Each replica stops gracefully when its standard input ends.
+//! That input is a pipe from this process. This process closes the pipe to stop the replica, and
+//! the kernel closes it if this process dies.
+//!
+//! Each replica runs in its own process group. Ctrl-C therefore reaches only this process, which
+//! then stops the replicas.
 
 mod demo;
 mod logs;
@@ -28,13 +30,13 @@ use super::{FAILED, USAGE_ERROR, block_on, fail};
 use crate::admin_client::AdminClient;
 use crate::config::SettingsError;
 
-/// The start fails if the replicas are not ready within this time.
+/// `causet cluster` fails if the replicas are not ready within this time.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A replica that has not stopped within this time is killed. A graceful stop takes under 2 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(9);
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The reason why the cluster failed. All replicas that were started have been stopped.
+/// The reason why `causet cluster` failed. The command stops all replicas before it reports this.
 #[derive(Debug, thiserror::Error)]
 enum ClusterError {
     #[error(transparent)]
@@ -75,7 +77,8 @@ async fn run_cluster(args: &ClusterArgs, variables: &Variables) -> Result<(), Cl
     result.and(stopped)
 }
 
-/// Starts the replicas, prints the walkthrough, and waits for a signal or for all replicas to exit.
+/// Starts the replicas and prints example commands for the user to try. Then waits until a signal
+/// arrives or all replicas have exited.
 async fn serve(
     plan: &ClusterPlan,
     logs: &LogMerger,
@@ -123,7 +126,7 @@ async fn wait_until_ready(
     }
 }
 
-/// Reports each replica that exits, while the others keep running. Returns when none is left.
+/// Logs each replica's exit, and leaves the other replicas running. Returns once all have exited.
 async fn watch(replicas: &mut Vec<ReplicaProcess>, logs: &LogMerger) {
     while !replicas.is_empty() {
         let (index, exit) = process::next_exit(replicas).await;
@@ -135,8 +138,8 @@ async fn watch(replicas: &mut Vec<ReplicaProcess>, logs: &LogMerger) {
     }
 }
 
-/// Stops all replicas gracefully. Kills those that are still running after [`STOP_TIMEOUT`] or a
-/// second signal.
+/// Stops all replicas gracefully. Kills the remaining replicas when [`STOP_TIMEOUT`] passes or
+/// another stop signal arrives.
 async fn stop(
     mut replicas: Vec<ReplicaProcess>,
     signals: &mut Signals,

@@ -1,7 +1,7 @@
 //! `causet export`: writes all keys of a running cluster as JSON lines.
 //!
-//! Each shard is read from one of its replicas. The shards add up to the whole key space only if
-//! all are read under the same shard map, so the export fails if the map changes.
+//! The command reads each shard from one of its replicas. It fails if the shard map changes during
+//! the export, because shards from different maps could omit or repeat keys.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -15,7 +15,7 @@ use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
 use crate::admin_client::{AdminClient, AdminError, Endpoint, ExportStream, RequestError};
 
-/// How long a replica is retried while it returns 503, as it does while it catches up.
+/// How long the export retries a replica that returns 503. A replica does so while it catches up.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -39,7 +39,7 @@ Example:
 
 Exit codes: 0 all keys were written, 1 some are missing, 2 bad arguments.";
 
-/// The reason why an export is incomplete. Lines may already have been written.
+/// The reason why an export failed. Standard output may already hold part of the export.
 #[derive(Debug, thiserror::Error)]
 enum ExportError {
     #[error("{0}; {NODE_HINT}")]
@@ -77,7 +77,7 @@ pub(super) fn run(args: &ExportArgs, variables: &Variables) -> ExitCode {
     }
 }
 
-/// Writes all shards, and returns the number of keys.
+/// Writes the keys of all shards to standard output, and returns the number of keys.
 async fn export(node: &Endpoint) -> Result<u64, ExportError> {
     let client = AdminClient::new();
     let mut exporter = Exporter {
@@ -108,7 +108,7 @@ async fn export(node: &Endpoint) -> Result<u64, ExportError> {
 /// An export in progress.
 struct Exporter<'a> {
     client: &'a AdminClient,
-    /// The shard map at the start of the export. Every replica that is read must use it.
+    /// The shard map at the start of the export. The export fails if a replica reports another map.
     map: String,
     /// The number of keys written so far.
     keys: u64,
@@ -116,7 +116,8 @@ struct Exporter<'a> {
 }
 
 impl Exporter<'_> {
-    /// Writes a shard that `node` does not own, trying the shard's replicas in turn.
+    /// Exports a shard that `node` does not own. Asks `node` for the shard's replicas, and tries
+    /// them in turn.
     async fn copy_other_shard(
         &mut self,
         node: &Endpoint,
@@ -139,7 +140,7 @@ impl Exporter<'_> {
         })
     }
 
-    /// Writes all keys that `node` owns.
+    /// Writes all keys that `node` owns to standard output.
     async fn copy_from(&mut self, node: &Endpoint) -> Result<(), ExportError> {
         // The node takes its snapshot between the two checks, and therefore under the same map.
         self.check_map(node).await?;
@@ -160,7 +161,8 @@ impl Exporter<'_> {
         is_same.then_some(()).ok_or(ExportError::Resharded)
     }
 
-    /// Requests the node's export, and retries for a while if the node is not ready.
+    /// Asks `node` to stream its keys. Retries for up to `READY_TIMEOUT` while the node returns
+    /// 503.
     async fn start_stream(&self, node: &Endpoint) -> Result<ExportStream, ExportError> {
         let start = Instant::now();
         loop {

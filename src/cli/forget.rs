@@ -1,4 +1,5 @@
-//! `causet forget`: explains the consequences, then makes the cluster stop waiting for a replica.
+//! `causet forget`: makes the cluster stop waiting for a replica that is gone. The command first
+//! tells the user what the consequences are.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;

@@ -28,8 +28,11 @@ pub(super) struct HealthArgs {
 }
 
 impl HealthArgs {
-    /// Returns the address to check. Flags and `CAUSET_HEALTH_PORT` take precedence, then the
-    /// settings of the local replica process, then the other environment variables.
+    /// Returns the address to check. It comes from the first of these sources that is available:
+    ///
+    /// 1. the flags and `CAUSET_HEALTH_PORT`;
+    /// 2. the settings of the replica process on this machine;
+    /// 3. `SOCKET_ADDRESS` and `CAUSET_LISTEN`, or their defaults.
     fn target(&self, variables: &Variables) -> Result<SocketAddr, SettingsError> {
         let port = variables.flag_or(self.port.as_ref(), "port", "CAUSET_HEALTH_PORT");
         let is_explicit = port.is_some() || self.socket_address.is_some() || self.listen.is_some();
@@ -52,7 +55,7 @@ impl HealthArgs {
     }
 }
 
-/// Returns the address at which this machine reaches a server that listens on `ip`.
+/// Returns the address to connect to, given that a server on this machine listens on `ip`.
 fn local_address(ip: IpAddr, port: u16) -> SocketAddr {
     let ip = if ip.is_unspecified() {
         Ipv4Addr::LOCALHOST.into()

@@ -23,10 +23,10 @@ use crate::time::{SystemClock, WallClock};
 
 /// The maximum number of PUTs in flight.
 const CONCURRENCY: usize = 32;
-/// How long a line is retried while the cluster cannot accept it. After that, the import stops.
+/// How long the import retries a line that the cluster cannot accept yet. Then the import stops.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The number of refused lines that are reported one by one. Further ones are only counted.
+/// The maximum number of invalid lines that the import reports individually. It counts the rest.
 const REPORTED_REFUSALS_MAX: u64 = 10;
 
 /// Write the output of `causet export` into a running cluster.
@@ -65,7 +65,7 @@ impl Totals {
         self.created + self.replaced + self.refused + self.expired
     }
 
-    /// Counts the outcome of line `number`. Fails if the import must stop.
+    /// Adds the outcome of line `number` to the totals. Returns an error if the import must stop.
     fn record(&mut self, number: u64, outcome: LineOutcome) -> Result<(), String> {
         match outcome {
             LineOutcome::Created => self.created += 1,
@@ -134,7 +134,8 @@ pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
     }
 }
 
-/// Reads the lines, numbered from 1, on a separate thread, because reading blocks.
+/// Returns a channel that yields the lines of `input`, numbered from 1. A separate thread reads
+/// them, because reading blocks.
 fn read_in_background(input: Box<dyn BufRead + Send>) -> mpsc::Receiver<(u64, io::Result<String>)> {
     let (sender, lines) = mpsc::channel(CONCURRENCY);
     std::thread::spawn(move || {

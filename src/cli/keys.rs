@@ -25,13 +25,13 @@ const ABSENT: u8 = 3;
 /// The exit code if the key's version is not the one given to `--if-unchanged`.
 const CHANGED: u8 = 4;
 
-/// If a command takes longer than this, a notice on the terminal says that it is still trying.
+/// After this time, a command that is still running tells the user so on the terminal.
 const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 /// The maximum number of keys that `list` fetches in one request.
 const PAGE_SIZE: usize = 100;
 
-/// The flags that all key commands share.
+/// The flags that `get`, `put`, `delete` and `list` share.
 #[derive(Debug, clap::Args)]
 struct CommonArgs {
     #[arg(
@@ -255,7 +255,8 @@ pub(super) fn list(args: &ListArgs, variables: &Variables) -> ExitCode {
 }
 
 impl CommonArgs {
-    /// Loads the session from its file, runs `work` with it, and saves it for the next command.
+    /// Loads the client session from its file and runs `work` with it. Then saves the session for
+    /// the next command.
     fn run(
         &self,
         variables: &Variables,
@@ -371,8 +372,8 @@ fn read_stdin() -> io::Result<String> {
     Ok(line.unwrap_or(text).to_owned())
 }
 
-/// Returns `text` as a JSON value: unchanged if it is valid JSON and `as_text` is false, and as a
-/// JSON string otherwise. Warns if the text looks like malformed JSON.
+/// Converts `text` to a JSON value. Valid JSON stays unchanged, unless `as_text` is set. Any other
+/// text becomes a JSON string. Prints a warning if the text looks like malformed JSON.
 fn parse_value(text: String, as_text: bool) -> Box<RawValue> {
     let quoted = serde_json::value::to_raw_value(&text).expect("a string always serializes");
     if as_text {
@@ -389,12 +390,13 @@ fn parse_value(text: String, as_text: bool) -> Box<RawValue> {
     })
 }
 
-/// Returns the contents of a JSON string, or the JSON text of any other value.
+/// Returns the text to print for a value: a string without its quotes, or any other value as JSON.
 fn display_value(value: &RawValue) -> String {
     serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
 }
 
-/// Replaces line breaks with spaces. This is safe in JSON, where strings escape their line breaks.
+/// Replaces line breaks with spaces. The JSON value stays the same, because a JSON string cannot
+/// contain a raw line break.
 fn on_one_line(json: &str) -> String {
     json.replace(['\n', '\r'], " ")
 }

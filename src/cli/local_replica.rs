@@ -9,8 +9,8 @@ use super::variables::Variables;
 use super::{Command, parse};
 use crate::config::Settings;
 
-/// Returns the settings of the replica process with the lowest PID. If `variables` set
-/// `SOCKET_ADDRESS`, only a process with the same value of that variable is considered.
+/// Finds a replica process on this machine and returns its settings. If `variables` contains
+/// `SOCKET_ADDRESS`, the process must have the same value. If several match, the lowest PID wins.
 pub(super) fn find(variables: &Variables) -> Option<Settings> {
     let mut processes: Vec<u32> = fs::read_dir("/proc")
         .ok()?
@@ -24,8 +24,8 @@ pub(super) fn find(variables: &Variables) -> Option<Settings> {
     replicas.next()
 }
 
-/// Returns the settings of the process at `proc_dir`, if it is a matching replica that runs the
-/// same executable as this process.
+/// Returns the settings of the process at `proc_dir`, if it is a replica that runs this executable.
+/// If `variables` contains `SOCKET_ADDRESS`, the process must also have the same value.
 fn replica_settings(proc_dir: &Path, variables: &Variables) -> io::Result<Option<Settings>> {
     if fs::read_link(proc_dir.join("exe"))? != std::env::current_exe()? {
         return Ok(None);
@@ -37,7 +37,8 @@ fn replica_settings(proc_dir: &Path, variables: &Variables) -> io::Result<Option
     Ok(settings(&arguments, &process_variables).filter(|_| matches))
 }
 
-/// Parses a NUL-terminated command line. Returns its settings if it starts a replica.
+/// Parses a command line in the format of `/proc/PID/cmdline`. Returns the replica's settings, or
+/// `None` if the command does not start a replica.
 fn settings(arguments: &[u8], variables: &Variables) -> Option<Settings> {
     let arguments = arguments.strip_suffix(b"\0")?.split(|byte| *byte == 0);
     let arguments = arguments.map(|text| OsString::from_vec(text.to_vec()));

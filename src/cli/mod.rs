@@ -1,8 +1,8 @@
 //! The command line: parses arguments, runs a command, and prints its result.
 //!
 //! Every setting has a flag and an environment variable, and the flag takes precedence. The exit
-//! code is 0 for success, 1 for failure, and 2 for a usage error, in which case nothing was
-//! started. The key commands define two more exit codes.
+//! code is 0 for success, 1 for failure, and 2 for a usage error. A usage error starts nothing.
+//! Commands on keys also use 3 for an absent key, and 4 for a failed `--if-unchanged` check.
 
 mod cluster;
 mod export;
@@ -84,7 +84,7 @@ enum Command {
     List(keys::ListArgs),
 }
 
-/// Runs the command that the process's arguments name, and returns its exit code.
+/// Parses this process's arguments, runs the selected command, and returns its exit code.
 pub fn run() -> ExitCode {
     let variables = Variables::from_process();
     let arguments: Vec<OsString> = std::env::args_os().collect();
@@ -115,7 +115,8 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Parses `arguments`, which start with the program's name. `variables` select the default command.
+/// Parses `arguments`, which start with the program's name. If they name no command, the
+/// environment `variables` help to choose between `replica` and `cluster`.
 fn parse(arguments: Vec<OsString>, variables: &Variables) -> Result<Cli, clap::Error> {
     let replica = implies_replica(&arguments, variables);
     Cli::try_parse_from(with_default_command(arguments, replica))
@@ -136,7 +137,8 @@ fn implies_replica(arguments: &[OsString], variables: &Variables) -> bool {
     cluster_settings.into_iter().any(is_given)
 }
 
-/// Inserts `replica` or `cluster` if the arguments name no command, so that its flags are accepted.
+/// Inserts the default command if the arguments name none, so that clap accepts that command's
+/// flags. The default is `replica` if `replica` is true, and `cluster` otherwise.
 fn with_default_command(mut arguments: Vec<OsString>, replica: bool) -> Vec<OsString> {
     let first = arguments.get(1).map(|argument| argument.to_string_lossy());
     let needs_default = match first.as_deref() {
@@ -151,8 +153,8 @@ fn with_default_command(mut arguments: Vec<OsString>, replica: bool) -> Vec<OsSt
     arguments
 }
 
-/// Prints the help or version if that was requested, and any other clap error as one line. `first`
-/// is the first argument, which may name a command.
+/// Prints a clap error as one line. Clap also reports `--help` and `--version` as errors; those are
+/// printed in full. `first` is the first argument, which may name a command.
 fn report_parse_error(error: &clap::Error, first: Option<&OsString>) -> ExitCode {
     if matches!(
         error.kind(),

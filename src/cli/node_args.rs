@@ -7,15 +7,15 @@ use std::time::Duration;
 use super::variables::Variables;
 use crate::admin_client::{AdminClient, Endpoint};
 
-/// The first replica that `causet cluster` starts by default.
+/// The default URL of the first replica of `causet cluster`.
 pub(super) const DEFAULT_NODE: &str = "http://127.0.0.1:8090";
 pub(super) const NODE_VARIABLE: &str = "CAUSET_NODE";
 
-/// The advice that follows an error when the selected node cannot be used.
+/// The advice to print after an error if the command cannot use the node that the user selected.
 pub(super) const NODE_HINT: &str =
     "name a running replica with --node or CAUSET_NODE, or start some with causet cluster";
 
-/// When several nodes are given, one that takes longer than this to respond is skipped.
+/// The timeout of the health check that chooses among several nodes. A slower node is skipped.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The `--node` flag of the operators' commands.
@@ -32,8 +32,9 @@ pub(super) struct NodeArgs {
 }
 
 impl NodeArgs {
-    /// Returns the first node that passes a health check, or the first node if none does. A single
-    /// node is returned without a check. Fails if `CAUSET_NODE` is needed and invalid.
+    /// Chooses a node from `--node` or `CAUSET_NODE`. Returns the first node that passes a health
+    /// check, or the first in the list if none passes. Skips the check if the list has only one
+    /// node. Fails if `--node` is absent and `CAUSET_NODE` is invalid.
     pub(super) async fn choose(&self, variables: &Variables) -> Result<Endpoint, String> {
         let nodes = if self.nodes.is_empty() {
             parse_node_variable(variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE))?

@@ -21,7 +21,7 @@ pub(super) fn eprint_line(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
-/// Returns standard input. If it is a terminal, first tells the user that input is expected.
+/// Returns standard input. If it is a terminal, first prints a hint that the command awaits input.
 pub(super) fn stdin_with_hint() -> io::Stdin {
     let input = io::stdin();
     if input.is_terminal() {

@@ -10,7 +10,8 @@ use crate::admin_client::ClusterStatus;
 
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A running count of keys on standard error, shown only if that is a terminal.
+/// Shows how many keys a command has processed so far. Prints to standard error, and only if that
+/// is a terminal.
 #[derive(Debug, Default)]
 pub(super) struct KeyCounter {
     /// When the count was last shown, or `None` if it has not been shown yet.
@@ -18,7 +19,7 @@ pub(super) struct KeyCounter {
 }
 
 impl KeyCounter {
-    /// Shows `keys` in place of the previous count, at most once a second.
+    /// Replaces the count on the terminal with `keys`. Updates the display at most once a second.
     pub(super) fn update(&mut self, keys: u64) {
         let is_due = self
             .shown_at
@@ -29,14 +30,16 @@ impl KeyCounter {
         }
     }
 
-    /// Prints a line to standard error. On a terminal, it replaces the count that is shown.
+    /// Prints a line to standard error. On a terminal, the line overwrites the running count of
+    /// keys.
     pub(super) fn overwrite(line: &str) {
         let carriage_return = if io::stderr().is_terminal() { "\r" } else { "" };
         eprint_line(&format!("{carriage_return}{line}"));
     }
 }
 
-/// Describes which replicas are still copying the keys that the newest shard map assigns to them.
+/// Returns a progress message for a reshard. It says which replicas are still copying their new
+/// keys.
 pub(super) fn copy_progress(status: &ClusterStatus) -> String {
     let up = || status.members.iter().filter(|member| member.up);
     let copying: Vec<_> = up().filter(|it| !it.ready).map(|it| it.address).collect();

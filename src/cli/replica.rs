@@ -18,8 +18,8 @@ use crate::config::{RawSetting, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::node::{self, ServeError};
 
-/// A graceful stop is abandoned after this time, so that the failure is logged before `docker stop`
-/// sends SIGKILL at 10 s.
+/// The process gives up on a graceful stop after this time. That leaves time to log the failure
+/// before `docker stop` sends SIGKILL, which it does after 10 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 #[derive(Debug, clap::Args)]
@@ -37,7 +37,7 @@ pub(super) struct ReplicaArgs {
     stop_on_stdin_eof: bool,
 }
 
-/// The source that error messages name for an address taken from `--alone-at`.
+/// Marks an address as coming from `--alone-at`, so that error messages name that flag.
 const ALONE: SettingSource = SettingSource::Flag("alone-at");
 
 impl ReplicaArgs {
@@ -140,8 +140,8 @@ async fn serve(settings: Settings, stop_on_stdin_eof: bool) -> Result<(), RunErr
     .await
 }
 
-/// Drives `serving` to its end. The first stop request begins a graceful stop; a second request, or
-/// [`STOP_TIMEOUT`], abandons it.
+/// Runs `serving` until it ends. The first stop request begins a graceful stop. Fails if a second
+/// request arrives, or if the stop takes longer than [`STOP_TIMEOUT`].
 async fn until_stopped<E>(
     serving: impl Future<Output = Result<(), E>>,
     begin_stop: oneshot::Sender<()>,
@@ -168,7 +168,8 @@ where
 /// The sources of stop requests: signals and, optionally, the end of standard input.
 struct StopRequests {
     signals: Signals,
-    /// `None` if standard input is not watched or has already ended.
+    /// Fires when standard input ends. `None` if it has already ended, or if the replica ignores
+    /// it.
     stdin_end: Option<oneshot::Receiver<()>>,
 }
 
@@ -212,8 +213,8 @@ fn watch_stdin() -> Result<oneshot::Receiver<()>, RunError> {
     Ok(end)
 }
 
-/// Lowers the default limits to fit into `memory` bytes and logs the changes. Limits that the
-/// operator set are kept, with a warning if they are too large.
+/// Lowers the default limits to fit into `memory` bytes, and logs the changes. Never changes a
+/// limit that the operator set, but logs a warning if the limits are still too large.
 fn fit_limits_to_memory(settings: &mut Settings, memory: u64, raw: &[RawSetting]) {
     let lowered = settings.fit_to_memory(memory, raw);
     if !lowered.is_empty() {
@@ -246,8 +247,9 @@ fn start_logging(settings: &Settings) {
         .init();
 }
 
-/// Makes any panic abort the process. A replica that has lost an actor would serve some requests
-/// and drop others, whereas a dead replica is detected, restarted and repaired.
+/// Makes any panic abort the process. Otherwise a panic would kill only one actor, and the replica
+/// would serve some requests and drop others. A dead process is safer, because peers notice it and
+/// it recovers after a restart.
 fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
         error!("{panic}; aborting the process");
@@ -261,8 +263,8 @@ mod tests {
 
     use super::*;
 
-    /// Sends `requests` in order to a replica whose graceful stop takes `stop_duration`. Returns
-    /// the result and the elapsed time.
+    /// Sends the stop `requests` in order to a fake replica whose graceful stop takes
+    /// `stop_duration`. Returns the result of `until_stopped` and the elapsed time.
     async fn stop_with(
         stop_duration: Duration,
         requests: &[&'static str],

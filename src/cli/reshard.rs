@@ -16,7 +16,8 @@ use crate::core::id::Address;
 
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Parts of the replicas' error texts, each with the advice that is printed after it.
+/// Pairs of an error substring and advice. If a replica's error contains the substring, the command
+/// prints the advice after the error.
 const ADVICE: [(&str, &str); 5] = [
     (
         "Not enough nodes",
@@ -118,8 +119,8 @@ pub(super) fn run_add(args: &AddMemberArgs, variables: &Variables) -> ExitCode {
     })
 }
 
-/// Sends a request that changes the shards. On success, prints the `success` message, or the
-/// response body if that is `None`.
+/// Sends a request that changes the shard map. If it succeeds, prints the message `success`. If
+/// `success` is `None`, prints the response body instead.
 fn run_change(
     node: &NodeArgs,
     variables: &Variables,

@@ -1,7 +1,7 @@
 //! Generates the flags of `causet replica` from the table of settings.
 //!
-//! Clap only collects the raw strings. The `config` module parses and validates them, so that this
-//! can be tested without starting a process.
+//! Clap only collects the raw strings. The `config` module parses and validates them, so tests can
+//! check the validation without starting a process.
 
 use std::ffi::OsStr;
 
@@ -11,7 +11,8 @@ use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use super::variables::Variables;
 use crate::config::{RawSetting, SETTINGS, Setting, SettingKind, SettingSource};
 
-/// A clap value parser that accepts any string, and labels it with the name of its flag.
+/// A clap value parser that accepts any string. It returns the string together with the flag's
+/// name.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RawParser(pub(crate) &'static str);
 
@@ -34,8 +35,8 @@ impl TypedValueParser for RawParser {
 pub(crate) struct SettingsArgs(Vec<RawSetting>);
 
 impl SettingsArgs {
-    /// Returns these flags, followed by the environment variables of the settings that were not
-    /// given as flags.
+    /// Returns the unparsed settings from the flags and from the environment. If a setting is given
+    /// in both, only the flag's value is returned.
     pub(crate) fn with_variables(&self, variables: &Variables) -> Vec<RawSetting> {
         let is_not_a_flag = |text: &RawSetting| self.0.iter().all(|flag| flag.flag != text.flag);
         let mut raw = self.0.clone();

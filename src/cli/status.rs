@@ -1,8 +1,9 @@
 //! `causet status`: a one-screen summary of a cluster. The exit code tells whether it is healthy.
 //!
-//! The selected node lists the members. The command then queries each member directly, at the
-//! address that its peers use. If those addresses are not reachable from this machine, as with
-//! containers behind published ports, it relies on the selected node's report.
+//! The command gets the list of members from the *selected node*, which `--node` names. It then
+//! queries each member at the address that the member's peers use. Those addresses may be
+//! unreachable from this machine, for example if the members run in containers. The command then
+//! shows what the selected node reports about the members.
 //!
 //! [`poll`] collects the responses, [`snapshot`] combines them, [`diagnosis`] finds the problems,
 //! and [`render`] formats the result.
@@ -84,7 +85,7 @@ pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
     })
 }
 
-/// Returns the text to print, and true if the cluster has no problems.
+/// Returns the text to print, and a flag that is true if the cluster has no problems.
 fn report(cluster: &ClusterSnapshot, json: bool, colours: Colours) -> (String, bool) {
     let diagnosis = Diagnosis::of(cluster);
     let text = if json {

@@ -9,8 +9,8 @@ use crate::config::{RawSetting, SETTINGS, SettingSource, trim_value};
 pub(super) struct Variables(HashMap<String, String>);
 
 impl Variables {
-    /// Reads this process's environment. Invalid UTF-8 becomes U+FFFD, so that a setting with such
-    /// a value is rejected with the usual message that names it.
+    /// Reads this process's environment, and replaces invalid UTF-8 with U+FFFD. Validation can
+    /// then reject such a value with an ordinary error that names the setting.
     pub(super) fn from_process() -> Self {
         let text = |bytes: std::ffi::OsString| bytes.to_string_lossy().into_owned();
         let variables = std::env::vars_os();
@@ -39,7 +39,8 @@ impl Variables {
         (!text.is_empty()).then_some(text)
     }
 
-    /// Reads the environment variable `name`, and returns its value as the unparsed setting `flag`.
+    /// Reads the environment variable `name` as the value of the setting whose flag is `flag`.
+    /// Returns `None` if the variable is unset.
     fn setting_from(&self, flag: &'static str, name: &'static str) -> Option<RawSetting> {
         let text = self.text(name)?;
         Some(RawSetting::new(flag, SettingSource::Variable(name), text))
@@ -55,7 +56,7 @@ impl Variables {
         from_flag.cloned().or_else(|| self.setting_from(flag, name))
     }
 
-    /// Returns all replica settings that these variables set.
+    /// Returns the unparsed value of each replica setting that has a variable in this environment.
     pub(super) fn settings(&self) -> impl Iterator<Item = RawSetting> {
         let settings = SETTINGS.iter();
         settings.filter_map(|setting| self.setting_from(setting.flag, setting.variable))

@@ -144,7 +144,7 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
     }
 }
 
-/// The reason why a run ended without a verdict.
+/// The reason why `causet verify` ended before it could decide whether the cluster is consistent.
 #[derive(Debug, thiserror::Error)]
 enum VerifyError {
     #[error(transparent)]
@@ -155,7 +155,8 @@ enum VerifyError {
     StoppedTwice,
 }
 
-/// Runs the plan. The first signal stops the clients, and the second aborts the run.
+/// Runs the consistency test in `plan`. A first stop signal ends the test's requests early, but the
+/// history is still checked. A second signal aborts the test.
 async fn verify_until_stopped(plan: &VerifyPlan) -> Result<Verdict, VerifyError> {
     let mut signals = Signals::listen().map_err(VerifyError::Signals)?;
     let (stop, stopped) = oneshot::channel::<()>();

@@ -20,8 +20,8 @@ impl fmt::Display for SettingSource {
     }
 }
 
-/// An invalid configuration; the node does not start. It prints as one line, because control
-/// characters in the value are escaped.
+/// An error in the configuration, which prevents the node from starting. The message is always one
+/// line: it escapes any control characters in the operator's value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
     /// A value that is not valid for its setting.
@@ -29,9 +29,9 @@ pub enum SettingsError {
     BadValue {
         /// The flag or variable.
         from: SettingSource,
-        /// The value or its invalid part, quoted and shortened.
+        /// The invalid value, or the invalid part of it. It is quoted, and shortened if it is long.
         value: String,
-        /// The fault, as a phrase such as "is not an address".
+        /// A phrase that says what is wrong with the value, such as "is not an address".
         problem: String,
         /// A description of the valid values.
         expected: String,
@@ -39,13 +39,13 @@ pub enum SettingsError {
     /// A value that is valid by itself, but conflicts with another setting.
     #[error("{from}: {value} conflicts with {other} = {other_value}; expected {expected}")]
     Conflict {
-        /// The flag or variable that the operator set. If the operator set both conflicting
-        /// settings, this is the one that the help lists first.
+        /// The flag or variable that the error blames. It is always one that the operator set. If
+        /// the operator set both conflicting settings, it is the one that `--help` lists first.
         from: SettingSource,
         /// The value of the setting in `from`, quoted.
         value: String,
-        /// The other setting in the conflict: the flag or variable that set it, or its flag if it
-        /// was left at the default.
+        /// The flag or variable of the other setting in the conflict. If the operator left that
+        /// setting at its default, this is the setting's flag.
         other: SettingSource,
         /// The other setting's value.
         other_value: String,
@@ -58,7 +58,8 @@ pub enum SettingsError {
          such as SOCKET_ADDRESS=10.10.0.2:8090 (or --socket-address)"
     )]
     NoAddress {
-        /// A clause for the message: ", but VIEW is" if `VIEW` was set; otherwise empty.
+        /// Extra text for the message. If `VIEW` is set, it makes the message read
+        /// "`SOCKET_ADDRESS` is not set, but `VIEW` is". Otherwise it is empty.
         because: String,
     },
 }

@@ -1,5 +1,5 @@
-//! Lowers the byte limits to fit the available memory. A node that uses more memory is killed by
-//! the operating system, and loses all data that it has not persisted.
+//! Lowers the byte limits to fit the available memory. The operating system kills a node that
+//! exceeds that memory, and the node then loses all data that it has not persisted.
 
 use super::error::SettingSource;
 use super::validate::{find, number_setting};
@@ -9,8 +9,8 @@ use super::{RawSetting, SETTINGS, Setting, SettingKind, Settings, Unit};
 const BASELINE_BYTES: u64 = 24 << 20;
 
 impl Setting {
-    /// Returns the help text that says what fraction of memory this setting's default is limited
-    /// to; `None` if the default does not depend on memory.
+    /// Returns a help text such as "at most 1/32 of memory", which describes the cap on this
+    /// setting's default. Returns `None` if the default does not depend on memory.
     pub fn share_of_memory(&self) -> Option<&'static str> {
         Some(match self.flag {
             "body-max-bytes" | "buffer-max-bytes" => "at most 1/32 of memory",
@@ -57,8 +57,8 @@ impl Settings {
         lowered
     }
 
-    /// Returns a warning if all limits together could use more than `memory` bytes. It names the
-    /// byte limits that the operator has set.
+    /// Returns a warning if the node could use more than `memory` bytes within its limits. The
+    /// warning names the byte limits that the operator has set.
     pub fn memory_warning(&self, memory: u64, given: &[RawSetting]) -> Option<String> {
         let needed = self.bytes_needed_outside_store() + self.bytes("store-max-bytes") / 3 * 8;
         if needed <= memory {
@@ -85,8 +85,9 @@ impl Settings {
         ))
     }
 
-    /// Returns the most memory that everything but the store can use. Clients and peers each have a
-    /// budget for bodies, and a body is held twice while it is parsed.
+    /// Returns the maximum memory that the node can use apart from its stored keys and values.
+    /// `bodies-max-bytes` counts four times: clients and peers each have that budget, and parsing a
+    /// request body makes a second copy of it.
     fn bytes_needed_outside_store(&self) -> u64 {
         /// The number of repair responses assumed to be in flight at once.
         const REPAIRS: u64 = 4;
@@ -101,7 +102,8 @@ impl Settings {
         number_setting(flag).get(self)
     }
 
-    /// Returns the number of peers to plan for: at least two, because a single node may get peers.
+    /// Returns the number of peers to reserve memory for. It is at least two, because peers may
+    /// later join a node that starts alone.
     fn peer_count(&self) -> u64 {
         (self.view.len() as u64 - 1).max(2)
     }

@@ -4,8 +4,9 @@ use std::ops::RangeInclusive;
 
 use super::Settings;
 
-/// The description of one setting. Its variable is its flag in capitals, with underscores and the
-/// prefix `CAUSET_`. `SOCKET_ADDRESS`, `VIEW` and `SHARD_COUNT` have no prefix.
+/// The description of one setting. The name of its environment variable is `CAUSET_` followed by
+/// the flag in capitals, with underscores for dashes. `SOCKET_ADDRESS`, `VIEW` and `SHARD_COUNT`
+/// are exceptions and have no prefix.
 #[derive(Debug)]
 pub struct Setting {
     /// The flag, without the leading dashes.
@@ -61,7 +62,7 @@ pub enum Unit {
     Millis,
     /// Bytes.
     Bytes,
-    /// A count of the things that the text names, such as "writes".
+    /// A number of items. The string names the items, for example "writes".
     Count(&'static str),
 }
 
@@ -95,7 +96,7 @@ impl NumberSetting {
         }
     }
 
-    /// Sets this setting in `settings`. `value` must be within the range.
+    /// Stores `value` in this setting's field of `settings`. `value` must be within `self.range`.
     pub(super) fn set(&self, settings: &mut Settings, value: u64) {
         debug_assert!(self.range.contains(&value), "{value} is out of range");
         match self.field {
@@ -109,7 +110,7 @@ impl NumberSetting {
 }
 
 impl Setting {
-    /// Returns the default as the help prints it.
+    /// Returns the setting's default value, formatted for `--help`.
     pub fn default_text(&self) -> String {
         match &self.kind {
             SettingKind::Address => "none, required".to_owned(),
@@ -166,7 +167,7 @@ macro_rules! number {
 
 use Unit::{Bytes, Count, Millis};
 
-/// All settings of a replica, in the order of the help.
+/// All settings of a replica, in the order in which `--help` lists them.
 #[rustfmt::skip] // One setting per line, so that it reads as a table.
 pub static SETTINGS: &[Setting] = &[
     text!("socket-address", "SOCKET_ADDRESS", Address, "IP:PORT or HOST:PORT at which peers reach this replica; it listens on that port"),

@@ -24,8 +24,8 @@ pub struct RawSetting {
     pub text: String,
 }
 
-/// Removes the whitespace, quotes and byte order marks around a value. Copying and editors leave
-/// such characters behind, and `docker run --env-file` does not strip them.
+/// Removes the whitespace, quotes and byte order marks around a value. They often come from pasting
+/// or from a text editor, and `docker run --env-file` does not strip them.
 pub fn trim_value(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}'))
 }
@@ -72,8 +72,8 @@ impl RawSetting {
         parsed.map_err(|_| self.invalid(&self.text, "is not an IP address", EXPECTED))
     }
 
-    /// Parses `part` of the value as a node's address. A leading `http://` and a trailing `/` are
-    /// ignored.
+    /// Parses `part`, a substring of this setting's value, as a node's address. Ignores a leading
+    /// `http://` and a trailing `/`.
     ///
     /// # Errors
     /// Fails if it is not of the form `IP:PORT` or `HOST:PORT`.
@@ -85,7 +85,7 @@ impl RawSetting {
         parsed.map_err(|_| self.invalid(part, "is not an address", EXPECTED))
     }
 
-    /// Returns the error for an invalid `part` of the value.
+    /// Returns an error that says that `part`, a substring of this setting's value, is invalid.
     pub fn invalid(
         &self,
         part: &str,
@@ -102,11 +102,12 @@ impl RawSetting {
 }
 
 impl Settings {
-    /// Builds the settings from the raw values in `given`; the others keep their defaults. If a
-    /// setting is given twice, the first value counts.
+    /// Builds the settings from the raw values in `given`. A setting that is not in `given` keeps
+    /// its default. If a setting appears twice, the first value is used.
     ///
     /// # Errors
-    /// Returns the first invalid value in the order of [`SETTINGS`], or else the first conflict.
+    /// Returns an error for the first invalid value, in the order of [`SETTINGS`]. If all values
+    /// are valid, returns an error for the first pair of settings that conflict.
     pub fn validated(given: &[RawSetting]) -> Result<Self, SettingsError> {
         let address = match find(given, "socket-address") {
             Some(text) => text.address(&text.text)?,
@@ -135,7 +136,8 @@ fn no_address(given: &[RawSetting]) -> SettingsError {
     }
 }
 
-/// Parses one value into `settings`. The address and the view are skipped: they are already set.
+/// Parses one value and stores it in `settings`. Skips the address and the view, which the caller
+/// has already set.
 fn apply(
     settings: &mut Settings,
     setting: &Setting,
@@ -157,8 +159,8 @@ fn apply(
     Ok(())
 }
 
-/// Parses a list of addresses separated by commas or whitespace. Extra commas are ignored, but a
-/// list of nothing but commas is an error: it suggests unset shell variables.
+/// Parses a list of addresses separated by commas or whitespace, and ignores extra commas. Rejects
+/// a list of only commas, because that usually comes from unset shell variables.
 fn parse_view(given: &RawSetting) -> Result<Vec<Address>, SettingsError> {
     let parts = given.text.split(|c: char| c == ',' || c.is_whitespace());
     let mut entries = parts.filter(|part| !part.is_empty()).peekable();
@@ -206,8 +208,8 @@ fn listen(given: &RawSetting, settings: &Settings) -> Result<IpAddr, SettingsErr
     Ok(listen)
 }
 
-/// Parses the data directory. An empty value is refused: it suggests an unset shell variable, and
-/// running without a directory would lose data that the operator meant to keep.
+/// Parses the path of the data directory. Rejects an empty value, which usually comes from an unset
+/// shell variable. Treating it as "no directory" would lose data that the operator meant to keep.
 fn directory(given: &RawSetting) -> Result<PathBuf, SettingsError> {
     let text = &given.text;
     if text.is_empty() || text.chars().any(char::is_control) {
@@ -261,9 +263,9 @@ fn shard_count(given: &RawSetting, settings: &Settings) -> Result<usize, Setting
     }
 }
 
-/// Parses a log filter more strictly than `env_logger`, which would silently log nothing: it takes
-/// a misspelt level for a module name, ignores a directive with two `=`, and treats the text after
-/// a `/` as a pattern.
+/// Parses a log filter, and rejects mistakes that would make `env_logger` silently log nothing.
+/// `env_logger` treats a misspelt level as a module name. It also ignores a directive that contains
+/// `=` twice, and treats the text after a `/` as a pattern.
 fn parse_log(given: &RawSetting) -> Result<String, SettingsError> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     const EXPECTED: &str = "LEVEL or MODULE=LEVEL, comma-separated, with a level of off, error, warn, info, debug, trace";
@@ -287,7 +289,7 @@ fn parse_log(given: &RawSetting) -> Result<String, SettingsError> {
     Ok(directives.join(","))
 }
 
-/// Parses decimal digits without a sign, space or unit. A number beyond 64 bits saturates.
+/// Parses decimal digits without a sign, space or unit. Returns `u64::MAX` if the number overflows.
 fn whole_number(text: &str) -> Option<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().unwrap_or(u64::MAX))
@@ -376,8 +378,8 @@ pub(super) fn number_setting(flag: &str) -> &'static NumberSetting {
     }
 }
 
-/// Returns the error for two settings that violate a rule. The error names a setting that the
-/// operator gave, since the defaults violate no rule.
+/// Returns the error for two settings that conflict. The error blames a setting that the operator
+/// gave. There is always one, because the defaults never conflict.
 fn conflict(
     left: (&'static str, u64),
     right: (&'static str, u64),

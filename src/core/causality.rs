@@ -1,9 +1,9 @@
 //! The data types that track which writes a client has seen and a replica has applied.
 //!
-//! A client carries [`metadata`] that names the writes it has observed, and each
-//! [`write`](mod@write) stores that metadata as its dependencies. A replica tracks the writes it
-//! has applied in a [`vector_clock`], one for each [`range_state`]. Both build on the timestamp
-//! maps in [`clock`].
+//! A client carries [`metadata`] that names the writes it has observed. Each [`write`](mod@write)
+//! stores its client's metadata as its dependencies. A replica records the writes it has applied in
+//! a [`vector_clock`], and has one such clock for each [`range_state`] (a part of the key space).
+//! Metadata and vector clocks both use the timestamp maps in [`clock`].
 //!
 //! A request that depends on a missing write waits in the [`parking`] lot, and a pushed write that
 //! arrives before its causes waits in the causal [`buffer`]. A write that the replica has stopped

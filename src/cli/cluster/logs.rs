@@ -1,7 +1,7 @@
 //! Merges the replicas' logs, and prefixes each line with the address of its replica.
 //!
-//! A blocked terminal must not block a replica. The replicas' pipes are therefore always read, and
-//! lines that cannot be printed in time are dropped and counted.
+//! A blocked terminal must not block a replica. This module therefore never stops reading the
+//! replicas' output. If the terminal falls too far behind, the module drops lines and counts them.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::core::id::Address;
 
 /// The number of lines that may wait to be printed. Further lines are dropped and counted.
 const LINES_MAX: usize = 1_000;
-/// A longer line is split into several.
+/// The maximum length of a log line. The merger splits a longer line into several.
 const LINE_MAX_BYTES: u64 = 8 << 10;
 /// How long the shutdown waits for the remaining lines to be printed.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub(super) struct LogMerger {
     printed: oneshot::Receiver<()>,
 }
 
-/// The sending side of the queue to the printing thread.
+/// The sending end of the queue that carries log lines to the printing thread.
 #[derive(Debug, Clone)]
 struct LineQueue {
     lines: SyncSender<String>,
@@ -69,7 +69,7 @@ impl LogMerger {
         self.queue.push(format!("causet: {line}\n"));
     }
 
-    /// Forwards the standard error of the replica at `address`, until it is closed.
+    /// Prints each line that the replica at `address` writes to `stderr`, until that pipe closes.
     pub(super) fn follow(&self, address: Address, stderr: ChildStderr) {
         let queue = self.queue.clone();
         actix_rt::spawn(async move {

@@ -12,8 +12,8 @@ use crate::config::{RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
-/// The replica settings that this command sets itself. The replicas do not inherit their
-/// environment variables unchanged.
+/// The replica settings whose values `causet cluster` chooses itself. It passes the values as
+/// flags, which override the environment variables that the replicas inherit.
 const OVERRIDDEN_SETTINGS: [&str; 6] = [
     "socket-address",
     "view",
@@ -23,11 +23,11 @@ const OVERRIDDEN_SETTINGS: [&str; 6] = [
     "data-dir",
 ];
 
-/// The largest cluster for which the contract states its time bounds.
+/// The maximum number of replicas. The documented time bounds apply only up to this cluster size.
 const NODES_MAX: u64 = 12;
 
 const DEMO_REPLICAS: u16 = 3;
-/// The maximum number of ports that the demo searches for free ones.
+/// The maximum number of ports that the demo tries while it looks for free ports.
 const PORTS_TRIED: u16 = 300;
 
 #[derive(Debug, clap::Args)]
@@ -59,8 +59,8 @@ impl ClusterArgs {
         }
     }
 
-    /// Returns how many replicas an earlier run had: the highest replica number in the names of the
-    /// data directory's subdirectories.
+    /// Returns the number of replicas that last used the data directory, or `None` if none did. The
+    /// count is the highest replica number in the names of the subdirectories.
     fn previous_node_count(&self) -> Option<u64> {
         let parent = Path::new(&self.data_dir.as_ref()?.text);
         (1..=NODES_MAX).rfind(|number| parent.join(format!("{DIRECTORY_PREFIX}{number}")).exists())
@@ -122,7 +122,7 @@ pub(super) struct ClusterPlan {
     pub(super) is_demo: bool,
 }
 
-/// A port that a replica needs cannot be bound. Nothing was started.
+/// The error for a port that a replica needs but cannot bind. No replica has been started yet.
 #[derive(Debug, thiserror::Error)]
 #[error("{protocol} port {} of {} cannot be used: {error}; stop the program that uses it, or choose other ports with --base-port", address.port(), address.ip())]
 pub(super) struct PortInUse {
@@ -138,7 +138,8 @@ pub(super) fn directory_name(index: usize) -> String {
 
 const DIRECTORY_PREFIX: &str = "replica-";
 
-/// Rejects a directory that holds unrelated files, so that a mistyped path is left untouched.
+/// Fails if the data directory holds unrelated files. This keeps the replicas from writing into a
+/// directory that the user named by mistake.
 fn check_data_dir(raw: &RawSetting) -> Result<(), SettingsError> {
     let entries = fs::read_dir(&raw.text).into_iter().flatten().flatten();
     let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
@@ -184,7 +185,8 @@ impl ClusterPlan {
         Ok(plan)
     }
 
-    /// Plans three replicas that log only errors, starting at `base_port` or else at free ports.
+    /// Returns the demo's plan: three replicas that log only errors. Their ports start at
+    /// `base_port`. If that is `None`, the plan uses any free ports.
     pub(super) fn for_demo(base_port: Option<u16>) -> Result<Self, PortInUse> {
         // The range is below the ephemeral ports. A random start keeps concurrent demos apart.
         let first = rand::random_range(10_000..28_000);
@@ -210,8 +212,8 @@ impl ClusterPlan {
         Err(last.expect("at least one base port was tried"))
     }
 
-    /// Returns the settings of the first replica. Only these are validated, on behalf of all
-    /// replicas.
+    /// Returns the unparsed settings of the first replica. The caller validates only these, because
+    /// the other replicas differ only in their address and data directory.
     fn replica_settings(
         &self,
         args: &ClusterArgs,

@@ -1,4 +1,4 @@
-//! The child process of one replica, and checks that a set of replicas is ready.
+//! Starts and controls the child process of each replica, and checks whether replicas are ready.
 
 use std::process::Stdio;
 use std::task::Poll;
@@ -53,7 +53,8 @@ impl ReplicaProcess {
         self.stdin_pipe = None;
     }
 
-    /// Waits for the process to exit, and returns a message that describes the exit as unexpected.
+    /// Waits for the process to exit. Returns a message for the user, worded for an unexpected
+    /// exit.
     pub(super) async fn wait(&mut self) -> String {
         let address = self.address;
         match self.child.wait().await {
@@ -84,7 +85,7 @@ impl ReplicaProcess {
         let _ = self.child.kill().await;
     }
 
-    /// Kills the process if it is still running, and logs that.
+    /// Kills the process if it is still running, and logs the kill.
     pub(super) async fn kill_if_running(&mut self, logs: &LogMerger) {
         if matches!(self.child.try_wait(), Ok(None)) {
             logs.note(&format!(
@@ -96,8 +97,7 @@ impl ReplicaProcess {
     }
 }
 
-/// Formats `command` for a shell, without the flag that stops the replica when its standard input
-/// ends.
+/// Returns `command` as a line that the user can paste into a shell. Omits `--stop-on-stdin-eof`.
 fn shell_command(command: &Command) -> String {
     let arguments = command.as_std().get_args();
     let arguments = arguments.map(|argument| argument.to_string_lossy());

@@ -9,10 +9,11 @@ use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, ShardId};
 use crate::core::sharding::placement::slot_of_str;
 
-/// The key that the commands use.
+/// The key that the printed example commands write and read.
 const KEY: &str = "lunch";
 
-/// Returns the whole text. `pids` are the process IDs of the replicas, in the plan's order.
+/// Returns the text that `causet cluster` prints once it is ready. `pids` holds the replicas'
+/// process IDs, in the order of `plan.addresses`.
 pub(super) fn text(plan: &ClusterPlan, status: &ClusterStatus, pids: &[u32]) -> String {
     let mut text = String::from("\nA causet cluster on this machine:\n");
     let mut owners = Vec::new();
@@ -58,8 +59,8 @@ received, so it reads its own write at any replica:
     )
 }
 
-/// Returns commands that make the replica `last` miss a write, and show that it then refuses a read
-/// that depends on the write.
+/// Returns shell commands that pause the replica `last`, so that it misses a write. The commands
+/// then show that `last` refuses a read that depends on the missed write.
 fn fall_behind(writer: Address, last: Address, pid: u32) -> String {
     format!(
         r#"

@@ -1,4 +1,5 @@
-//! The file in which the key commands keep their session between invocations.
+//! The file that keeps the client's causal metadata between runs of `causet get`, `put`, `delete`
+//! and `list`.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind::{NotADirectory, NotFound};
@@ -14,7 +15,7 @@ use crate::cli::variables::Variables;
 #[derive(Debug)]
 pub(super) struct SessionFile {
     path: PathBuf,
-    /// True if the user chose the path. A failure to save the file is an error only in that case.
+    /// True if the user chose the path. A failed save is then an error; otherwise it is a warning.
     is_explicit: bool,
     /// The contents of the file when it was loaded.
     initial: String,
@@ -55,8 +56,8 @@ impl SessionFile {
         }))
     }
 
-    /// Saves the session, merged with anything that concurrent commands have saved since it was
-    /// loaded.
+    /// Saves the session. If other commands have changed the file since this command loaded it,
+    /// their sessions are merged in first.
     pub(super) fn save(&self, session: &Session) -> Result<(), String> {
         let Err(error) = write(&self.path, &self.initial, session) else {
             return Ok(());
@@ -72,7 +73,8 @@ impl SessionFile {
     }
 }
 
-/// Replaces the file atomically, under a lock on its directory. Only the owner can read the file.
+/// Replaces the session file atomically, while holding a lock on its directory. Only the current
+/// user can read the new file.
 fn write(path: &Path, initial: &str, session: &Session) -> io::Result<()> {
     // A device, such as /dev/null, must not be replaced by a file.
     if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {

@@ -1,4 +1,4 @@
-//! Finds the problems of a cluster in a snapshot, each with advice for the operator.
+//! Examines a snapshot of a cluster for problems, and adds advice for the operator to each one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use crate::core::wire::envelope::RejectionReason;
 
 /// A replica with less free disk space than this refuses PUTs.
 const FREE_BYTES_MIN: u64 = 64 << 20;
-/// If the stable watermark (the time up to which all replicas have all writes) is older than this
-/// many seconds, some replica is behind.
+/// The maximum age, in seconds, of the stable watermark in a healthy cluster. All replicas have all
+/// writes up to that watermark, so an older one means that some replica is behind.
 const STABLE_AGE_MAX_S: u64 = 10;
-/// A vector clock with more entries than this gets a warning.
+/// `causet status` warns about a replica whose vector clock has more entries than this.
 const CLOCK_ENTRIES_WARNED: u64 = 100_000;
 
 /// All problems and warnings of a cluster.
@@ -31,7 +31,7 @@ pub(super) struct Diagnosis {
 pub(super) struct Finding {
     /// A description of the condition, without a final full stop.
     pub(super) what: String,
-    /// The operator's next step.
+    /// Advice on what the operator should do next.
     pub(super) next: String,
 }
 
@@ -71,8 +71,8 @@ impl Diagnosis {
     }
 }
 
-/// Returns the ID and the owners of each shard. The IDs come from the shard count, because a shard
-/// has no listed owner once the cluster has forgotten (stopped waiting for) all of them.
+/// Returns the ID and the owners of each shard. A shard has no owners if the cluster has forgotten
+/// (stopped waiting for) all of them. The result includes such shards.
 fn shards(cluster: &ClusterSnapshot) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
     (0..cluster.shard_count).map(|number| {
         let shard = format!("s{number}");
@@ -82,7 +82,7 @@ fn shards(cluster: &ClusterSnapshot) -> impl Iterator<Item = (String, Vec<&Repli
     })
 }
 
-/// Reports each shard that has no owner up.
+/// Reports each shard for which no owner is up.
 fn unserved_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let is_up = |owner: &&ReplicaSnapshot| {
         matches!(
@@ -105,8 +105,8 @@ fn unserved_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports each shard that has too few owners. An unsharded cluster may have any size, and a shard
-/// with no owner at all is already reported as unserved.
+/// Reports each shard that has only one owner. Skips an unsharded cluster, which may have any size.
+/// Also skips shards with no owner, because `unserved_shards` reports those.
 fn under_replicated_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     if !cluster.is_sharded() {
         return Vec::new();
@@ -121,7 +121,8 @@ fn under_replicated_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports each other cluster that has exchanged messages with this one.
+/// Reports peer messages that were rejected because sender and receiver belong to different
+/// clusters. Returns one finding for each foreign cluster.
 fn foreign_clusters(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let mut clusters: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for replica in replicas {
@@ -142,8 +143,9 @@ fn foreign_clusters(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports messages that reached the wrong node, once for each pair of peer and wrong address. The
-/// metric does not say whether a message was sent or received.
+/// Reports peer messages that reached a node other than their intended receiver. Returns one
+/// finding for each pair of peer and unexpected address. The metrics do not say which side sent the
+/// message, so a finding names both directions.
 fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let mut pairs: BTreeMap<(String, String), Vec<Address>> = BTreeMap::new();
     for replica in replicas {
@@ -167,7 +169,7 @@ fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Reports all members that are down as one problem.
+/// Returns one finding that lists all members that are down, or `None` if no member is down.
 fn down_replicas(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     let down = replicas.iter().filter(|it| it.state == ReplicaState::Down);
     let down: Vec<_> = down.collect();
@@ -200,7 +202,7 @@ fn silent_replica(replica: &ReplicaSnapshot) -> Option<Finding> {
     })
 }
 
-/// Reports the problems that appear in one replica's own responses.
+/// Returns the problems that one replica reports about itself.
 fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
     let (address, metrics) = (replica.address, &replica.metrics);
     let mut problems = Vec::new();
@@ -247,8 +249,8 @@ fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
     problems
 }
 
-/// Reports each pair of replicas whose values differ, whether the replicas found the difference or
-/// this command did.
+/// Reports each pair of replicas that hold different values. The evidence comes from the replicas'
+/// own checks or from this command's comparison.
 fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     const REPAIRING: &str =
         "a full repair starts automatically: check again; if this persists, read their logs";
@@ -285,8 +287,9 @@ fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     })
 }
 
-/// Reports if the stable watermark (the time up to which all replicas have all writes) is old. That
-/// is the only sign of lag when the other replicas cannot be queried directly.
+/// Reports that some replica is behind, if this command can reach only the node that it asked
+/// first. The evidence is that node's stable watermark, the time up to which all replicas have all
+/// writes. An old watermark means that some replica is missing writes.
 fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {
     let age = cluster.stable_age_s.filter(|age| *age > STABLE_AGE_MAX_S)?;
     cluster.only_selected_is_reachable.then(|| {

@@ -15,20 +15,21 @@ use crate::core::id::Address;
 const MEMBER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The time that peers need to notice a failure. A link breaks after 500 ms without a heartbeat.
 const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
-/// How many times replicas that disagree are queried again, so that writes in flight can arrive.
+/// The maximum number of extra queries while replicas disagree. The extra queries give writes in
+/// flight time to arrive.
 const RECHECKS: u32 = 4;
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The responses of all members.
 #[derive(Debug)]
 pub(super) struct ClusterResponses {
-    /// The list of members, according to the selected node.
+    /// The list of members, as reported by the node that the command asked first.
     pub(super) status: ClusterStatus,
     /// One entry for each of `status.members`, in order. `None` if the member did not respond.
     pub(super) reports: Vec<Option<NodeReport>>,
 }
 
-/// One member's responses about itself.
+/// The data that one member has reported about itself.
 #[derive(Debug)]
 pub(super) struct NodeReport {
     endpoint: Endpoint,
@@ -36,10 +37,11 @@ pub(super) struct NodeReport {
     pub(super) digest: Option<Digest>,
     pub(super) status: ClusterStatus,
     pub(super) readiness: Readiness,
-    /// The largest lag behind any other replica, or `None` if this replica is missing no write.
+    /// How far this replica is behind the replica that it trails most. `None` if it misses no
+    /// write.
     pub(super) lag: Option<Lag>,
-    /// True if the replica's values have not changed since the first query. Replicas differ briefly
-    /// when keys expire, so only unchanged replicas are checked for divergence.
+    /// True if the replica's values have not changed since the first query. The command compares
+    /// values only between such replicas, because an expiring key makes replicas differ briefly.
     pub(super) is_unchanged: bool,
 }
 
@@ -121,8 +123,9 @@ impl ClusterResponses {
         report.as_ref()
     }
 
-    /// Discards the responses from addresses where the selected node has found a node of another
-    /// cluster, because those responses do not come from a member.
+    /// Discards the responses that came from nodes of another cluster. Such a node may have taken
+    /// over a member's address. The metrics of the node that listed the members name these
+    /// addresses.
     fn discard_foreign(&mut self) {
         let selected = self.status.own_address();
         let report = self.report(selected);
@@ -134,8 +137,9 @@ impl ClusterResponses {
         }
     }
 
-    /// Updates which members are up from a `later` status of the selected node, and fetches that
-    /// node's metrics again. Members that have joined in the meantime are ignored.
+    /// Updates which members are up. `later` is a newer status from the node that listed the
+    /// members. Also fetches that node's metrics again. Ignores members that appear only in
+    /// `later`.
     async fn update_liveness(&mut self, client: &AdminClient, later: &ClusterStatus) {
         for (member, report) in self.status.members.iter_mut().zip(&mut self.reports) {
             member.up = later.member(member.address).is_some_and(|now| now.up);
@@ -147,8 +151,9 @@ impl ClusterResponses {
         }
     }
 
-    /// Sets each report's lag relative to the writes that any replica had at the first query. While
-    /// a replica lags or diverges, all are queried again, up to [`RECHECKS`] times.
+    /// Sets the `lag` of each report. A replica lags if it misses a write that another replica had
+    /// at the first query. While any replica lags or holds different values, this method queries
+    /// all replicas again, up to [`RECHECKS`] times.
     async fn measure_lag(&mut self, client: &AdminClient) {
         let initial: Vec<Digest> = self.digests().cloned().collect();
         for recheck in 0..=RECHECKS {
@@ -167,7 +172,7 @@ impl ClusterResponses {
         }
     }
 
-    /// True if no replica lags and no two replicas diverge.
+    /// True if no replica misses a write, and replicas with the same writes hold the same values.
     fn all_agree(&self) -> bool {
         let mut reports = self.reports.iter().flatten();
         let diverges = |one| self.digests().any(|other| other.diverges_from(one));

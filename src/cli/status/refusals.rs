@@ -1,12 +1,13 @@
-//! Reads, from a node's metrics, the peer messages that reached another cluster or another node.
+//! Finds misdirected peer messages in a node's metrics. A message is misdirected if it reached the
+//! wrong cluster or the wrong node.
 
 use crate::admin_client::Metrics;
 use crate::core::id::Address;
 use crate::core::wire::envelope::RejectionReason;
 
-/// Returns the peer messages that a node's metrics report as recently rejected for `reason`. Each
-/// item is the peer's address, and the cluster name or address that was found in place of the
-/// expected one.
+/// Returns the recent rejections of peer messages for `reason`, taken from a node's metrics. Each
+/// item is a pair. The first element is the peer's address. The second is the unexpected cluster
+/// name or node address that caused the rejection.
 pub(super) fn refusals(
     metrics: &Metrics,
     reason: RejectionReason,
@@ -18,8 +19,8 @@ pub(super) fn refusals(
     })
 }
 
-/// Returns the peer addresses where, according to a node's metrics, a node of another cluster was
-/// recently found.
+/// Returns the peer addresses that belong to another cluster. A node's `metrics` list them after a
+/// recent message was rejected for that reason.
 pub(super) fn foreign_peers(metrics: &Metrics) -> Vec<Address> {
     let refused = refusals(metrics, RejectionReason::Cluster);
     refused.filter_map(|(peer, _)| peer.parse().ok()).collect()

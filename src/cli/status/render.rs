@@ -18,7 +18,8 @@ const FIGURES: [(&str, &str, &str); 6] = [
     ("FREE", "disk-free-bytes", "causet_directory_free_bytes"),
 ];
 
-/// Returns the result line, further problems and warnings, and a table of the replicas.
+/// Returns the text output. The first line says whether the cluster is healthy. Any further
+/// problems, the warnings, and a table of the replicas follow.
 pub(super) fn as_text(
     cluster: &ClusterSnapshot,
     diagnosis: &Diagnosis,
@@ -104,7 +105,8 @@ fn table(cluster: &ClusterSnapshot) -> Table {
     table
 }
 
-/// Returns the cell for the STATE column, which includes how long the replica has been missing.
+/// Returns a replica's cell in the STATE column. If its peers have lost contact with the replica,
+/// the cell also says for how long.
 fn state(replica: &ReplicaSnapshot) -> (String, Tone) {
     let duration = replica
         .missing_for_s

@@ -19,10 +19,10 @@ pub(super) struct ClusterSnapshot {
     pub(super) shard_count: u32,
     /// A description of the progress of a reshard, or `None` if no reshard is in progress.
     pub(super) copy_progress: Option<String>,
-    /// True if other members are up, but only the selected node is reachable from this machine.
+    /// True if other members are up, but this machine can reach only the node in `selected`.
     pub(super) only_selected_is_reachable: bool,
-    /// The age of the selected node's stable watermark, in seconds. All replicas have all writes
-    /// that are older than this.
+    /// The age, in seconds, of the stable watermark at the node in `selected`. All replicas have
+    /// all writes that are older than this.
     pub(super) stable_age_s: Option<u64>,
     /// The time of the snapshot by this machine's clock, in milliseconds since the Unix epoch.
     pub(super) now_ms: u64,
@@ -35,7 +35,8 @@ pub(super) struct ReplicaSnapshot {
     pub(super) state: ReplicaState,
     /// The shard that the member owns, or `None` if it owns none.
     pub(super) shard: Option<String>,
-    /// The seconds since the first peer lost contact with the member, or `None` if no peer has.
+    /// How many seconds ago a peer first lost contact with this member. `None` if no peer has lost
+    /// contact.
     pub(super) missing_for_s: Option<u64>,
     /// The member's own metrics. Empty if it did not respond.
     pub(super) metrics: Metrics,
@@ -54,18 +55,18 @@ pub(super) enum ReplicaState {
     Up,
     /// The member responds but refuses clients, for the given reason.
     NotReady(String),
-    /// The member is not reachable from this machine, but the selected node's link to it is steady
-    /// (healthy and carrying writes).
-    UpButUnreachable,
-    /// The member is in the selected node's view, but does not respond, and that node has no
+    /// This machine cannot reach the member. However, the node that listed the members has a
     /// healthy link to it.
+    UpButUnreachable,
+    /// The member does not respond. The node that listed the members still has it in its view, but
+    /// has no healthy link to it.
     Silent,
-    /// The member does not respond and is not in the selected node's view.
+    /// The member does not respond, and the node that listed the members considers it down.
     Down,
 }
 
 impl ClusterSnapshot {
-    /// True if at least one member does not own all keys.
+    /// True if the cluster has several shards, or if some member owns no shard.
     pub(super) fn is_sharded(&self) -> bool {
         self.shard_count > 1 || self.replicas.iter().any(|replica| replica.shard.is_none())
     }
@@ -104,7 +105,7 @@ impl From<ClusterResponses> for ClusterSnapshot {
     }
 }
 
-/// Returns the snapshot of one member without its metrics and lag, which the caller fills in.
+/// Returns the snapshot of one member. The caller must still fill in the metrics and the lag.
 fn describe(responses: &ClusterResponses, member: &MemberStatus, now_ms: u64) -> ReplicaSnapshot {
     let address = member.address;
     let report = responses.report(address);

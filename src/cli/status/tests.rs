@@ -1,4 +1,4 @@
-//! Tests of the diagnosis and its output, on constructed snapshots.
+//! Tests the problems that `causet status` finds and prints, using made-up cluster snapshots.
 
 use super::diagnosis::{Diagnosis, Finding};
 use super::render::{as_json, as_text};

@@ -1,4 +1,4 @@
-//! Fitting the byte limits to the available memory.
+//! Tests that the byte limits are lowered to fit the available memory.
 
 use super::*;
 

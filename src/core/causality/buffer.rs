@@ -1,9 +1,12 @@
-//! The causal buffer: holds pushed writes until the writes that precede them have been applied.
+//! The causal buffer: holds writes from peers until the replica has applied the writes before them.
 //!
-//! A write waits for its writer's previous write, because the vector clock must not skip over a
-//! gap. It also waits for its dependencies in its own shard range. Safety does not require this
-//! second wait, since every request's metadata is checked. It avoids a 503 for a client that reads
-//! an effect before the replica has its cause.
+//! A write waits for two things. First, it waits for the previous write of the same writer, because
+//! the vector clock cannot represent a gap. Second, it waits for its dependencies in the same
+//! shard.
+//!
+//! The second wait is not needed for safety, because the replica checks every request's metadata.
+//! Without it, a client could read a write whose dependency the replica lacks. That client's next
+//! request would then get 503.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,7 +23,8 @@ pub struct BufferLimits {
     pub bytes: usize,
 }
 
-/// A pushed write, with the timestamp of its writer's previous write so that gaps can be detected.
+/// A write that a peer has sent. It carries the timestamp of the same writer's previous write, so
+/// that the receiver can detect a missing write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushedWrite {
     /// The write to apply.
@@ -60,7 +64,8 @@ impl CausalBuffer {
         }
     }
 
-    /// Queues a write. Returns false and drops it if the buffer is full; a repair fetches it later.
+    /// Queues a write and returns true. If the buffer is full, drops the write and returns false.
+    /// The replica then fetches the write later, in a repair.
     pub fn add(&mut self, pushed: PushedWrite) -> bool {
         let weight = pushed.write.weight();
         let fits = self.writes < self.limits.writes && self.bytes + weight <= self.limits.bytes;
@@ -73,8 +78,9 @@ impl CausalBuffer {
         fits
     }
 
-    /// Offers the first write of each queue to `try_apply` and removes it if that returns true.
-    /// Repeats until no write is accepted, since one write may unblock another writer's queue.
+    /// Passes the first write of each writer's queue to `try_apply`, and removes the write if the
+    /// call returns true. Repeats until `try_apply` accepts no more writes, because applying one
+    /// write may unblock another queue.
     pub fn release(&mut self, mut try_apply: impl FnMut(&PushedWrite) -> bool) {
         let mut before = usize::MAX;
         while self.writes < before && self.writes > 0 {
@@ -89,8 +95,9 @@ impl CausalBuffer {
         self.queues.retain(|_, queue| !queue.is_empty());
     }
 
-    /// Drops the writes at the front of each queue that are at or below `closed_timestamp`, the
-    /// limit up to which this node accepts no more pushes. Returns the number of dropped writes.
+    /// Drops the writes at or below `closed_timestamp` from the front of each queue. This node no
+    /// longer accepts such old writes when a peer pushes them. Returns the number of dropped
+    /// writes.
     pub fn discard_upto(&mut self, closed_timestamp: Timestamp) -> usize {
         let before = self.writes;
         for queue in self.queues.values_mut() {

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, Writer};
 
-/// A clock: for each writer, a timestamp. The clock covers (includes) all of that writer's writes
-/// up to the timestamp.
+/// Maps each writer to a timestamp. The clock *covers* a write if the write's timestamp is at or
+/// below its writer's entry.
 pub type Clock = TimestampMap<Writer>;
 
-/// A watermark: for each member, the timestamp up to which none of its writes is awaited.
+/// Maps each member to a timestamp. A replica no longer waits for that member's writes at or below
+/// the timestamp.
 pub type Watermark = TimestampMap<Member>;
 
 /// A map from keys to timestamps. A missing key reads as zero, and zero entries are never stored.
@@ -23,7 +24,7 @@ pub type Watermark = TimestampMap<Member>;
 #[serde(bound(deserialize = "K: Ord + Deserialize<'de>"))]
 pub struct TimestampMap<K>(Vec<(K, Timestamp)>);
 
-/// The decoded entries of a clock are unsorted, repeat a key or have a zero timestamp.
+/// The error for a decoded clock whose entries are unsorted, repeat a key or have a zero timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a clock has unsorted, repeated or zero entries")]
 pub struct NonCanonicalClock;
@@ -82,7 +83,8 @@ impl<K: Copy + Ord> TimestampMap<K> {
         self.combine(other, Timestamp::min)
     }
 
-    /// Applies `choose` to the two timestamps of each key, in one pass over both maps.
+    /// Returns a map in which each key has the timestamp that `choose` picks from its entries in
+    /// the two maps. Makes one pass over both maps.
     fn combine(&self, other: &Self, choose: fn(Timestamp, Timestamp) -> Timestamp) -> Self {
         let mut combined = Vec::with_capacity(self.0.len().max(other.0.len()));
         let (mut ours, mut theirs) = (self.0.iter().peekable(), other.0.iter().peekable());

@@ -1,8 +1,9 @@
 //! Parses non-negative JSON integers in any notation that a client's JSON library may produce.
 //!
 //! Some libraries store every number as a double and print 7 as `7.0`, or 1797000000000 as
-//! `1.797E12`. Others print large numbers as strings for the sake of browsers. Every integer that
-//! fits a double is parsed exactly, which relies on `serde_json`'s `float_roundtrip` feature.
+//! `1.797E12`. Others print large numbers as strings, so that JavaScript does not round them. This
+//! module parses an integer exactly if a double can represent it. That requires the
+//! `float_roundtrip` feature of `serde_json`.
 
 use std::fmt;
 

@@ -1,8 +1,8 @@
-//! Detects and reports writes in a client's metadata that the replica has lost (protocol §7).
+//! Detects the lost writes that a client's metadata depends on, and reports them (protocol §7).
 //!
-//! A write is *lost* if the watermark has passed it and the vector clock does not cover it. The
-//! write may still return with a forgotten node or a disk; the clock then covers it, and it is not
-//! reported any more.
+//! A write is *lost* if the replica never applied it and no longer waits for it. In other words,
+//! the vector clock does not cover the write, but the watermark has passed it. A lost write can
+//! still arrive, if a node or a disk that holds it comes back. The replica then stops reporting it.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,9 @@ use crate::core::id::writer::Writer;
 /// For each writer, the interval `(after, upto]` of timestamps in which its writes are lost.
 pub type LostWrites = BTreeMap<Writer, (Timestamp, Timestamp)>;
 
-/// Formats the `"lost"` field of a response: the first and last lost timestamp of each writer. If
-/// `base` is given, the key `*` reports all writes up to `base` as lost.
+/// Formats the `"lost"` field of a response. The field lists the first and last lost timestamp of
+/// each writer. If `base` is given, an extra entry `*` says that all writes up to that timestamp
+/// are lost.
 pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
     let base = base.map(|base| format!(r#""*":[0,{base}]"#));
     let lost = lost.iter().map(|(writer, (after, upto))| {
@@ -28,27 +29,28 @@ pub fn lost_to_json(lost: &LostWrites, base: Option<Timestamp>) -> String {
     )
 }
 
-/// How far back the record of writes reaches for a set of slots. This decides which writes are
-/// reported to clients as lost.
+/// Records how far back a replica's knowledge of writes reaches, for a set of slots (parts of the
+/// key space). The replica uses these bounds to decide which writes it reports to clients as lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct HistoryBounds {
-    /// Marks when the slots started empty: the first value that their watermark took afterwards, or
-    /// zero until it has one.
+    /// The time at which the slots started without data. It is set to the first watermark that the
+    /// slots get after that start, and is zero until then.
     pub origin: Timestamp,
-    /// The vector clock may lack writers that ended at or before this timestamp, because it was
-    /// rebuilt from a data directory in the old format 1. Zero otherwise.
+    /// Zero, unless the vector clock was rebuilt from a data directory in the old format 1. A
+    /// rebuilt clock may lack the writers that ended at or before this timestamp.
     pub untracked_upto: Timestamp,
 }
 
 impl HistoryBounds {
-    /// True if the writes up to `base`, a timestamp from client metadata, are lost because the
-    /// slots started empty after it.
+    /// True if the slots started without data at or after `base`, so that the writes up to `base`
+    /// are lost. `base` comes from a client's metadata: the client depends on all writes up to it.
     pub fn is_base_lost(self, base: Timestamp) -> bool {
         base > Timestamp::ZERO && base <= self.origin
     }
 
-    /// Merges another replica's bounds for the same slots. The earlier `origin` (time of the empty
-    /// start) wins, so data that returns after an empty start is not reported as lost.
+    /// Merges another replica's bounds for the same slots. Keeps the earlier non-zero `origin`, the
+    /// time at which the slots started without data. Older data that the other replica supplies is
+    /// then no longer reported as lost.
     pub fn merge(&mut self, other: Self) {
         let origins = [self.origin, other.origin].into_iter();
         let earliest = origins.filter(|origin| *origin > Timestamp::ZERO).min();
@@ -56,8 +58,9 @@ impl HistoryBounds {
         self.untracked_upto = self.untracked_upto.max(other.untracked_upto);
     }
 
-    /// Merges the bounds of other slots. The later `origin` (time of the empty start) wins, so that
-    /// no loss goes unreported.
+    /// Merges the bounds of a different set of slots, so that the result describes both sets. Keeps
+    /// the later `origin`, the time at which the slots started without data. The replica then still
+    /// reports the losses of both sets.
     pub fn unite(&mut self, other: Self) {
         self.origin = self.origin.max(other.origin);
         self.untracked_upto = self.untracked_upto.max(other.untracked_upto);

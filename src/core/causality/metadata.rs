@@ -9,7 +9,8 @@
 //!
 //! - `stamp` is the largest timestamp observed.
 //! - `clocks` has the last observed write of each writer, grouped by shard range.
-//! - `base` replaces the entries that were dropped because the stable watermark had passed them.
+//! - `base` is a timestamp that stands for old entries of `clocks`. A replica drops an entry once
+//!   all replicas have its write, and raises `base` instead.
 //! - `read` identifies the key and version last read or written, for `if-unchanged`.
 //!
 //! `null`, `"null"`, `{}` and `""` mean that nothing was observed. Malformed metadata is rejected
@@ -38,20 +39,23 @@ use crate::core::id::writer::{ShardRange, WriteId, Writer};
 pub struct Metadata {
     /// The largest timestamp that the client has observed.
     pub timestamp: Timestamp,
-    /// The observed writes. The versions that the client writes share this allocation.
+    /// The writes that the client has observed. Each version that the client writes stores a clone
+    /// of this `Arc` as its dependencies.
     pub deps: Arc<Dependencies>,
     /// A hash of the key and version that the client last read or wrote (see [`read_token`]), or 0
     /// if there is none.
     pub read_token: u64,
 }
 
-/// Returns a hash of a key and its current write ID (`None` if the key is absent), which
-/// `if-unchanged` compares. The hash is never 0 and has 53 bits, so it fits a double.
+/// Returns the hash that `if-unchanged` uses to detect that a key has changed. It hashes `key` and
+/// `found`, the ID of the key's current write. `found` is `None` if the key is absent. The hash is
+/// never 0. It has 53 bits, so a JSON double holds it exactly.
 pub fn read_token(key: &Key, found: Option<WriteId>) -> u64 {
     (fingerprint(key, found) >> 11).max(1)
 }
 
-/// A client's metadata could not be parsed, for the given reason. The request was not applied.
+/// The error for client metadata that cannot be parsed. It holds the reason. The replica does not
+/// apply the request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MalformedMetadata(String);
@@ -91,13 +95,14 @@ impl Metadata {
         json
     }
 
-    /// Adds everything that `other` has observed. The read token is left unchanged.
+    /// Adds all writes that `other` has observed. Does not change `read_token`.
     pub fn merge(&mut self, other: &Self) {
         self.timestamp = self.timestamp.max(other.timestamp);
         Arc::make_mut(&mut self.deps).merge(&other.deps);
     }
 
-    /// Records that the client has read or written `version`, and so observed its dependencies too.
+    /// Records that the client has read or written `version`. The client then also counts as having
+    /// observed that version's dependencies.
     pub fn observe(&mut self, version: &Version) {
         self.timestamp = self.timestamp.max(version.id.timestamp);
         let deps = Arc::make_mut(&mut self.deps);
@@ -105,9 +110,9 @@ impl Metadata {
         deps.clock.raise(version.id.writer, version.id.timestamp);
     }
 
-    /// Drops the entries for writes that all owners have (those at or below the `stable` watermark)
-    /// and the entries that `is_lost` selects. If any entry is dropped, `base` is raised to the
-    /// watermark.
+    /// Shrinks the metadata. Drops the entries at or below the `stable` watermark, because all
+    /// owners have those writes. Also drops the entries for which `is_lost` returns true. If it
+    /// drops any entry, it raises `base` to the highest timestamp in `stable`.
     pub fn prune(&mut self, stable: &Watermark, is_lost: impl Fn(&Writer, Timestamp) -> bool) {
         let is_dropped = |writer: &Writer, timestamp| {
             timestamp <= stable.get(&writer.member) || is_lost(writer, timestamp)
@@ -126,9 +131,9 @@ impl Metadata {
     }
 }
 
-/// Formats missing dependencies as JSON, in the form of the metadata's `clocks`. If the writes up
-/// to the `base` timestamp are missing, only that timestamp is reported, with `*` as the range and
-/// the writer.
+/// Formats missing dependencies as JSON, in the same form as `clocks` in the metadata. If
+/// `deps.base` is not zero, the result is just `{"*":{"*":BASE}}`. That means that writes up to
+/// this timestamp are missing.
 pub fn deps_to_json(deps: &Dependencies) -> String {
     if deps.base > Timestamp::ZERO {
         return format!(r#"{{"*":{{"*":{}}}}}"#, deps.base);
@@ -244,8 +249,9 @@ impl RawMetadata {
     }
 }
 
-/// Converts metadata from an earlier version of causet. If it named any writes, the result depends
-/// on all writes up to `timestamp`.
+/// Converts metadata that an earlier version of causet issued. The result depends on all writes up
+/// to `timestamp`. If `is_empty` is true, the old metadata named no writes, and the result has no
+/// dependencies.
 fn from_legacy(timestamp: Timestamp, is_empty: bool) -> Metadata {
     let base = if is_empty { Timestamp::ZERO } else { timestamp };
     let clock = Clock::default();

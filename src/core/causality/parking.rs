@@ -1,8 +1,8 @@
 //! The parking lot: holds client requests until their missing dependencies arrive.
 //!
-//! A request is indexed by one awaited write at a time, so a release does not scan all parked
-//! requests. The caller checks a released request again, and parks it again if another dependency
-//! is still missing.
+//! The lot indexes each request by one write that the request waits for. When that write arrives,
+//! the lot finds the request without scanning all others. The caller then checks the request again,
+//! and parks it again if another dependency is still missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,12 @@ use crate::core::Millis;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 
-/// The event that a parked request waits for: a writer's write at this timestamp or, without a
-/// writer, the watermark reaching this timestamp.
+/// The event that a parked request waits for. With `Some(writer)`, it waits for that writer's write
+/// with this timestamp. With `None`, it waits until the replica's watermark reaches the timestamp.
 pub type AwaitedWrite = (Option<Writer>, Timestamp);
 
-/// A bounded set of waiting requests of type `T`, indexed by awaited write and by deadline.
+/// A bounded set of waiting requests of type `T`. It indexes each request by the write that the
+/// request waits for, and by its deadline.
 #[derive(Debug)]
 pub struct ParkingLot<T> {
     parked: BTreeMap<u64, Parked<T>>,
@@ -64,8 +65,9 @@ impl<T> ParkingLot<T> {
         Ok(())
     }
 
-    /// Removes and returns the requests for which `is_met` holds, in the order they were parked.
-    /// Each writer's requests are checked in timestamp order, up to the first that is not met.
+    /// Removes and returns the requests for which `is_met` returns true, in the order they were
+    /// parked. Requests that wait for the same writer are checked in timestamp order. After the
+    /// first one that must keep waiting, the rest of them are skipped.
     pub fn release(&mut self, is_met: impl Fn(&T, &AwaitedWrite) -> bool) -> Vec<T> {
         let mut released = Vec::new();
         let mut next = self.by_awaited.first().copied();

@@ -1,7 +1,8 @@
-//! Range states: for a set of slots, the writes that a replica has applied and those it awaits.
+//! Tracks which writes a replica has applied, and which it still waits for, in each slot (part of
+//! the key space).
 //!
-//! Slots in the same state form one [`RangeState`]. At rest a node has one, unless some of its
-//! slots have lost writes that the others have kept.
+//! Slots in the same state share one [`RangeState`]. An idle node normally has a single range
+//! state. It has several if some of its slots have lost writes and others have not.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,14 +13,15 @@ use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 
-/// A vector clock and a watermark, which together decide whether a write is still awaited.
+/// A vector clock and a watermark. Together they decide whether the replica still waits for a
+/// write.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// For each member, the timestamp up to which its writes are no longer awaited. This does not
-    /// prove that a write was applied: the write may exist only on an unmounted disk, or on a node
-    /// that the cluster has stopped waiting for.
+    /// For each member, a timestamp. The replica no longer waits for that member's writes up to it.
+    /// The replica has not necessarily applied those writes. One may exist only on an unmounted
+    /// disk, or on a node that the cluster has stopped waiting for.
     pub watermark: Watermark,
-    /// The writes that were applied.
+    /// The writes that the replica has applied.
     pub clock: VectorClock,
 }
 
@@ -38,11 +40,12 @@ pub struct RangeState {
     pub slots: SlotSet,
     /// The vector clock and the watermark of the slots.
     pub coverage: Coverage,
-    /// The GC horizon: tombstones at or below it may have been collected.
+    /// The replica may have discarded the tombstones at or below this watermark.
     pub gc_horizon: Watermark,
-    /// True once the slots have been copied from a peer, or no peer was found that has them.
+    /// True once the replica has copied the slots from a peer, or has found no peer that has them.
     pub bootstrapped: bool,
-    /// How far back the history of the slots reaches, which decides what is reported as lost.
+    /// How far back the replica's knowledge of writes to these slots reaches. It decides which
+    /// writes the replica reports to clients as lost.
     pub history: HistoryBounds,
 }
 
@@ -54,7 +57,8 @@ impl RangeState {
         }
     }
 
-    /// True if a repair from `other` would bring nothing to the slots that the two have in common.
+    /// True if this state is at least as up to date as `other` in the slots that both have. A
+    /// repair (fetching missing writes) from `other` would then change nothing.
     pub fn includes(&self, other: &Self) -> bool {
         let Coverage { watermark, clock } = &self.coverage;
         !self.slots.intersects(&other.slots)
@@ -65,15 +69,16 @@ impl RangeState {
                 )
     }
 
-    /// Returns the last write of each writer, if that write is above the GC horizon (the limit of
-    /// tombstone collection).
+    /// Returns the ID of each writer's last applied write. Omits the writes at or below
+    /// `gc_horizon`, the limit up to which the replica may have discarded tombstones.
     pub fn unstable_writes(&self) -> impl Iterator<Item = WriteId> + '_ {
         let entries = self.coverage.clock.recent().iter();
         let writes = entries.map(|(writer, timestamp)| WriteId { timestamp, writer });
         writes.filter(|write| write.timestamp > self.gc_horizon.get(&write.writer.member))
     }
 
-    /// Merges a peer's state of the same slots. The caller must also apply the missing writes.
+    /// Merges a peer's state of the same slots. The caller must also apply the writes that the peer
+    /// has and this replica lacks.
     fn merge(&mut self, other: &Self) {
         self.coverage.watermark.merge(&other.coverage.watermark);
         self.coverage.clock.merge(&other.coverage.clock);
@@ -89,8 +94,9 @@ impl RangeState {
         }
     }
 
-    /// True if the two states can be combined into one. Their vector clocks may differ only where
-    /// one is ahead for a writer that cannot have written to the other state's slots.
+    /// True if the two states can be combined into one. Their watermarks, GC horizons and
+    /// `bootstrapped` flags must be equal. Each vector clock must also cover the other clock's
+    /// writes, ignoring writers that cannot have written to its own slots.
     fn can_unite_with(&self, other: &Self) -> bool {
         let (ours, theirs) = (&self.coverage, &other.coverage);
         (&ours.watermark, &self.gc_horizon, self.bootstrapped)
@@ -106,8 +112,8 @@ impl RangeState {
     }
 }
 
-/// The replication state of a node's slots, as one range state for each group of slots in the same
-/// state. No slot belongs to more than one group.
+/// The replication state of all slots that a node holds. Slots in the same state share one range
+/// state. No slot belongs to more than one range state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RangeStates(Vec<RangeState>);
 
@@ -118,7 +124,7 @@ impl From<Vec<RangeState>> for RangeStates {
 }
 
 impl RangeStates {
-    /// Returns the range state that contains `slot`, if the slot is held.
+    /// Returns the range state that contains `slot`, or `None` if the node does not hold the slot.
     pub fn get(&self, slot: Slot) -> Option<&RangeState> {
         self.0
             .iter()
@@ -135,7 +141,7 @@ impl RangeStates {
         self.0.iter_mut()
     }
 
-    /// Returns all slots that are held.
+    /// Returns all slots that the node holds.
     pub fn slots(&self) -> SlotSet {
         self.slots_where(|_| true)
     }
@@ -158,7 +164,8 @@ impl RangeStates {
         parts.map(|(range_state, slots)| range_state.restricted_to(slots))
     }
 
-    /// Adds an empty, unbootstrapped range state for those of `slots` that are not held yet.
+    /// Adds an empty range state for the `slots` that the node does not hold yet. The new state is
+    /// not bootstrapped: the node must still copy its data from a peer.
     pub fn add_slots(&mut self, slots: &SlotSet) {
         let gained = slots.difference(&self.slots());
         if !gained.is_empty() {
@@ -166,7 +173,8 @@ impl RangeStates {
         }
     }
 
-    /// Moves the state of `slots` out of `from` into this collection, which must not hold them yet.
+    /// Moves the state of `slots` from the collection `from` to `self`. `self` must not hold any of
+    /// these slots yet.
     pub fn take_from(&mut self, from: &mut Self, slots: &SlotSet) {
         self.0.extend(from.within(slots));
         from.remove_slots(slots);
@@ -180,13 +188,14 @@ impl RangeStates {
         self.0.retain(|range_state| !range_state.slots.is_empty());
     }
 
-    /// Merges a peer's range state into the slots that both hold. The caller must also apply the
-    /// writes that were missing there.
+    /// Merges a peer's range state, for the slots that both nodes hold. The caller must also apply
+    /// the writes to those slots that the peer has and this node lacks.
     pub fn merge(&mut self, other: &RangeState) {
         self.update(&other.slots, |range_state| range_state.merge(other));
     }
 
-    /// Marks `slots` as bootstrapped: they need no first copy from a peer any more.
+    /// Marks `slots` as bootstrapped, which means that the node no longer needs to copy their
+    /// initial data from a peer.
     pub fn mark_bootstrapped(&mut self, slots: &SlotSet) {
         self.update(slots, |range_state| range_state.bootstrapped = true);
     }
@@ -199,7 +208,7 @@ impl RangeStates {
         self.unite();
     }
 
-    /// Combines the range states that have become equivalent.
+    /// Combines range states that describe different slots but are otherwise equivalent.
     pub fn unite(&mut self) {
         let mut united: Vec<RangeState> = Vec::with_capacity(self.0.len());
         for range_state in self.0.drain(..) {

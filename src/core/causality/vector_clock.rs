@@ -7,9 +7,10 @@
 //! - the *stable* part holds writers that have ended and whose writes all members have. It is
 //!   immutable and shared, and messages and checkpoints name it by a [`StableId`].
 //!
-//! A writer's entry is the larger of the two. A decoded clock knows only the ID of its stable part
-//! until it is [resolved](VectorClock::resolve). Until then it covers only its recent part, and no
-//! other clock can be shown to cover it.
+//! If a writer appears in both parts, the larger timestamp counts. A clock that was decoded from a
+//! message has only the ID of its stable part, until the receiver [resolves](VectorClock::resolve)
+//! the ID to the entries. An unresolved clock covers only the writes in its recent part. Another
+//! clock covers it only if both have the same stable part.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, WriteId, Writer};
 use crate::core::sharding::slots::SlotSet;
 
-/// A content-based ID for the stable part of a vector clock (the entries of ended writers). The
-/// default is the ID of the empty part.
+/// Identifies the stable part of a vector clock, which holds the entries of writers that have
+/// ended. The ID is computed from those entries. The default ID identifies an empty stable part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct StableId {
     hash: u64,
@@ -33,13 +34,13 @@ pub struct StableId {
     highest: Timestamp,
 }
 
-/// The stable part of a vector clock: the entries of writers that have ended and whose writes all
-/// members have. Cheap to clone and to compare.
+/// The part of a vector clock that no longer changes. A writer's entry moves here once the writer
+/// has ended and all members have its writes. This type is cheap to clone and to compare.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(from = "StableId", into = "StableId")]
 pub struct StableClock {
     id: StableId,
-    /// The entries, or an empty clock while only their ID is known.
+    /// The entries. Empty if this value was decoded from an ID and has not been resolved yet.
     entries: Arc<Clock>,
 }
 
@@ -59,17 +60,19 @@ impl StableClock {
         Self { id, entries }
     }
 
-    /// Returns the ID that messages carry instead of the entries.
+    /// Returns the ID of this stable part. Messages between nodes contain the ID and omit the
+    /// entries.
     pub fn id(&self) -> StableId {
         self.id
     }
 
-    /// Returns the entries, which are empty while only their ID is known.
+    /// Returns the entries. They are empty if this value was decoded from an ID and has not been
+    /// resolved yet.
     pub fn entries(&self) -> &Arc<Clock> {
         &self.entries
     }
 
-    /// True if the entries are known, not only their ID.
+    /// True if this value holds its entries. A value that was just decoded holds only their ID.
     pub fn is_resolved(&self) -> bool {
         self.entries.len() == self.id.len
     }
@@ -115,10 +118,11 @@ impl fmt::Debug for StableClock {
     }
 }
 
-/// For each writer, the timestamp up to which its writes were applied.
+/// For each writer, the timestamp up to which a replica has applied that writer's writes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VectorClock {
-    /// The entries that are newer than the same writer's entry in the stable part.
+    /// The entries that may still change. Each is newer than the writer's entry in `stable`, if
+    /// any.
     recent: Clock,
     stable: StableClock,
 }
@@ -139,25 +143,26 @@ impl VectorClock {
         }
     }
 
-    /// True if the write was applied, although it may have been overwritten or deleted since.
+    /// True if the replica has applied the write. A later write may have overwritten or deleted it.
     pub fn covers(&self, write: &WriteId) -> bool {
         self.get(&write.writer) >= write.timestamp
     }
 
-    /// Raises the writer's entry, unless it is higher already.
+    /// Raises the writer's entry to `to`, unless it is higher already.
     pub fn raise(&mut self, writer: Writer, to: Timestamp) {
         if to > self.get(&writer) {
             self.recent.raise(writer, to);
         }
     }
 
-    /// Returns the entries that may still change: those not yet moved into the stable part, which
-    /// holds ended writers.
+    /// Returns the entries that may still change. They exclude the stable part, which holds the
+    /// writers that have ended.
     pub fn recent(&self) -> &Clock {
         &self.recent
     }
 
-    /// Returns the stable part: the ended writers whose writes all members have.
+    /// Returns the stable part. It holds each writer that has ended, once all members have its
+    /// writes.
     pub fn stable(&self) -> &StableClock {
         &self.stable
     }
@@ -172,8 +177,9 @@ impl VectorClock {
         self.len() == 0
     }
 
-    /// Returns the writers that are further ahead in `entries` than in this clock. Writers whose
-    /// shard range contains none of `slots` are left out: they cannot have written there.
+    /// Returns the writers that have a later timestamp in `entries` than in this clock. Omits the
+    /// writers whose shard range contains none of `slots`, because they cannot have written to
+    /// `slots`.
     pub fn behind_on<'a>(
         &'a self,
         entries: &'a Clock,
@@ -190,8 +196,8 @@ impl VectorClock {
         self.behind_on(entries, slots).next().is_none()
     }
 
-    /// True if this clock covers every write in `slots` that `stable`, the ended writers' part of
-    /// another clock, covers.
+    /// True if this clock covers every write in `slots` that `stable` covers. `stable` is the
+    /// stable part of another clock, which holds the writers that have ended.
     pub fn covers_stable(&self, stable: &StableClock, slots: &SlotSet) -> bool {
         self.stable == *stable
             || stable.is_resolved() && self.covers_entries(&stable.entries, slots)
@@ -212,8 +218,8 @@ impl VectorClock {
         self.recent.retain(|writer, to| to > stable.get(writer));
     }
 
-    /// Moves the recent entries that `is_stable` selects into the stable part, which messages carry
-    /// only as an ID.
+    /// Moves each recent entry for which `is_stable` returns true into the stable part. This
+    /// shrinks messages, because they contain only the ID of the stable part.
     pub fn stabilize(&mut self, is_stable: impl Fn(&Writer, Timestamp) -> bool) {
         let moved = self.recent.iter();
         let moved: Clock = moved.filter(|(it, to)| is_stable(it, *to)).collect();
@@ -225,8 +231,9 @@ impl VectorClock {
         }
     }
 
-    /// Drops the writers whose shard range contains none of `slots`, so that owners with different
-    /// reshard histories arrive at the same stable part.
+    /// Drops the writers whose shard range contains none of `slots`. Owners of the same slots may
+    /// have held different slots before a reshard. Dropping these writers lets them reach the same
+    /// stable part.
     pub fn restrict_to(&mut self, slots: &SlotSet) {
         let mut writes_here = cache_last(|range| slots.intersects_range(range));
         self.recent.retain(|writer, _| writes_here(writer.range));
@@ -237,9 +244,12 @@ impl VectorClock {
         }
     }
 
-    /// Returns a lower bound of this clock for `slots`, to send to the node whose clock is `peer`.
-    /// That node must know the result's stable part, so the result uses the stable part of `peer`
-    /// if this clock covers it, and otherwise an empty one.
+    /// Returns a version of this clock to send to the node whose clock is `peer`. Within `slots`,
+    /// the result covers no more writes than this clock, and may cover fewer.
+    ///
+    /// Messages contain only the ID of a clock's stable part, so the receiver must already have
+    /// that part. The result therefore uses the stable part of `peer`, if this clock covers it.
+    /// Otherwise the result's stable part is empty.
     #[must_use]
     pub fn relative_to(&self, peer: &Self, slots: &SlotSet) -> Self {
         let mut relative = Self::default();
@@ -252,9 +262,9 @@ impl VectorClock {
         relative
     }
 
-    /// Tries to compute the stable part of `peer`, which arrived only as an ID, from this clock's
-    /// entries. This succeeds if the two clocks differ only in recent writes and in which entries
-    /// they have moved into their stable parts so far.
+    /// Rebuilds the stable part of `peer` from this clock's entries, for when only its ID was
+    /// received. Returns `None` if the rebuilt part has another ID. The two clocks may differ in
+    /// their recent writes. They may also have moved different entries into their stable parts.
     pub fn derive_stable_of(&self, peer: &Self) -> Option<StableClock> {
         let mut entries = Clock::clone(&self.stable.entries);
         entries.merge(&self.recent);
@@ -263,8 +273,8 @@ impl VectorClock {
         Some(StableClock::new(entries)).filter(|derived| *derived == peer.stable)
     }
 
-    /// Fills in the entries of the stable part from `lookup`, if only their ID is known. Returns
-    /// true if the entries are known afterwards.
+    /// If this clock has only the ID of its stable part, gets the entries from `lookup`. Returns
+    /// true if the clock has the entries afterwards.
     pub fn resolve(&mut self, lookup: impl FnOnce(StableId) -> Option<StableClock>) -> bool {
         if !self.stable.is_resolved()
             && let Some(stable) = lookup(self.stable.id)

@@ -1,12 +1,14 @@
-//! Decides which wall time a node uses, by a vote among the members' clocks (protocol §15).
+//! Decides which wall time a node uses, by comparing the clocks of all members (protocol §15).
 //!
-//! A node uses its own clock, unless more than half of all members agree on a time that is more
-//! than the allowed drift away; then it uses their median. Without such a majority the node trusts
-//! its clock even if it is wrong, so a single node, or a laptop that has slept, follows its clock.
+//! A node normally uses its own clock. A majority of members can overrule that clock: if they agree
+//! on a time that differs by more than the allowed drift, the node uses their median. Without such
+//! a majority, the node trusts its own clock even if it is wrong. A single node, or a laptop that
+//! has slept, therefore follows its own clock.
 //!
-//! Peers' clocks are kept as offsets from this node's monotonic clock, so a sample stays usable as
-//! it ages. After a start or a jump of the local clock no sample is trusted, because all clocks may
-//! have jumped together. The time is then *pending* until fresh heartbeats decide, or for 500 ms.
+//! The node stores each peer's clock as an offset from its own monotonic clock, so an old reading
+//! stays usable. When its wall clock jumps, the node discards these readings, because all clocks
+//! may have jumped together. After a start or a jump, the time is *pending* until new heartbeats
+//! confirm or overrule it, for at most 500 ms.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +19,19 @@ use crate::core::id::writer::Member;
 /// jump. Client requests wait meanwhile.
 pub const PENDING_MAX_MS: Millis = 500;
 
-/// A delayed heartbeat looks like a clock that was set back. A peer's clock therefore counts as set
-/// back only after all its heartbeats have shown the earlier time for this long.
+/// How long a peer's heartbeats must keep showing an earlier time before the node believes that the
+/// peer's clock was set back. A single delayed heartbeat would look the same.
 const SET_BACK_AFTER_MS: Millis = 1_000;
 
-/// How long the last clock reading from a silent peer counts in the vote on the wall time. Beyond
-/// an hour, the monotonic clocks may have drifted apart.
+/// How long a node keeps using the last clock reading of a peer that has gone silent. After an
+/// hour, the monotonic clocks of the two nodes may have drifted apart.
 const SAMPLE_MAX_AGE_MS: Millis = 3_600_000;
 
 /// Whether other members' clocks confirm a [`WallTime`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeSupport {
-    /// The node has just started or its clock has jumped. No irreversible step may use this time.
+    /// The node has just started or its clock has jumped, and peers have not checked the clock yet.
+    /// The node must not do anything irreversible based on this time.
     Pending,
     /// No majority agrees on any time, so the node trusts its own clock.
     OwnClock,
@@ -41,16 +44,17 @@ pub enum TimeSupport {
 pub struct WallTime {
     /// Milliseconds since the Unix epoch.
     pub ms: u64,
-    /// The node's own clock. It differs from `ms` while a majority of members disagrees with it, or
-    /// just after it has jumped.
+    /// The reading of the node's own wall clock. It differs from `ms` while a majority of members
+    /// overrules that clock, and just after that clock has jumped.
     pub raw_ms: u64,
     /// Whether other members confirm `ms`.
     pub support: TimeSupport,
 }
 
 impl WallTime {
-    /// Returns the milliseconds by which the local clock is ahead of a majority that overrules it.
-    /// The result is negative if the clock is behind, and 0 if it is not overruled.
+    /// Returns how many milliseconds the local clock is ahead of the time that a majority of
+    /// members agrees on. The result is negative if the local clock is behind. It is 0 unless the
+    /// majority has overruled the local clock.
     pub fn overruled_by_ms(self) -> i64 {
         match self.support {
             TimeSupport::Majority => offset(self.raw_ms, self.ms),
@@ -65,11 +69,12 @@ struct Sample {
     /// The peer's wall clock minus this node's monotonic clock, in milliseconds.
     offset: i64,
     received_at: Millis,
-    /// Since when the peer's heartbeats have shown a much earlier time than `offset` predicts.
+    /// The time at which the peer's heartbeats began to show a much earlier time than `offset`
+    /// predicts. `None` if they do not.
     behind_since: Option<Millis>,
 }
 
-/// The outcome of a vote.
+/// The result of comparing this node's wall clock with the clocks of the other members.
 #[derive(Debug, Clone, Copy)]
 enum Verdict {
     NoMajority,
@@ -85,10 +90,10 @@ pub struct ClockVote {
     max_drift_ms: u64,
     members: usize,
     samples: BTreeMap<Member, Sample>,
-    /// The cached result of the vote, or `None` if it has to be computed again.
+    /// The cached result of comparing the clocks, or `None` if it must be computed again.
     verdict: Option<Verdict>,
-    /// The local wall clock and the wall time in use at the last reading, both as offsets from the
-    /// monotonic clock.
+    /// Two values from the last call of `read`: the local wall clock, and the wall time that the
+    /// call returned. Both are offsets from the monotonic clock.
     last: Option<(i64, i64)>,
     /// The deadline for peers to check the local clock after a start or a jump, or `None` if no
     /// check is pending.
@@ -96,8 +101,8 @@ pub struct ClockVote {
 }
 
 impl ClockVote {
-    /// Creates a vote on the wall time among `members` nodes, including this one. The time starts
-    /// as pending: not yet checked against the peers.
+    /// Creates the clock comparison for a cluster of `members` nodes, including this one. The wall
+    /// time starts as pending, which means that peers have not confirmed it yet.
     pub fn new(max_drift_ms: u64, members: usize, now: Millis) -> Self {
         Self {
             max_drift_ms,
@@ -109,7 +114,7 @@ impl ClockVote {
         }
     }
 
-    /// Records the raw wall clock from a peer's heartbeat.
+    /// Records the wall clock reading `raw_ms` that a peer sent in a heartbeat.
     pub fn record(&mut self, peer: Member, raw_ms: u64, now: Millis) {
         let fresh = Sample {
             offset: offset(raw_ms, now),
@@ -125,7 +130,8 @@ impl ClockVote {
         self.verdict = None;
     }
 
-    /// Sets the voters, which include this node, and drops old samples and those of non-members.
+    /// Sets the members whose clocks are compared. `members` includes this node. Discards the clock
+    /// readings that are too old or that came from other nodes.
     pub fn set_members(&mut self, members: &[Member], now: Millis) {
         self.members = members.len();
         self.samples.retain(|peer, sample| {
@@ -162,15 +168,15 @@ impl ClockVote {
         }
     }
 
-    /// Returns the wall time of the last reading plus the monotonic time that has passed until
-    /// `now`.
+    /// Estimates the wall time at `now` without reading the wall clock. Adds the elapsed monotonic
+    /// time to the result of the last call of `read`.
     pub fn extrapolated_ms(&self, now: Millis) -> u64 {
         let in_use = self.last.map_or(0, |(_, in_use)| in_use);
         now.saturating_add_signed(in_use)
     }
 
-    /// If the time is pending (not yet checked against the peers after a start or a clock jump),
-    /// returns the deadline for that check.
+    /// Returns the time at which the node stops waiting for peers to check its wall clock. The node
+    /// waits after a start or a clock jump. Returns `None` if it is not waiting.
     pub fn pending_until(&self) -> Option<Millis> {
         self.pending_until
     }

@@ -1,4 +1,5 @@
-//! The script of the demo: a question, its reply, and a replica that has missed both.
+//! The script of the demo. Clients write a question and a reply while one replica is paused, and
+//! then read from that replica.
 
 use std::time::Duration;
 
@@ -13,10 +14,12 @@ use crate::core::id::Address;
 
 /// The pause after each paragraph of narration.
 const READING_PAUSE: Duration = Duration::from_secs(5);
-/// The limit for each wait. Waits take a few seconds at most, unless the machine is busy.
+/// The longest time that the demo waits for the replicas in any one step. They normally need a few
+/// seconds at most.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The time allowed for requests to reach the socket of a paused replica.
+/// How long the demo waits between sending requests to the paused replica and resuming it. The
+/// requests must reach the replica's socket in this time.
 const DELIVERY_TIME: Duration = Duration::from_millis(200);
 
 const QUESTION_JSON: &str = r#""Where do we eat?""#;
@@ -29,7 +32,7 @@ type Seen = Option<LabelledMetadata>;
 struct Story {
     client: AdminClient,
     transcript: Transcript,
-    /// True if the demo pauses after each paragraph, for a person who reads along.
+    /// True if the demo pauses after each paragraph, so that the user has time to read it.
     is_paced: bool,
 }
 
@@ -138,8 +141,8 @@ impl Story {
         self.send_and_show(get(b, "reply", None), 200).await
     }
 
-    /// Resumes the paused replica `c`. Shows that it refuses the client Cleo, who has read the
-    /// reply, but returns 404 to a client without metadata.
+    /// Resumes the paused replica `c` and asks it for the question, which it has missed. The client
+    /// Cleo has read the reply, so she gets 503. A client without metadata gets 404.
     async fn read_at_stale_replica(
         &mut self,
         c: &ReplicaProcess,

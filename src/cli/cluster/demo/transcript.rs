@@ -8,7 +8,7 @@ use crate::admin_client::{KeyRequest, KeyResponse};
 use crate::cli::output::try_print;
 use crate::core::id::Address;
 
-/// The `causal-metadata` of one printed response.
+/// The `causal-metadata` of one response, with the short label that the demo prints in its place.
 #[derive(Debug, Clone)]
 pub(super) struct LabelledMetadata {
     label: String,
@@ -26,7 +26,7 @@ pub(super) struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Returns the request to send, with the real metadata.
+    /// Returns the request to send. It carries the metadata's JSON, not the label that is printed.
     pub(super) fn full_request(&self) -> KeyRequest<'_> {
         self.with_metadata(self.seen.map(|seen| &*seen.json))
     }
@@ -39,7 +39,7 @@ impl Step<'_> {
     }
 }
 
-/// Prints steps, and assigns the labels.
+/// Prints the demo's requests and responses, and labels their metadata V1, V2 and so on.
 #[derive(Debug, Default)]
 pub(super) struct Transcript {
     /// The number of labels assigned so far.
