@@ -1,4 +1,4 @@
-//! Checks that the links and source paths in the Markdown pages lead somewhere.
+//! Checks that every link and source path in the Markdown pages has an existing target.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,8 @@ fn anchor(heading: &str) -> String {
     kept.replace(' ', "-")
 }
 
-/// True if the relative `link` in `page` names an existing file and, if it has one, a heading.
+/// True if the relative `link` in `page` points to an existing file. If the link has an anchor, the
+/// file must also have that heading.
 fn resolves(page: &Path, link: &str) -> bool {
     let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
     let target = match file {

@@ -12,17 +12,18 @@ use crate::support::{Cluster, Replica, TIMEOUT, slots, until};
 
 const TASKS: usize = 4;
 const NODES: usize = 3;
-/// An index that belongs to no node.
+/// An index that belongs to no node. A test passes it to exclude no node.
 const NO_NODE: usize = NODES;
 
-/// The deadline of each call. It exceeds all outages of a test together, even on a slow machine.
+/// The deadline of each client call. It is longer than the sum of a test's outages, even on a slow
+/// machine.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// The state that a test shares with its tasks.
+/// The state that a test shares with its concurrent client tasks.
 #[derive(Debug, Default)]
 struct Progress {
-    /// The index of the node that is about to fail. Tasks do not write to it, as the writes could
-    /// be lost.
+    /// The index of the node that is about to fail. The client tasks do not write to that node,
+    /// because it could lose their writes.
     excluded: AtomicUsize,
     stop: AtomicBool,
     /// The number of rounds that each task has finished.
@@ -54,7 +55,8 @@ fn session(nodes: &[String], first: usize, excluded: usize) -> Session {
     session.with_deadline(DEADLINE)
 }
 
-/// In each round, increments the task's own key and then reads all keys at every node.
+/// Runs one client task. In each round, the task increments its own key and then reads all keys at
+/// every node.
 async fn run_task(index: usize, nodes: &[String], progress: &Progress) {
     let readers: Vec<Session> = (0..NODES)
         .map(|first| session(nodes, first, NO_NODE))

@@ -1,4 +1,5 @@
-//! Conditional writes that one node forwards are all decided by the same owner.
+//! A node forwards all conditional writes of a key to the same owner, which checks their
+//! conditions.
 //!
 //! In these clusters node 0 receives the requests, and nodes 1, 3 and 5 own the shard that node 0
 //! does not own.
@@ -12,14 +13,15 @@ use causet::core::wire::forward::KvsMethod;
 use crate::keys::{keys_of, settle, with_keys};
 use crate::simulation::{Cluster, request, run};
 
-/// Builds a PUT that is conditional on the version `read`.
+/// Builds a PUT that succeeds only if the key is unchanged. `read` is the metadata of an earlier
+/// response about the key.
 fn put_if(key: &str, read: &str) -> TestRequest {
     let body = format!(r#"{{"value":2,"if-unchanged":{read}}}"#);
     request(KvsMethod::Put, key, "null").set_payload(body)
 }
 
-/// Four clients race to create each of 20 keys that node 0 must forward to another shard. Exactly
-/// one client must win each race.
+/// Four clients race to create the same key, and exactly one must win. The race repeats for 20
+/// keys, all of which node 0 must forward to another shard.
 async fn race(cluster: &Cluster) {
     let topology = cluster.nodes[0].handle().topology();
     let is_remote = |key: &String| !topology.owns(topology.map.shard_of(&Key::new(key).unwrap()));

@@ -10,8 +10,9 @@ use crate::simulation::{Cluster, run};
 const MEMBER: &str = "10.10.0.3:8090";
 const NON_MEMBER: &str = "10.10.9.9:8090";
 
-/// Returns forged metadata that depends on a write in the second shard, dated `ahead_ms` in the
-/// future. The `stamp` field, which should be at least as late as every dependency, is only 1.
+/// Returns forged metadata that depends on a write in the second shard. That write is dated
+/// `ahead_ms` in the future. The metadata is also inconsistent: its `stamp` field is 1, although a
+/// real `stamp` is never earlier than a dependency.
 fn fabricated(cluster: &Cluster, writer: &str, ahead_ms: u64) -> String {
     let timestamp = Timestamp::from_ms(cluster.clocks[0].now_ms() + ahead_ms);
     format!(r#"{{"stamp":1,"clocks":{{"1/2":{{"{writer}@1":{timestamp}}}}}}}"#)

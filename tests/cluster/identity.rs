@@ -25,7 +25,7 @@ async fn named(names: &[Option<&str>]) -> Cluster {
     cluster
 }
 
-/// Replaces a node by one that knows no peers.
+/// Crashes node `at` and restarts it with no peers and with the cluster name `name`.
 fn restart_alone(cluster: &mut Cluster, at: usize, name: Option<&str>) {
     cluster.crash(at);
     cluster.settings[at] = Settings::new(cluster.addresses[at], Vec::new());

@@ -11,8 +11,8 @@ use crate::simulation::{Cluster, request, request_with, until};
 
 pub(crate) const KEYS: usize = 12;
 
-/// Starts six nodes in `shards` shards, writes the keys, and waits for them to replicate. Also
-/// returns the writing client's metadata.
+/// Starts six nodes in `shards` shards, writes the test keys, and waits for them to replicate.
+/// Returns the cluster and the metadata of the client that wrote the keys.
 pub(crate) async fn with_keys(shards: usize) -> (Cluster, String) {
     with_keys_on(6, Some(shards)).await
 }
@@ -51,8 +51,8 @@ pub(crate) async fn restart(cluster: &mut Cluster, at: usize) {
     sleep(Duration::from_secs(5)).await;
 }
 
-/// Sleeps in virtual time until views are up to date, links carry writes and watermarks have caught
-/// up.
+/// Sleeps for 10 s of virtual time. That is long enough for the nodes to update their views, resume
+/// replication and advance their watermarks.
 pub(crate) async fn settle() {
     sleep(Duration::from_secs(10)).await;
 }
@@ -61,7 +61,7 @@ pub(crate) fn all_keys() -> Vec<String> {
     (0..KEYS).map(|n| format!("key{n}")).collect()
 }
 
-/// Returns the keys that this node currently owns.
+/// Returns the test keys that node `at` currently owns.
 pub(crate) fn keys_of(cluster: &Cluster, at: usize) -> Vec<String> {
     let map = cluster.nodes[at].handle().topology().map.clone();
     let own = map.shard_of_node(cluster.addresses[at]);
@@ -83,9 +83,9 @@ pub(crate) async fn overwrite(cluster: &Cluster, at: usize, keys: &[String]) -> 
     metadata
 }
 
-/// Returns two forms of the same metadata: the given form, with one entry per writer, and the
-/// compact form, in which one `base` timestamp replaces the entries once no node awaits those
-/// writes.
+/// Returns two forms of the same metadata. The first is `with_entries`, which has one entry per
+/// writer. The second is the compact form that a node returns after the writes have replicated. It
+/// has one `base` timestamp in place of the entries.
 pub(crate) async fn metadata_forms(cluster: &Cluster, with_entries: String) -> [String; 2] {
     settle().await;
     let (_, with_base) = cluster
@@ -103,7 +103,7 @@ pub(crate) async fn metadata_forms(cluster: &Cluster, with_entries: String) -> [
 pub(crate) enum ReadResult {
     Value(u64),
     Absent,
-    /// A 200 or 404 with a `"lost"` field.
+    /// A 200 or 404 whose `"lost"` field reports lost writes.
     Lost,
     /// A 503.
     Refused,

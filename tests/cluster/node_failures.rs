@@ -15,7 +15,7 @@ use crate::simulation::{Cluster, run, until};
 
 /// The node that receives the tests' requests.
 const ENTRY: usize = 0;
-/// The shard counts of successive reshards.
+/// The number of shards that each reshard in a sequence asks for.
 type ShardCounts = &'static [usize];
 
 /// Requests a reshard and kills one node after a delay. Repeats this for each node and several

@@ -16,7 +16,8 @@ async fn pause(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-/// Partitions one node and heals the partition. Returns the count and hash of all network events.
+/// Cuts one node off from the others and then reconnects it. Returns the number of network events
+/// and their hash.
 async fn scenario(seed: u64) -> (u64, u64) {
     let cluster = Cluster::start(3, seed);
     let mut alice = Metadata::default();

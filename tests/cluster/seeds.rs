@@ -1,4 +1,5 @@
-//! Runs the simulator on pinned seeds, which are the same in every test run, and on fresh ones.
+//! Runs the simulator with two sets of seeds: one is fixed, and the other changes with every test
+//! run.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -12,7 +13,8 @@ use crate::simulation::paused;
 /// The real time to spend on seeds that differ from one test run to the next.
 const FRESH_SEEDS_BUDGET: Duration = Duration::from_secs(20);
 
-/// Simulates the plan that `plan` builds from each seed, and asserts that no run has a violation.
+/// Runs one simulation for each seed, and asserts that none finds a violation. `plan` turns a seed
+/// into the plan of its simulation.
 fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {

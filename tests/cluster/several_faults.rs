@@ -1,5 +1,5 @@
-//! Reshards combined with crashes, partitions and wrong clocks. A client that has seen a write must
-//! read it, be refused, or get a report that the write is lost.
+//! Tests that combine reshards with crashes, partitions and wrong clocks. If a client has seen a
+//! write, a node must return that write, refuse the read, or report the write as lost.
 //!
 //! With two shards, the owners are nodes {0, 2, 4} and {1, 3, 5}. After a reshard to three, they
 //! are {0, 2}, {1, 3} and {4, 5}.
@@ -305,8 +305,9 @@ fn partitioned_restarted_nodes_refuse_keys_they_lack_even_if_a_fast_clock_made_t
     });
 }
 
-/// The writer crashes at each stage of a reshard while one new owner is paused. A second reshard
-/// may follow at once.
+/// A node accepts writes during a reshard and then crashes, while one new owner is paused. The test
+/// repeats this at each stage of the reshard, with and without a second reshard right after the
+/// crash.
 #[test]
 fn a_write_that_one_survivor_has_reaches_all_new_owners() {
     for after_ms in [0, 3, 30, 300, 600, 1_000] {

@@ -1,4 +1,5 @@
-//! A scripted cluster in virtual time, with helpers to send it requests and inject faults.
+//! A simulated cluster that runs in virtual time, with helpers to send it requests and inject
+//! faults.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -43,7 +44,7 @@ pub(crate) struct Cluster {
     pub(crate) network: Network,
     pub(crate) addresses: Vec<Address>,
     pub(crate) nodes: Vec<Rc<Node>>,
-    /// The settings that each node gets at every start.
+    /// The settings of each node. A node reads them each time that it starts.
     pub(crate) settings: Vec<Settings>,
     pub(crate) clocks: Vec<SkewedClock>,
     seed: u64,
@@ -136,12 +137,12 @@ impl Cluster {
         }
     }
 
-    /// Starts a crashed node again, empty.
+    /// Restarts a crashed node without any data.
     pub(crate) fn restart(&mut self, at: usize) {
         self.nodes[at] = self.start_node(at);
     }
 
-    /// Sends the [`request`] with these arguments to a node, which forwards it if necessary.
+    /// Builds a request with [`request`] and sends it to node `at`, which forwards it if necessary.
     /// Returns the status and the metadata of the response.
     pub(crate) async fn send_simple(
         &self,
@@ -176,7 +177,7 @@ impl Cluster {
         join_all(requests.into_iter().map(send)).await
     }
 
-    /// Returns how many requests the node has forwarded with this outcome, from its metrics.
+    /// Reads from the metrics of node `at` how many of its forwarded requests had this outcome.
     pub(crate) fn forwards(&self, at: usize, outcome: &str) -> u64 {
         let metrics = self.nodes[at].handle().metrics_text();
         let name = format!("causet_forwards_total{{outcome=\"{outcome}\"}} ");
@@ -206,8 +207,8 @@ impl Cluster {
         }
     }
 
-    /// Reads a key at this node without forwarding. Returns the value, `None` if the key is absent,
-    /// or the refusal.
+    /// Reads a key at node `at` without forwarding. Returns `Ok(None)` if the key is absent, and
+    /// `Err` if the node refuses the read.
     pub(crate) async fn get(
         &self,
         at: usize,
@@ -235,7 +236,7 @@ impl Cluster {
         self.nodes[at].handle().digest().await.unwrap()
     }
 
-    /// True if all nodes have the same digest summary, and so the same current versions.
+    /// True if all nodes hold the same version of every key, according to their digests.
     pub(crate) async fn has_converged(&self) -> bool {
         let first = self.digest(0).await;
         for at in 1..self.nodes.len() {

@@ -17,8 +17,8 @@ const BASE_PLAN: SteadyPlan = SteadyPlan {
     idle_week: false,
 };
 
-/// Runs the scenario, and checks that it had enough deletes, repairs and collected tombstones to be
-/// meaningful.
+/// Runs the steady load that `plan` describes. Asserts that the run deleted keys, made repairs and
+/// collected tombstones often enough to be a meaningful test.
 fn run_checked(plan: &SteadyPlan) -> SteadyReport {
     let report = run(plan, paused, || None, |_| {});
     assert!(

@@ -21,7 +21,7 @@ async fn put_for(cluster: &Cluster, at: usize, key: &str, seconds: u64) -> Strin
     body["causal-metadata"].to_string()
 }
 
-/// Returns three replicas whose keys expire in an hour.
+/// Returns a cluster of three replicas. It holds the test keys, which expire in an hour.
 async fn with_expiring_keys() -> Cluster {
     let (cluster, _) = with_keys_on(3, None).await;
     for key in all_keys() {
@@ -38,7 +38,8 @@ fn overruled_seconds(cluster: &Cluster, at: usize) -> i64 {
     sample.unwrap().parse().unwrap()
 }
 
-/// Asserts that these clients can read the old keys, and that a new key expires after its TTL.
+/// Asserts that the preloaded keys have not expired for any of `clients`. Also asserts that a new
+/// key expires after its TTL.
 async fn expect_right_expiry(cluster: &Cluster, clients: &[String]) {
     expect_reads(cluster, ALL, &all_keys(), clients, ReadResult::Value(1)).await;
     let brief = ["brief".to_owned()];

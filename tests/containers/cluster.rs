@@ -20,13 +20,13 @@ pub(super) const C: usize = 2;
 pub(super) const D: usize = 3;
 pub(super) const E: usize = 4;
 
-/// Contract §3: the time for views to list all replicas after a start, and for a restarted replica
-/// to catch up.
+/// The time limit after a start (contract §3). Within it, every view must list all replicas, and a
+/// restarted replica must catch up.
 pub(super) const START_BOUND: Duration = Duration::from_secs(3);
-/// Contract §3: the time for an unreachable replica to leave the views, and for replicas to
-/// converge after a partition heals.
+/// The time limit after a partition begins or heals (contract §3). Within it, an unreachable
+/// replica must leave the views, or the reconnected replicas must converge.
 pub(super) const PARTITION_BOUND: Duration = Duration::from_secs(5);
-/// The time for all replicas of a new cluster to serve requests.
+/// All replicas of a new cluster must serve requests within this time.
 const SERVING_BOUND: Duration = Duration::from_secs(15);
 
 /// Contract §2: the error for a request whose dependencies the replica lacks.
@@ -34,10 +34,11 @@ pub(super) const UNSATISFIED: &str = "Causal dependencies not satisfied; try aga
 
 /// A running cluster. Dropping it removes its containers and its network.
 ///
-/// Every constructor takes a short name for the test, and returns `None` if it must be skipped.
+/// Every constructor takes a short name for the test. It returns `None` if this machine cannot run
+/// containers, and the test must then be skipped.
 #[derive(Debug)]
 pub(super) struct ContainerCluster {
-    /// The network's name. Each container is named after it, plus the replica's index.
+    /// The name of the Docker network. A container's name is this name plus the replica's index.
     name: String,
     size: usize,
     image: &'static str,
@@ -45,7 +46,8 @@ pub(super) struct ContainerCluster {
     subnet: u8,
     /// The time at which `docker start` returned.
     pub(super) started: Instant,
-    /// Open tunnels by replica index. A tunnel is opened by the first request.
+    /// The open tunnels into the containers, by replica index. The first request to a replica opens
+    /// its tunnel.
     tunnels: Mutex<HashMap<usize, Tunnel>>,
 }
 
@@ -168,7 +170,8 @@ impl ContainerCluster {
         docker::run(&["start", &self.container(replica)]);
     }
 
-    /// Suspends the replica with SIGSTOP. `docker pause` sometimes fails to freeze a busy process.
+    /// Suspends the replica with SIGSTOP. This avoids `docker pause`, which sometimes fails to
+    /// freeze a busy process.
     pub(super) fn freeze(&self, replica: usize) {
         docker::run(&["kill", "--signal=STOP", &self.container(replica)]);
     }
@@ -221,7 +224,7 @@ impl ContainerCluster {
         self.request(replica, &requests::get(key, metadata))
     }
 
-    /// Writes `text` as a JSON string.
+    /// Sends a PUT whose value is `text`, encoded as a JSON string.
     #[track_caller]
     pub(super) fn put(
         &self,

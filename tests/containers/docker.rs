@@ -1,4 +1,4 @@
-//! Runs `docker` commands, and removes the objects that killed test runs have left behind.
+//! Runs `docker` commands. Also removes the Docker objects that remain after a test run was killed.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -58,7 +58,7 @@ pub(super) fn published(container: &str) -> SocketAddr {
     run(&["port", container, "8090/tcp"]).parse().unwrap()
 }
 
-/// Returns a name for a test's Docker objects that no concurrent test run uses.
+/// Returns a name for a test's Docker objects. The name is unique among concurrent test runs.
 pub(super) fn unique_name(test: &str) -> String {
     format!("causet-test-{test}-{}", std::process::id())
 }
@@ -87,8 +87,8 @@ fn hostname() -> String {
     name.map_or_else(|_| "unknown".to_owned(), |name| name.trim().to_owned())
 }
 
-/// Removes the objects whose owner was a test process on this host that no longer exists. Only a
-/// killed test run leaves any.
+/// Removes the Docker objects of test processes that ran on this host and no longer exist. Such
+/// objects remain only if a test run was killed.
 pub(super) fn sweep() {
     remove_orphans(&["ps", "--all"], &["rm", "--force", "--volumes"], "{{.ID}}");
     remove_orphans(&["network", "ls"], &["network", "rm"], "{{.ID}}");

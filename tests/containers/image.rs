@@ -43,8 +43,8 @@ fn prepare() -> Result<Option<String>, String> {
     Ok(Some(DEFAULT.to_owned()))
 }
 
-/// True if each base image is present or can be pulled. On a machine without access to a registry,
-/// `scripts/base-images.sh` creates them.
+/// True if Docker has each base image or can pull it. On a machine without access to a registry,
+/// run `scripts/base-images.sh` to create the base images.
 fn has_base_images() -> bool {
     let lines = DOCKERFILE.lines();
     let mut images = lines.filter_map(|line| line.strip_prefix("FROM ")?.split(' ').next());

@@ -1,5 +1,5 @@
-//! Writes that are lost with the only replica that had them are reported to the clients that saw
-//! them, and do not affect other clients (contract §2).
+//! A write is lost if the only replica that has it crashes. The cluster reports the loss to the
+//! clients that saw the write. Other clients are not affected (contract §2).
 
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -14,8 +14,8 @@ use crate::support::requests::{delete, get, put};
 use crate::support::waiting::now;
 use crate::support::{Connection, Metadata, Response, eventually};
 
-/// The deadline for the replicas to stop awaiting writes from a node's previous run (generation),
-/// which takes a few heartbeats.
+/// The deadline for the replicas to stop waiting for writes that a node made before it restarted.
+/// They normally stop after a few heartbeats.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
@@ -51,8 +51,8 @@ fn dependencies_on_lost_writes_are_refused_until_their_replica_restarts_and_then
     assert!(rounds.iter().all(|rounds| *rounds > 0), "{rounds:?}");
 }
 
-/// Writes at a partitioned replica and kills it. Then checks the responses that the client which
-/// made those writes gets.
+/// Writes at a partitioned replica and kills it, which loses the writes. Then checks that the
+/// writing client is refused at first, and is told of the loss after the replica restarts.
 fn lose_writes(cluster: &ContainerCluster, shared: &Metadata) {
     cluster.disconnect(A);
     cluster.await_views(&[B, C], now(), PARTITION_BOUND);
@@ -100,8 +100,9 @@ fn lose_writes(cluster: &ContainerCluster, shared: &Metadata) {
     }
 }
 
-/// Asserts that replicas B and C refuse every request with this metadata, and that both report
-/// missing writes from the same single writer (run of a node). Returns that writer's ID.
+/// Asserts that replicas B and C refuse every request with the metadata `doomed`. All refusals must
+/// blame the same writer for the missing writes. Returns the ID of that writer, which identifies
+/// one run of a node.
 fn assert_refused(cluster: &ContainerCluster, doomed: &Metadata) -> String {
     let refusals = [B, C].into_iter().flat_map(|replica| {
         [
@@ -139,8 +140,9 @@ fn await_served(cluster: &ContainerCluster, replica: usize, metadata: &Metadata)
     response.expect_status(200)
 }
 
-/// Writes, reads and deletes at the replicas in turn until `stop` is set. Asserts that no response
-/// is a refusal or reports a loss. Returns the number of rounds.
+/// Runs a client that has not seen the lost writes. It writes, reads and deletes at each replica in
+/// turn until `stop` is set. Asserts that no response is a refusal or reports a loss. Returns the
+/// number of rounds.
 fn run_bystander(
     name: &str,
     addresses: &[SocketAddr],

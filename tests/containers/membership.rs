@@ -9,10 +9,10 @@ use super::docker;
 use crate::support::Metadata;
 use crate::support::waiting::{now, sleep, within};
 
-/// The time limit for a stopped replica to leave the views, which the contract says happens "at
-/// once". The replica announces its departure before it exits, so only one message and the test's
-/// polling take time. Failure detection would take at least 1.25 s: a probe period plus the
-/// suspicion timeout.
+/// The time limit for a stopped replica to leave the views. The contract says "at once". The
+/// replica announces its departure before it exits, so the limit allows only for one message and
+/// the test's polling. Failure detection alone would miss the limit: it takes at least 1.25 s, a
+/// probe period plus the suspicion timeout.
 const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]

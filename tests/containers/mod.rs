@@ -7,10 +7,10 @@
 //! `CAUSET_CONTAINER_IMAGE` names the image to test. If it is unset, the image `causet` is built
 //! first, and the tests are skipped on a machine without Docker or without the base images.
 //!
-//! A test sleeps only where the contract states a wait; otherwise it polls, with the contract's
-//! bound as its deadline. Upper bounds count from the return of the `docker` command that made the
-//! change, and lower bounds from its start, so the command's duration never counts against a
-//! replica.
+//! A test sleeps only where the contract states a wait. Otherwise it polls, with the contract's
+//! time limit as its deadline. A test measures a maximum time from the end of the `docker` command
+//! that made the change, and a minimum time from its start. A slow command therefore cannot fail a
+//! test.
 
 mod cluster;
 mod docker;

@@ -8,13 +8,13 @@ use crate::support::waiting::{now, sleep};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The time limit for a reconnected replica to return to the views, which the contract says happens
-/// "at once". A probe that was sent during the partition must time out, the next one must succeed,
-/// and the result must reach all replicas. That takes a few probe periods of 250 ms, and less than
+/// The time limit for a reconnected replica to return to the views. The contract says "at once". In
+/// practice, the last probe from the partition must time out, the next probe must succeed, and all
+/// replicas must learn of it. That takes a few probe periods of 250 ms. The limit is shorter than
 /// [`SETTLE_TIME`].
 const REJOIN_BOUND: Duration = Duration::from_millis(1_500);
 
-/// Contract §3: no data flows for this long after a partition heals.
+/// After a partition heals, replication stays paused for this long (contract §3).
 const SETTLE_TIME: Duration = Duration::from_millis(2_500);
 
 #[test]

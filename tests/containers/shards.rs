@@ -101,7 +101,8 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
     );
 }
 
-/// All owners under the new shard map are reachable, so the reshard succeeds without replica B.
+/// The reshard succeeds without the partitioned replica B, because every owner in the new shard map
+/// is reachable.
 #[test]
 fn a_replica_that_is_partitioned_during_a_reshard_hands_over_its_writes_when_it_returns() {
     let Some(cluster) = ContainerCluster::start_with(4, Some(2), "late") else {
@@ -173,8 +174,8 @@ fn members(cluster: &ContainerCluster, at: usize, shard: &str) -> Vec<String> {
         .unwrap_or_else(|_| panic!("{response:?}"))
 }
 
-/// Reads each key once, without retries. If `connections` has one connection per replica, a key
-/// that was written at replica `i` is read at the next replica.
+/// Reads each key once, without retries. With one connection per replica, each read goes to the
+/// replica after the one that accepted the key's write.
 fn read_all(connections: &mut [Connection], metadata: &Metadata) {
     for n in 0..KEYS {
         let at = (n + 1) % connections.len();

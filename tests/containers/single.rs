@@ -12,7 +12,8 @@ use crate::support::requests::{change_view, put};
 use crate::support::waiting::{now, within};
 use crate::support::{Metadata, Request, Response, http};
 
-/// The deadline for a container's health status: several intervals of the image's `HEALTHCHECK`.
+/// The deadline for Docker to report the expected health status of a container. It spans several
+/// intervals of the image's `HEALTHCHECK`.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(60);
 const HEALTH: &str = "{{.State.Health.Status}}";
 const PUBLISH: &str = "--publish=127.0.0.1::8090";
@@ -136,8 +137,8 @@ fn the_health_check_finds_a_replica_on_any_port_even_under_an_init_process() {
     container.await_state(HEALTH, "healthy");
 }
 
-/// Both replicas call themselves `127.0.0.1:8090`. Each could mistake the other for a later run
-/// (generation) of itself, and end its own run.
+/// Both replicas have the address `127.0.0.1:8090`. Each could mistake the other for a restarted
+/// copy of itself, and conclude that it has been replaced.
 #[test]
 fn replicas_with_the_same_address_keep_their_data_when_they_meet() {
     let run = |name| Container::run(name, &[PUBLISH], &[]);

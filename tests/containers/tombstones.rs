@@ -1,4 +1,4 @@
-//! Tombstones are collected once every member has them, and not earlier (contract §5).
+//! Replicas discard a tombstone once every member has received it, and not earlier (contract §5).
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +16,8 @@ const CONNECTIONS_PER_REPLICA: usize = 16;
 
 /// The deadline for one phase of the test, which takes seconds on an idle machine.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Twice the time for which a tombstone is kept after all members have it.
+/// Long enough for the replicas to discard a tombstone that all members have. It is twice the time
+/// for which they keep such a tombstone.
 const PAST_COLLECTION: Duration = Duration::from_secs(4);
 
 #[test]
@@ -67,7 +68,8 @@ fn key_count() -> u32 {
     })
 }
 
-/// Waits until no replica has a key or a tombstone, and each has collected `total` tombstones.
+/// Waits until no replica has a key or a tombstone, and each replica has discarded `total`
+/// tombstones.
 fn await_collected(cluster: &ContainerCluster, start: Instant, total: u32) {
     let all = [A, B, C];
     await_metric(cluster, &all, "causet_keys", 0);

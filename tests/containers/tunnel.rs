@@ -12,8 +12,9 @@ use std::time::Duration;
 use super::docker;
 use crate::support::{Request, Response};
 
-/// Reads NUL-terminated requests, sends each on a new connection, and prints the NUL-terminated
-/// response. The response is empty if the replica refuses the connection.
+/// The shell script that runs in the container. It reads requests, sends each to the replica on a
+/// new connection, and prints the responses. A NUL byte ends each request and each response. The
+/// response is empty if the replica refuses the connection.
 const RELAY_SCRIPT: &str = r#"
 while IFS= read -r -d '' request; do
   { printf %s "$request" >&3 && timeout 5 cat <&3; } 3<>/dev/tcp/127.0.0.1/8090
@@ -33,7 +34,7 @@ pub(super) struct Tunnel {
     responses: Receiver<Vec<u8>>,
 }
 
-/// The container has stopped or hangs, and the tunnel cannot be used again.
+/// The error of a tunnel whose container has stopped or hangs. The tunnel cannot be used again.
 #[derive(Debug)]
 pub(super) struct Broken;
 

@@ -54,8 +54,8 @@ fn clients_of_five_replicas_see_no_anomaly_while_two_at_a_time_fail() {
     verify_under_faults(5, "verify-five", &rounds);
 }
 
-/// Injects the faults together, ends them once the other replicas have noticed, and waits until the
-/// affected replicas have caught up. Clients get refusals in the meantime.
+/// Starts all `faults` at once, and ends them when the other replicas have noticed. Then waits
+/// until the affected replicas have caught up. Those replicas may refuse requests in the meantime.
 fn inject(cluster: &ContainerCluster, faults: &[(Fault, usize)], value: &str) {
     for (fault, replica) in faults {
         fault.begin(cluster, *replica);
@@ -80,7 +80,8 @@ fn inject(cluster: &ContainerCluster, faults: &[(Fault, usize)], value: &str) {
     }
 }
 
-/// Runs `causet verify` during the rounds of faults, and checks its report.
+/// Runs `causet verify` while it injects each group of faults in `rounds`, one group after another.
+/// Then checks the report of `causet verify`.
 fn verify_under_faults(size: usize, test: &str, rounds: &[&[(Fault, usize)]]) {
     let Some(cluster) = ContainerCluster::start_with(size, None, test) else {
         return;

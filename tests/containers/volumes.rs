@@ -15,7 +15,8 @@ const NAMES: [&str; 3] = ["alice", "bob", "carol"];
 /// The deadline for containers to start and find each other.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Three services on a network of their own, each with a volume.
+/// Three replicas, set up like the services of a Compose file. They share a Docker network, and
+/// each has its own volume.
 struct Services {
     name: String,
     subnet: u8,

@@ -1,14 +1,15 @@
 //! Finds import cycles among sibling modules, at every depth of the module tree.
 //!
-//! A module depends on its sibling if any code in or below it refers to anything in or below the
-//! sibling. A child may use its parent's own items, but an item that the parent only imports or
-//! re-exports counts as belonging to the module that defines it. Test-only code is exempt.
+//! A module depends on a sibling if its code refers to any item of that sibling. Descendants count
+//! as part of a module, on both sides. A child may use the items that its parent defines. An
+//! imported or re-exported item belongs to the module that defines it. Test-only code is exempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::{ItemPath, SOURCES, Source};
 
-/// For each module, the siblings that it depends on, each with one file that causes the dependency.
+/// Maps each module to the siblings that it depends on. Each dependency comes with the path of one
+/// file that causes it.
 type Graph<'a> = BTreeMap<ItemPath, BTreeMap<ItemPath, &'a str>>;
 
 fn sibling_dependencies(sources: &[Source]) -> Graph<'_> {
@@ -50,7 +51,7 @@ fn sibling_dependencies(sources: &[Source]) -> Graph<'_> {
     graph
 }
 
-/// Follows imports and re-exports until `path` names the item where it is defined.
+/// Follows the imports and re-exports of `path`, and returns the path at which the item is defined.
 fn resolve(path: ItemPath, imports: &BTreeMap<ItemPath, ItemPath>) -> ItemPath {
     match (1..=path.len()).find(|length| imports.contains_key(&path[..*length])) {
         Some(length) => resolve(
@@ -71,7 +72,7 @@ fn reaches(graph: &Graph<'_>, start: &ItemPath, goal: &ItemPath) -> bool {
     visited.contains(goal)
 }
 
-/// Describes every dependency that is part of a cycle.
+/// Returns one message for each dependency that is part of a cycle.
 fn cyclic_dependencies(sources: &[Source]) -> Vec<String> {
     let graph = sibling_dependencies(sources);
     let mut found = Vec::new();

@@ -51,7 +51,7 @@ const HTTP_CRATES: &[&str] = &["actix_cors", "actix_http", "actix_web", "awc"];
 
 const LINES_MAX: usize = 500;
 
-/// Fails with all violations at once, one per line.
+/// Panics if there are any violations. The message lists all of them, one per line.
 #[track_caller]
 fn assert_none(violations: &[String]) {
     assert!(violations.is_empty(), "\n{}\n", violations.join("\n"));
@@ -65,7 +65,7 @@ fn sources_of(layer: &str) -> Vec<&'static Source> {
     sources
 }
 
-/// Describes each use of one of `crates` in the top-level module `layer`.
+/// Returns one message for each use of any of `crates` in the top-level module `layer`.
 fn uses_of_crates(layer: &str, crates: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for source in sources_of(layer) {
@@ -75,7 +75,8 @@ fn uses_of_crates(layer: &str, crates: &[&str]) -> Vec<String> {
     found
 }
 
-/// Describes each import in `layer` of another top-level module for which `is_forbidden` is true.
+/// Returns one message for each forbidden import in `layer`. `is_forbidden` receives the name of
+/// the imported top-level module.
 fn forbidden_imports(layer: &str, is_forbidden: impl Fn(&str) -> bool) -> Vec<String> {
     let mut found = BTreeSet::new();
     for source in sources_of(layer) {
@@ -131,8 +132,8 @@ fn the_core_uses_no_runtime_network_or_log() {
     assert_none(&uses_of_crates("core", IMPURE_CRATES));
 }
 
-/// The core takes time and randomness as arguments. The iteration order of a hash table is a hidden
-/// source of randomness.
+/// The core must be deterministic, so it takes time and randomness as arguments. It may not use
+/// hash tables, because their iteration order is random.
 #[test]
 fn the_core_uses_no_clock_global_randomness_or_hash_table() {
     let forbidden = [

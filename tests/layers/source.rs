@@ -1,4 +1,4 @@
-//! Reads the source tree, and finds the paths that each file refers to.
+//! Reads the source tree, and finds the Rust paths (such as `crate::core::id`) that each file uses.
 //!
 //! The analysis works on tokens instead of a syntax tree. That is enough, because a module can only
 //! reach a sibling through a path that starts with `crate` or `super`.
@@ -20,7 +20,7 @@ pub(crate) struct Source {
     tokens: Vec<String>,
 }
 
-/// A path that a file imports or uses directly in its code.
+/// A Rust path that appears in a file, either in a `use` declaration or in other code.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Reference {
     pub(crate) target: ItemPath,
@@ -104,8 +104,8 @@ impl Source {
         references
     }
 
-    /// Reads a path or `use` tree relative to `path`, and adds each leaf with its local name to
-    /// `leaves`. Returns the position of the first token after the path or tree.
+    /// Parses the path or `use` tree that starts at token `at`, with `path` as its prefix. Adds the
+    /// full path and local name of each item to `leaves`. Returns the position of the next token.
     fn read_tree(
         &self,
         mut at: usize,
@@ -174,7 +174,8 @@ impl Source {
     }
 }
 
-/// The first segments of paths into this crate. The binary uses the crate's name.
+/// The words with which a path into this crate can start. The binary writes `causet` in place of
+/// `crate`.
 const ROOTS: [&str; 4] = ["crate", "causet", "super", "self"];
 
 fn tokenize(text: &str) -> Vec<String> {

@@ -13,7 +13,8 @@ use causet::core::sharding::placement::slot_of;
 use causet::core::wire::WriteBatch;
 
 const KEYS: u32 = 12;
-/// The time that two separate clusters get to exchange data before clients move between them.
+/// After two separate clusters are joined, clients stay in their own cluster for this long. The
+/// clusters exchange their data in that time.
 const MERGE_MS: u64 = 400;
 
 /// A client's metadata, and the writes that it has really observed.
@@ -61,8 +62,8 @@ pub(crate) struct RecordedWrite {
     pub(crate) causes: WriteSet,
     /// True if a crash has destroyed the last copy of the write.
     pub(crate) lost: bool,
-    /// True if, at some time, some node could not get the write because no member of its cluster
-    /// held it. The write may become available again.
+    /// True if the write was ever out of reach for some node, because no member of that node's
+    /// cluster held it. The write may have become available again since.
     pub(crate) missing: bool,
     pub(crate) at: u64,
 }
@@ -79,7 +80,8 @@ enum Operation {
 }
 
 impl World {
-    /// Returns the cluster to which a client is confined while two clusters are still separate.
+    /// Returns the cluster, 0 or 1, that `client` must use while there are two separate clusters.
+    /// Returns `None` if the client may use any node.
     fn side_of(&self, client: usize) -> Option<u32> {
         self.are_separate().then_some(u32::from(client % 2 == 1))
     }

@@ -13,11 +13,11 @@ use causet::core::sharding::map::{MapOrigin, ShardMap};
 /// The kinds of event that a run may contain, in addition to crashes and message loss.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Faults {
-    /// The cluster may be sharded, and is resharded.
+    /// The cluster may start with several shards, and the run includes reshards.
     shards: bool,
     /// Nodes may forget (stop waiting for) members that are down.
     forgets: bool,
-    /// The nodes start as two separate clusters, which are later introduced to each other.
+    /// The nodes start as two separate clusters, which the run later joins into one.
     separate_clusters: bool,
 }
 
@@ -129,9 +129,9 @@ impl World {
         }
     }
 
-    /// Makes a random node forget (stop waiting for) members that it considers down. On an
-    /// operator's request it may forget any number of them. On its own it forgets one, and only if
-    /// it reaches a majority.
+    /// Makes a random node forget members that it considers down, so that it no longer waits for
+    /// them. An operator's request may forget any number of members. An automatic decision forgets
+    /// one member, and requires that the node can reach a majority.
     fn forget_some(&mut self) {
         let at = self.rng.random_range(0..self.nodes.len());
         let (now, wall_ms) = (self.now, self.wall(at));

@@ -24,8 +24,8 @@ fn covers(node: &Node, write: &RecordedWrite) -> bool {
 }
 
 impl World {
-    /// Checks the writes from index `first` on. Marks a write as lost if no node holds it, and as
-    /// missing if some node knows no member that holds it.
+    /// Updates the `lost` and `missing` flags of the writes from index `first` on. A write is lost
+    /// if no node holds it. It is missing if any node has no holder of the write among its members.
     pub(crate) fn find_lost(&mut self, first: usize) {
         let nodes: Vec<&Node> = self.nodes.iter().flatten().collect();
         for write in &mut self.writes[first..] {
@@ -37,9 +37,10 @@ impl World {
         }
     }
 
-    /// True if a node that has applied `write` may hold the version `found` for that key. A version
-    /// older than `write` is allowed only if it was missing (unreachable for some node) and
-    /// reappeared after a later delete.
+    /// True if `found` is a valid version of the key at a node that has applied `write`. The
+    /// version must normally be `write` or a later one. If the node has applied a delete since, the
+    /// key may be absent. It may then also have an older version that was once out of reach for
+    /// some node.
     fn may_hold(&self, node: &Node, write: &RecordedWrite, found: Option<WriteId>) -> bool {
         let mut of_key = self.writes.iter().filter(|it| it.key == write.key);
         let later_delete = |it: &RecordedWrite| it.deletes && it.id >= write.id && covers(node, it);
@@ -52,8 +53,9 @@ impl World {
         }
     }
 
-    /// Checks that each vector clock covers only applied writes, and that a node's watermark stops
-    /// awaiting an unapplied write only if that write is missing (was unreachable for some node).
+    /// Checks that no node claims more than it has. A node's vector clock may cover only writes
+    /// that the node has applied. Its watermark may pass any other write only if that write was
+    /// once out of reach for some node.
     pub(crate) fn check_coverage(&mut self) {
         let mut failures = Vec::new();
         for node in self.nodes.iter().flatten() {
@@ -77,8 +79,8 @@ impl World {
         }
     }
 
-    /// Checks that a read returns nothing older than the client has seen, except where a write is
-    /// missing (was unreachable for some node).
+    /// Checks that a read returns no older version than the client has already seen. The check
+    /// ignores writes that were once out of reach for some node.
     pub(crate) fn check_read(
         &mut self,
         at: usize,
@@ -103,8 +105,8 @@ impl World {
         }
     }
 
-    /// Counts the false reports of lost writes: those that name a write which every node could
-    /// always reach.
+    /// Counts the reports of lost writes, and how many of them are false. A report is false if it
+    /// names a write that every node could always reach.
     pub(crate) fn count_loss_reports(&mut self, lost: &LostWrites, has_losses: bool) {
         if has_losses {
             self.count("loss reports");
@@ -120,9 +122,9 @@ impl World {
         }
     }
 
-    /// Checks that the nodes have converged after the phase without faults. No tombstones, no
-    /// copies of slots kept for new owners, and no clock entries that still await compaction may
-    /// remain.
+    /// Checks that the nodes have converged at the end of the run, after the faults have stopped.
+    /// The nodes must also have cleaned up: discarded their tombstones, dropped the data that they
+    /// kept for new owners, and compacted their vector clocks.
     pub(crate) fn check_convergence(&mut self) {
         self.check_coverage();
         let mut failures = Vec::new();

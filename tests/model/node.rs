@@ -52,7 +52,8 @@ pub(crate) struct Node {
     /// When each peer's last heartbeat arrived.
     last_heard: BTreeMap<Member, Millis>,
     page: PageLimits,
-    /// The number of times that the node has taken a new generation (run ID) without restarting.
+    /// How often the node has switched to a new generation while it was running. A generation
+    /// normally identifies one run of a node.
     pub(crate) renewals: u64,
 }
 
@@ -142,8 +143,8 @@ impl Node {
             .collect()
     }
 
-    /// Merges a peer's membership state. Returns true if the message is from the peer's current
-    /// generation (run), and not from an outdated one.
+    /// Merges a peer's membership state into this node's. Returns false if the message is outdated
+    /// because it comes from an earlier run (generation) of the peer.
     fn merge_cluster(
         &mut self,
         from: NodeIdentity,

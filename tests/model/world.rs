@@ -19,7 +19,7 @@ pub(crate) const SILENCE_MS: Millis = 150;
 const CLIENTS: usize = 5;
 /// The wall time at the start of a run, in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_000_000;
-/// The length of the fault phase, and of the quiet phase in which the cluster must converge.
+/// A run injects faults for `FAULTS_MS`. The cluster must then converge within `QUIET_MS`.
 const FAULTS_MS: Millis = 4_000;
 const QUIET_MS: Millis = 3_000;
 
@@ -46,14 +46,15 @@ pub(crate) struct World {
     pub(crate) partition: Vec<u32>,
     /// The cluster, 0 or 1, in which each node started.
     pub(crate) sides: Vec<u32>,
-    /// When the two clusters were introduced to each other, if they have been.
+    /// The time at which the two separate clusters were joined, or `None` if they have not been.
     pub(crate) introduced_at: Option<Millis>,
     /// The milliseconds by which each node's wall clock is ahead.
     pub(crate) skew: Vec<u64>,
     /// The view and the shard map with which each node starts.
     pub(crate) startup: Vec<(Vec<Member>, ShardMap)>,
     pub(crate) clients: Vec<Client>,
-    /// The client state after every response so far, from which a client may resume.
+    /// A copy of the client's state after each response so far. A client may go back to any of
+    /// these copies.
     pub(crate) snapshots: Vec<Client>,
     pub(crate) writes: Vec<RecordedWrite>,
     pub(crate) quiet: bool,

@@ -52,7 +52,7 @@ impl Session {
         self.contents.insert(key.to_owned(), value);
     }
 
-    /// Creates one key for each of `numbers`, named by [`keys`] with this prefix.
+    /// Creates the keys that [`keys`] returns for `prefix` and `numbers`.
     #[track_caller]
     fn create_all(&mut self, replica: &Replica, prefix: &str, numbers: Range<usize>) {
         for key in keys(prefix, numbers) {
@@ -103,8 +103,8 @@ fn start(builders: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
     cluster
 }
 
-/// Waits until the nodes have forgotten (stopped waiting for) `count` members, and have collected
-/// the tombstones that they kept for those members.
+/// Waits until the nodes have forgotten `count` members, which means that they no longer wait for
+/// them. Also waits until the nodes have discarded the tombstones that they kept for those members.
 #[track_caller]
 fn await_forgotten(nodes: &[&Replica], count: u32) {
     eventually(4 * TIMEOUT, "the absent members are forgotten", || {

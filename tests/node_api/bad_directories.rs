@@ -112,7 +112,8 @@ fn a_directory_that_cannot_be_created_is_reported_and_the_file_in_its_place_is_u
     }
 }
 
-/// Writes keys, stops the replica, flips a bit in its log, and asserts that it refuses to start.
+/// Writes keys, stops the replica, and flips a bit in its write-ahead log. Asserts that the replica
+/// then refuses to start.
 #[track_caller]
 fn assert_damage_is_refused(settings: &[(&str, &str)]) {
     let dir = temp_dir();
@@ -133,7 +134,7 @@ fn assert_damage_is_refused(settings: &[(&str, &str)]) {
     assert_refused_unchanged(&directory, &words);
 }
 
-/// A replica that accepted the damaged log would start without some acknowledged writes.
+/// If the replica accepted the damaged log, it would start without some acknowledged writes.
 #[test]
 fn a_log_that_was_damaged_after_a_stop_is_refused_and_unchanged() {
     assert_damage_is_refused(&[]);

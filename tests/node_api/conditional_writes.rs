@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::support::{Cluster, Metadata, Replica, Request, Response, slots};
 
-/// Sends a PUT of `value`, or a DELETE if it is `None`. The `if-unchanged` field is set to `read`,
-/// the metadata of an earlier response about the key.
+/// Sends a conditional PUT of `value`, or a conditional DELETE if `value` is `None`. `read` is the
+/// metadata of an earlier response about the key, and goes into the `if-unchanged` field.
 fn write_if_unchanged(
     replica: &Replica,
     key: &str,

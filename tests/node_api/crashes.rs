@@ -105,8 +105,8 @@ fn newcomers_that_start_together_bootstrap_from_the_replica_that_has_data() {
     }
 }
 
-/// Writes about 8 MiB in values of many sizes, so that copying them to an empty replica takes
-/// several pages.
+/// Writes about 8 MiB in values of many sizes. An empty replica then needs several repair responses
+/// to copy the data.
 fn fill(replica: &Replica) {
     for i in 0..400 {
         let value = format!("\"{}\"", "x".repeat(i * 100));

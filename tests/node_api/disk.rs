@@ -1,5 +1,5 @@
-//! Persistence with `--data-dir` (contract §1, protocol §14). A restart is then only a short
-//! absence, even if all replicas restart at once.
+//! Persistence with `--data-dir` (contract §1, protocol §14). Replicas keep their data across a
+//! restart, even if all of them restart at once.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use crate::support::{
     slots, until,
 };
 
-/// Shortens the time for which an address that never responds stays in the view.
+/// A setting that makes a starting replica drop an unresponsive address from its view sooner.
 const SHORT_GRACE: (&str, &str) = ("startup-grace-ms", "1000");
 
 /// Prepares a replica with this data directory.
@@ -35,7 +35,7 @@ fn cluster_in(dir: &TempDir, count: usize, settings: &[(&str, &str)]) -> Cluster
     cluster
 }
 
-/// Freezes all replicas before it kills them, so that none sees another one fail.
+/// Kills all replicas. It freezes them first, so that no replica notices the failure of another.
 fn kill_all(cluster: &mut Cluster) {
     cluster.iter().for_each(Replica::freeze);
     (0..cluster.iter().count()).for_each(|n| cluster[n].kill());
@@ -46,7 +46,7 @@ fn restart_all(cluster: &mut Cluster) {
     cluster.await_ready();
 }
 
-/// Returns the response's `lost` field, which names lost writes, or null.
+/// Returns the response's `lost` field, or null if the response reports no lost writes.
 fn lost(response: &Response) -> Value {
     response.json()["lost"].clone()
 }
@@ -186,7 +186,7 @@ fn a_single_replica_keeps_its_data_after_a_kill_or_a_stop_in_every_sync_mode() {
     }
 }
 
-/// The replica that missed the delete still has the key on its disk.
+/// A replica is down during a delete, so it still has the key on its disk when it restarts.
 #[test]
 fn a_key_deleted_while_a_replica_was_down_stays_deleted_after_all_restart() {
     let dir = temp_dir();
@@ -213,7 +213,7 @@ fn a_key_deleted_while_a_replica_was_down_stays_deleted_after_all_restart() {
     }
 }
 
-/// Waits until each of these replicas has all of them, and no other node, in its view.
+/// Waits until the view of every replica in `replicas` is exactly `replicas`.
 #[track_caller]
 fn await_view(replicas: &[&Replica]) {
     let mut addresses: Vec<_> = replicas.iter().map(|it| it.address()).collect();
@@ -276,7 +276,8 @@ fn replicas_that_all_move_to_other_ports_keep_their_data_and_drop_their_old_addr
     }
 }
 
-/// Returns the largest file in the directory, which is a log segment.
+/// Returns the path of the largest file in a data directory. That file is a segment of the
+/// write-ahead log.
 pub(super) fn longest_segment(directory: &Path) -> PathBuf {
     let files = read_files(directory).into_iter();
     let longest = files.max_by_key(|(_, bytes)| bytes.len());

@@ -1,5 +1,6 @@
-//! Forgetting a replica, after which the others no longer wait for it. This happens on request
-//! (`"forget": true`), after a long absence, or when tombstones pile up (contract §3, protocol §8).
+//! The replicas can forget a member, and then no longer wait for it. They do so on request
+//! (`"forget": true`), after a long absence, or when they hold too many tombstones (contract §3,
+//! protocol §8).
 
 use std::time::Duration;
 
@@ -10,11 +11,12 @@ use crate::support::{
     Cluster, Metadata, Replica, Request, Response, TIMEOUT, always, eventually, ports, until,
 };
 
-/// With more tombstones than this, the replicas forget (stop waiting for) a member that is down.
+/// A setting that allows only four tombstones. A replica with more stops waiting for a member that
+/// is down.
 const FEW_TOMBSTONES: (&str, &str) = ("tombstones-max", "4");
 
-/// Longer than any replica delays before it forgets (stops waiting for) a member because of too
-/// many tombstones.
+/// A replica with too many tombstones forgets a member that is down, but only after a delay. This
+/// duration is longer than that delay.
 const PAST_FORGET_DELAY: Duration = Duration::from_secs(8);
 
 const REMOVED: &str = "Replica was removed from the view";
@@ -148,7 +150,7 @@ fn a_replica_that_stays_down_is_forgotten_automatically_and_may_return() {
     cluster[0].get_waiting("back", &metadata).expect_status(200);
 }
 
-/// Creates and deletes six keys.
+/// Creates and deletes six keys. Returns the metadata of the last response.
 fn delete_six(replica: &Replica) -> Metadata {
     let mut metadata = Metadata::none();
     for key in ["a", "b", "c", "d", "e", "f"] {

@@ -5,18 +5,19 @@ use serde_json::json;
 use super::shards::{members, shard_of_node};
 use crate::support::{Metadata, Replica, ReplicaBuilder, Request, TIMEOUT, eventually};
 
-/// Returns the replica's address with a host name.
+/// Returns the replica's address as `localhost:PORT`.
 fn name(builder: &ReplicaBuilder) -> String {
     format!("localhost:{}", builder.address().port())
 }
 
-/// Makes the replica advertise its address with a host name, as returned by [`name`].
+/// Makes the replica advertise the address `localhost:PORT` in place of its IP address.
 fn named(builder: ReplicaBuilder) -> ReplicaBuilder {
     let name = name(&builder);
     builder.settings(&[("socket-address", &name)])
 }
 
-/// Starts replicas that know each other only by name. Returns them, and their names in view order.
+/// Starts replicas that know each other only by host name. Returns the replicas and their
+/// addresses. The addresses are sorted as in a view.
 fn cluster(count: usize, settings: &[(&str, &str)]) -> (Vec<Replica>, Vec<String>) {
     let builders: Vec<ReplicaBuilder> = (0..count).map(|_| Replica::builder()).collect();
     let mut ports: Vec<u16> = builders.iter().map(|it| it.address().port()).collect();

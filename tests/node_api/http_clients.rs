@@ -1,5 +1,5 @@
 //! The API as HTTP libraries, browsers, caches and monitors use it (contract §2 and §5). The tests
-//! run curl and urllib3, and imitate the requests of the others.
+//! run the real curl and urllib3. For all other clients, they imitate the requests.
 
 use std::process::Command;
 
@@ -41,7 +41,8 @@ fn curl_with_http2_gets_a_close_header_on_every_response() {
     assert_eq!(statuses, "201 close\n".repeat(300));
 }
 
-/// By default urllib3 retries a 503 that has `Retry-After`, even for a PUT or DELETE.
+/// A Python script that uses urllib3. By default, urllib3 retries a 503 that has `Retry-After`,
+/// even for a PUT or DELETE.
 const URLLIB3: &str = r#"
 import sys, urllib3
 url, metadata = sys.argv[1:]

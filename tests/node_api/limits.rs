@@ -1,4 +1,5 @@
-//! Limits on size, memory, connections and time, and the responses beyond them (contract §2).
+//! Limits on size, memory, connections and time, and how a replica responds when a request exceeds
+//! one (contract §2).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -1,5 +1,5 @@
-//! Lost writes are reported to clients. Past runs of a node (ended generations) and deleted keys
-//! eventually leave no state behind (contract §2, protocol §6 to §8).
+//! Replicas report lost writes to clients. They also eventually discard all state about deleted
+//! keys and about a node's earlier runs (contract §2, protocol §6 to §8).
 
 use serde_json::{Value, json};
 
@@ -9,12 +9,12 @@ use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eve
 
 const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
-/// Returns the response's `lost` field, which names lost writes, or null.
+/// Returns the response's `lost` field, or null if the response reports no lost writes.
 fn lost(response: &Response) -> Value {
     response.json()["lost"].clone()
 }
 
-/// Returns the IDs of the writers (runs of a node) whose writes the metadata depends on.
+/// Returns the writer IDs that appear in the metadata. A writer ID identifies one run of a node.
 fn writers(metadata: &Metadata) -> Vec<String> {
     let clocks = metadata.clocks();
     let entries = clocks.get(UNSHARDED).into_iter().flatten();

@@ -78,8 +78,8 @@ fn an_address_that_never_responds_is_dropped_after_the_grace_period() {
     });
 }
 
-/// Asserts that a peer that never responds stays in the view for `grace`, and leaves it within the
-/// bound for failure detection after that.
+/// Asserts that an unresponsive peer stays in the view for `grace`. After that, the peer must leave
+/// the view within the time limit for failure detection.
 fn assert_grace(settings: &[(&str, &str)], grace: Duration) {
     let name = ports::unused_address();
     let start = now();

@@ -1,5 +1,5 @@
-//! Causal metadata in bodies and headers: empty, malformed, misnamed and too far ahead (contract
-//! §2).
+//! Causal metadata in bodies and headers (contract §2). The tests cover metadata that is empty, is
+//! malformed, has a misspelled field name, or is dated too far in the future.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const MALFORMED: &str = "causal-metadata is malformed";
 /// The size limit for metadata in a response header. Larger metadata is returned only in the body.
 const HEADER_MAX: usize = 8 << 10;
 
-/// All bodies that mean "no dependencies".
+/// Request bodies that a replica must treat as having no dependencies.
 const NONE: &[&str] = &[
     "",
     "{}",
@@ -333,7 +333,8 @@ fn a_write_whose_metadata_is_too_far_ahead_in_time_is_refused() {
     );
 }
 
-/// No replica can have made a write that far in the future, so the request is refused at once.
+/// The dependency is dated so far in the future that no replica can have made the write. The
+/// replica therefore refuses the request at once.
 #[test]
 fn a_dependency_too_far_in_the_future_is_refused_as_clock_skew() {
     let replica = Replica::start();
@@ -345,7 +346,8 @@ fn a_dependency_too_far_in_the_future_is_refused_as_clock_skew() {
     }
 }
 
-/// A forged dependency blocks neither its client forever nor other clients.
+/// A dependency on a write that never existed delays a request only for a while. The replica then
+/// serves the request.
 #[test]
 fn a_forged_dependency_is_waited_for_only_until_the_watermarks_pass_it() {
     let cluster = Cluster::start(2);
@@ -356,7 +358,7 @@ fn a_forged_dependency_is_waited_for_only_until_the_watermarks_pass_it() {
     assert!(found.status == 200 || found.status == 404, "{found:?}");
 }
 
-/// Earlier versions had another format for timestamps, shards and write IDs.
+/// Earlier versions of causet used a different format for timestamps, shards and write IDs.
 #[test]
 fn metadata_of_an_earlier_version_is_accepted() {
     let replica = Replica::start();

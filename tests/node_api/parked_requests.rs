@@ -1,8 +1,8 @@
 //! `Prefer: wait=SECONDS` parks a request: the replica holds it until its dependencies arrive
 //! (contract §2).
 //!
-//! Each test sends a request that depends on a write that a replica has not made yet, and then
-//! makes that write to release the request.
+//! In each test, a request depends on a write that does not exist yet. The test then makes that
+//! write, which releases the request.
 
 use std::time::{Duration, Instant};
 
@@ -88,7 +88,7 @@ fn a_parked_put_without_a_value_does_not_block_other_requests() {
     refused.expect_error(400, "PUT request does not specify a value");
 }
 
-/// Asserts that the wait was at least `expected_ms`, allowing for rounding to milliseconds.
+/// Asserts that `took` is at least `expected_ms`, allowing for rounding to milliseconds.
 #[track_caller]
 fn assert_waited(took: Duration, expected_ms: u64) {
     let rounding = Duration::from_millis(2);
@@ -98,8 +98,8 @@ fn assert_waited(took: Duration, expected_ms: u64) {
     );
 }
 
-/// Sends a GET with an unsatisfiable dependency and these `Prefer` headers, and measures its
-/// duration.
+/// Sends a GET with an unsatisfiable dependency and these `Prefer` headers. Returns the response
+/// and the time that it took.
 fn timed_get(replica: &Replica, prefer: &[&str]) -> (Response, Duration) {
     let start: Instant = now();
     let add = |request: Request, value: &&str| request.header("Prefer", value);

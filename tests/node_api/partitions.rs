@@ -5,13 +5,15 @@ use std::time::Duration;
 use crate::support::waiting::{now, sleep};
 use crate::support::{Cluster, Metadata, TIMEOUT, always, eventually};
 
-/// The bound for partitioned replicas to leave the views, and to return to them.
+/// The time limit for replicas to leave the views after a partition begins, and to return after it
+/// heals.
 const DETECTION_BOUND: Duration = Duration::from_secs(5);
-/// A partition that is long enough for replication to stay paused for a while after it heals.
+/// After a partition of this length heals, replication stays paused for a while.
 const LONG_PARTITION: Duration = Duration::from_secs(1);
-/// How long the tests expect refusals after a long partition heals. No data flows for 2.5 s.
+/// For this long after a long partition heals, the tests expect replicas to refuse requests. It is
+/// shorter than the 2.5 s for which replication stays paused.
 const STILL_REFUSED: Duration = Duration::from_secs(2);
-/// The bound for replicas to converge after a partition heals.
+/// The time limit for replicas to converge after a partition heals.
 const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
 
 #[test]

@@ -8,10 +8,10 @@ use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, always, event
 
 const REMOVED: &str = "Replica was removed from the view";
 
-/// Long enough for several heartbeats, probes and suspicion timeouts.
+/// Long enough for several heartbeats and several rounds of failure detection.
 const PAST_DETECTION: Duration = Duration::from_secs(4);
 
-/// Starts three replicas, and asks the first to delete the last from the view.
+/// Starts three replicas, and asks the first replica to remove the third from the view.
 fn with_last_replica_removed() -> Cluster {
     let cluster = Cluster::start(3);
     let name = cluster[2].name();

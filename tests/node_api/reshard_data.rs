@@ -81,7 +81,7 @@ fn after_a_reshard_returns_every_node_serves_every_key_and_counts_correctly() {
     }
 }
 
-/// Clients that agree to wait for their dependencies are never refused.
+/// The clients let the replicas wait for their dependencies, so no replica may refuse a request.
 #[test]
 fn clients_read_and_write_during_reshards() {
     slots::HEAVY.take_slot();
@@ -112,8 +112,8 @@ fn clients_read_and_write_during_reshards() {
     assert_shards(&cluster, 2, keys);
 }
 
-/// Writes new keys, each depending on the previous write, until `stop` is set. After each write it
-/// reads an old key at the next node. Returns the number of writes.
+/// Writes new keys until `stop` is set. Each write depends on the previous one. After each write,
+/// the client reads an old key at the next node. Returns the number of writes.
 fn run_client(cluster: &Cluster, client: usize, before: &Metadata, stop: &AtomicBool) -> usize {
     let replicas: Vec<&Replica> = cluster.iter().collect();
     let mut metadata = before.clone();

@@ -1,10 +1,10 @@
 //! Clients that move between replicas never miss a dependency, even during crashes and partitions
 //! (contract §2).
 //!
-//! Each value records the client that wrote it, its sequence number among that client's writes, and
-//! the writes that the client knew of ([`Knowledge`]). A reader inherits that knowledge. A read is
-//! a violation if it returns no value, or an older write of some client, although the reader knows
-//! of a newer one.
+//! Each value records its client, its sequence number among that client's writes, and the writes
+//! that the client knew of ([`Knowledge`]). A client that reads the value then knows of those
+//! writes too. Once a client knows of a write to a key, a read must find that key. The read also
+//! must not return an older write from the same writing client.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +34,8 @@ impl Rng {
     }
 }
 
-/// A client, with its metadata and the writes that its reads must therefore reflect.
+/// A client with its metadata. It also records the writes that it knows of, to check its reads
+/// against them.
 struct Client<'a> {
     name: String,
     addresses: &'a [std::net::SocketAddr],
@@ -75,7 +76,8 @@ impl<'a> Client<'a> {
         }
     }
 
-    /// Returns `None` if the chosen replica is unreachable or returns 503.
+    /// Sends the request to a random replica. Returns `None` if that replica is unreachable or
+    /// returns 503.
     fn request(&mut self, request: Request) -> Option<Response> {
         let replicas = u64::try_from(self.addresses.len()).unwrap();
         let chosen = usize::try_from(self.rng.below(replicas)).unwrap();

@@ -34,7 +34,8 @@ fn the_status_reports_a_settled_cluster_and_its_map() {
     }
 }
 
-/// The reshard does not wait for the node that is down, which therefore keeps the old map.
+/// One node is down during a reshard. The reshard completes without it, so that node still has the
+/// old shard map.
 #[test]
 fn the_status_reports_a_node_that_is_down_with_an_older_map() {
     let mut cluster = Cluster::with_settings(5, &[("shard-count", "2")]);

@@ -226,7 +226,8 @@ fn metadata_in_the_header_is_forwarded_and_returned_in_the_header() {
     }
 }
 
-/// Like [`remote_future_write`], but returns a GET with that key and metadata.
+/// Calls [`remote_future_write`]. Returns the cluster, and a GET built from the resulting key and
+/// metadata.
 fn remote_future_read(settings: &[(&str, &str)]) -> (Cluster, Request) {
     let (cluster, key, metadata) = remote_future_write(settings);
     (cluster, get(&key, &metadata))
@@ -277,8 +278,8 @@ fn a_forwarded_request_waits_at_one_member_and_not_at_each_in_turn() {
     );
 }
 
-/// Waits until one of these replicas has parked a request (holds it until its dependencies arrive),
-/// and returns that replica's index.
+/// Waits until one of the replicas in `among` holds a request whose dependencies have not arrived.
+/// Returns the index of that replica.
 pub(super) fn await_parked(cluster: &Cluster, among: &[usize]) -> usize {
     let holds = |i: &usize| cluster[*i].gauge("causet_parked_requests") > 0.5;
     eventually(TIMEOUT, "a replica parks the request", || {
@@ -286,8 +287,9 @@ pub(super) fn await_parked(cluster: &Cluster, among: &[usize]) -> usize {
     })
 }
 
-/// Sends a request that node 0 forwards and another node parks (holds until its dependencies
-/// arrive). Returns the cluster, the client's connection and the index of that other node.
+/// Sends a request that node 0 forwards to another node. That node holds the request, because its
+/// dependencies have not arrived. Returns the cluster, the client's connection and the index of
+/// that node.
 fn park_remotely(request: impl Fn(&str, &Metadata) -> Request) -> (Cluster, Connection, usize) {
     let (cluster, key, metadata) = remote_future_write(&[]);
     let mut client = cluster[0].connect();

@@ -5,11 +5,12 @@ use std::time::Duration;
 use crate::support::requests::{get, put};
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
 
-/// The time limit for a graceful stop. Sending queued writes to peers takes at most 1 s of it.
+/// The time limit for a graceful stop. The replica spends at most 1 s of this time sending queued
+/// writes to its peers.
 const STOP_BOUND: Duration = Duration::from_secs(2);
 
-/// The time limit for a stopped replica to leave the views. Failure detection takes longer, so only
-/// a replica that announces its departure meets it.
+/// The time limit for a stopped replica to leave the views. Failure detection would take longer, so
+/// the replica must announce its departure.
 const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]

@@ -193,8 +193,9 @@ fn a_replica_without_reachable_peers_waits_half_a_second_before_it_serves() {
     assert!(waited >= BOOTSTRAP, "served after {waited:?}");
 }
 
-/// Without this warning, a rolling upgrade to an incompatible version would empty one replica after
-/// another unnoticed.
+/// The log warns an operator who is upgrading to an incompatible version. Without the warning, a
+/// rolling upgrade could leave one replica after another without data, and the operator would not
+/// notice.
 #[test]
 fn a_peer_that_rejects_heartbeats_is_named_in_the_log() {
     let foreign = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -214,8 +215,8 @@ fn a_peer_that_rejects_heartbeats_is_named_in_the_log() {
     });
 }
 
-/// If both kept running, each would repeatedly declare the other's run (generation) ended, and
-/// acknowledged writes would be lost.
+/// Two replicas with the same address must not both keep running. Each would repeatedly declare
+/// that it has replaced the other, and the cluster would lose acknowledged writes.
 #[test]
 fn a_replica_whose_address_is_in_use_by_another_exits_and_leaves_it_unharmed() {
     let replica = Replica::start();

@@ -19,7 +19,8 @@ const RESHARDED: &str = concat!(
     "/tests/fixtures/directory-1-resharded"
 );
 
-/// The shard map in [`RESHARDED`] names this port at 127.0.40.1 to 127.0.40.6.
+/// The port of every node in the shard map of [`RESHARDED`]. The nodes have the IP addresses
+/// 127.0.40.1 to 127.0.40.6.
 const RESHARDED_PORT: u16 = 11_040;
 
 const KEYS: [(&str, &str); 4] = [
@@ -98,7 +99,8 @@ fn start_resharded(dir: &TempDir, count: u8) -> Cluster {
     cluster
 }
 
-/// The keys, deleted keys and last metadata of the client that wrote the fixture [`RESHARDED`].
+/// What the client that wrote the fixture [`RESHARDED`] left behind: the existing keys, the deleted
+/// keys and its last metadata.
 struct Expected {
     contents: Contents,
     deleted: Vec<String>,

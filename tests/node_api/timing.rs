@@ -7,14 +7,14 @@ use crate::support::{
     Cluster, Metadata, Replica, Request, TIMEOUT, always, eventually, requests, until,
 };
 
-/// The bound for an unreachable replica to leave all views.
+/// The time limit for an unreachable replica to leave all views.
 const DETECTION_BOUND: Duration = Duration::from_secs(5);
-/// The bound for a started replica to be in all views and to catch up.
+/// The time limit for a replica to appear in all views and to catch up after it starts.
 const START_BOUND: Duration = Duration::from_secs(3);
-/// The bound for a replica to converge once it is reachable again.
+/// The time limit for a replica to converge once it is reachable again.
 const CONVERGENCE_BOUND: Duration = Duration::from_secs(5);
-/// Heartbeats every 2 s. A write that was sent only with the next heartbeat, and not at once, would
-/// then arrive after a median of one second.
+/// Settings for one heartbeat every 2 s. They expose a replica that delays its writes until the
+/// next heartbeat: the median delay would be one second.
 const RARE_HEARTBEATS: [(&str, &str); 2] = [("heartbeat-ms", "2000"), ("link-break-ms", "6000")];
 const PUSH_BOUND: Duration = Duration::from_millis(500);
 

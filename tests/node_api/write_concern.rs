@@ -1,4 +1,5 @@
-//! Writes that wait until N replicas have them: `Prefer: replicas=N`, `--replicas` (contract §2).
+//! With `Prefer: replicas=N` or `--replicas`, a replica delays its response to a write so that N
+//! replicas can receive the write (contract §2).
 
 use super::shards::sharded;
 use crate::support::requests::{delete, get, put};

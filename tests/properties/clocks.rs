@@ -1,4 +1,5 @@
-//! Clocks form a lattice under `merge` and `meet`, and `dominates` is its order.
+//! Vector clocks form a lattice. `merge` is the join, `meet` is the meet, and `dominates` is the
+//! partial order.
 
 use causet::core::causality::clock::Clock;
 use causet::core::wire;

@@ -1,6 +1,6 @@
-//! Operations on vector clocks and watermarks match the same operations on the sets of writes that
-//! they cover. This holds for any split of a clock into its recent part and its stable part (the
-//! entries of writers that have ended).
+//! A vector clock or a watermark describes a set of writes. Each operation on them must match the
+//! same operation on those sets. A clock stores the entries of ended writers apart from its recent
+//! entries, and that split must not affect any result.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +36,8 @@ fn any_coverage() -> impl Strategy<Value = Coverage> {
     })
 }
 
-/// Returns every write ID that the generated test cases can contain and that satisfies `predicate`.
+/// Returns all write IDs that satisfy `predicate`, among those that the generated test cases can
+/// contain.
 fn writes_where(predicate: impl Fn(&WriteId) -> bool) -> BTreeSet<WriteId> {
     let writes = (0..WRITERS).map(writer).flat_map(|writer| {
         let timestamps = (1..=END_MS).map(Timestamp::from_ms);

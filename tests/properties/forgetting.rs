@@ -1,5 +1,6 @@
-//! Nodes that know the same decisions agree on which members are forgotten (no longer waited for)
-//! and which are removed. Every forgotten node can rejoin (protocol §8).
+//! A node can decide to remove a member, or to forget it and so stop waiting for it. Nodes that
+//! know the same decisions agree on which members are removed or forgotten. Every forgotten node
+//! can rejoin (protocol §8).
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::Generation;
@@ -93,8 +94,8 @@ proptest! {
         prop_assert_eq!(combined, expected);
     }
 
-    /// A decision to forget (stop waiting for) a member counts even if the node that made it is
-    /// itself forgotten. A further decision never restores a member.
+    /// A decision to forget a member stays valid even if the cluster also forgets the node that
+    /// made it. No other decision can undo it.
     #[test]
     fn exactly_the_members_that_some_decision_names_are_forgotten(
         decisions in vec(any_decision(), 0..20),
@@ -108,8 +109,8 @@ proptest! {
         }
     }
 
-    /// Includes the case in which the two sides of a partition have forgotten (stopped waiting for)
-    /// each other.
+    /// A forgotten node can always rejoin. This holds even if both sides of a partition have
+    /// forgotten each other.
     #[test]
     fn every_node_returns_with_a_later_generation_even_if_its_clock_is_behind(
         decisions in vec(any_decision(), 0..20),

@@ -1,5 +1,5 @@
-//! Random causal histories: replicas that have received the same writes agree, whatever the order
-//! of the pushes and repairs that brought them.
+//! Replicas that have received the same writes hold the same data. The tests generate random
+//! histories, and deliver the writes by pushes and repairs in different orders.
 
 mod cluster;
 
@@ -11,8 +11,9 @@ use proptest::sample::Index;
 
 use self::cluster::{Cluster, Node, NodeState, OBSERVER, WRITERS, any_steps};
 
-/// Splits each node's writes into batches of random sizes, repeats every second batch, and
-/// interleaves the writers. Each writer's batches stay in order, as on a link.
+/// Splits each node's writes into batches of random sizes, and duplicates every second batch.
+/// Returns the batches of all nodes, interleaved. The batches of one node stay in order, as they do
+/// on a real connection.
 fn interleaved_batches(cluster: &Cluster, choices: &[Index]) -> Vec<WriteBatch> {
     let (mut batches, mut sent) = (Vec::new(), [0; WRITERS]);
     for (round, choice) in choices.iter().cycle().enumerate() {
@@ -30,7 +31,8 @@ fn interleaved_batches(cluster: &Cluster, choices: &[Index]) -> Vec<WriteBatch> 
     batches
 }
 
-/// Returns the state of an empty node after it has repaired from these nodes, in this order.
+/// Lets an empty node fetch its missing writes from each node in `order`, one after another.
+/// Returns the resulting state of that node.
 fn repaired_from(cluster: &mut Cluster, order: &[usize]) -> NodeState {
     cluster.nodes[OBSERVER] = Node::new(OBSERVER);
     for from in order {
@@ -40,7 +42,8 @@ fn repaired_from(cluster: &mut Cluster, order: &[usize]) -> NodeState {
     cluster.nodes[OBSERVER].state()
 }
 
-/// Runs a quarter of the usual number of cases, since each case builds several stores.
+/// Returns a proptest configuration with a quarter of the usual number of cases, because each case
+/// builds several stores.
 fn config() -> ProptestConfig {
     let config = crate::seeded();
     ProptestConfig {

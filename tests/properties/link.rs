@@ -1,6 +1,6 @@
-//! Checks [`Link`] against a naive model of protocol §5: data flows only if the peer has responded
-//! recently, and the wait (settling period) after every outage since the peer's last restart is
-//! over.
+//! Checks [`Link`] against a naive model of protocol §5. A link carries data only if the peer has
+//! responded recently. After each outage, the link also pauses for a settling period. A restart of
+//! the peer cancels that pause.
 
 use causet::core::Millis;
 use causet::core::id::writer::Generation;
@@ -29,8 +29,8 @@ enum PeerEvent {
     HeartbeatAfterRestart,
 }
 
-/// Generates events, each with the time since the previous event. That time is mostly one heartbeat
-/// interval, and sometimes near or above the thresholds for an outage.
+/// Generates a list of events, each paired with the delay since the previous event. Most delays are
+/// about a heartbeat interval or less. The others are close to the length of an outage, or longer.
 fn any_history() -> impl Strategy<Value = Vec<(Millis, PeerEvent)>> {
     let gap = prop_oneof![
         4 => 1_u64..300,
@@ -84,7 +84,7 @@ impl Responses {
             || self.0.last().is_none_or(|last| is_long(*last, now))
     }
 
-    /// True if some outage ended at least `settle_at_most_ms` ago.
+    /// True if at least `settle_at_most_ms` have passed since the end of some outage.
     fn has_settled_too_long(&self, now: Millis) -> bool {
         let mut recoveries = self.outages().map(|(_, first)| first);
         recoveries.any(|first| now - first >= RULES.settle_at_most_ms)
@@ -137,8 +137,8 @@ proptest! {
         }
     }
 
-    /// The five seconds until repairs are allowed count from the peer's first response after an
-    /// outage, and start again after each long outage.
+    /// The link allows repairs five seconds after the peer recovers from its first outage. Further
+    /// short outages do not extend this wait. A long outage restarts it.
     #[test]
     fn a_flapping_link_allows_repairs_after_five_seconds(gaps in vec(500_u64..1_030, 1..30)) {
         let mut link = Link::new(RULES);

@@ -9,8 +9,8 @@ use proptest::prelude::*;
 
 use crate::strategies::member;
 
-/// Generates the cluster state of a node that knows the generations (run IDs) of some members and
-/// has forgotten (stopped waiting for) others.
+/// Generates one node's membership state. The node knows the current run (generation) of some
+/// members, and has stopped waiting for others.
 fn any_cluster() -> impl Strategy<Value = ClusterState> {
     vec((0..4_u8, 1..5_u64, 0..4_u8), 0..6).prop_map(|events| {
         let (own, generation) = (member(0), Generation::new(1, 0));

@@ -10,8 +10,8 @@ use proptest::prelude::*;
 
 use crate::strategies::{any_json, any_member, any_metadata, any_timestamp, any_write};
 
-/// Merges two metadata values and clears the read token (a hash of the version last read or
-/// written), which the merge rules do not cover.
+/// Merges two metadata values and clears the read token of the result. That token identifies the
+/// version that the client last read or wrote, and the merge rules do not apply to it.
 fn merged(a: &Metadata, b: &Metadata) -> Metadata {
     let mut merged = a.clone();
     merged.merge(b);

@@ -21,7 +21,8 @@ const LIMITS: OutboxLimits = OutboxLimits {
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Queues this key and content as the next write of writer 0 or 1.
+    /// Queues a write. The number selects writer 0 or 1, and the `Write` supplies the key and the
+    /// content.
     Push(u8, Write),
     NextBatch,
     Acknowledge,

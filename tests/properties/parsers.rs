@@ -101,7 +101,7 @@ fn messages() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Returns a repair page that contains `writes`.
+/// Returns a response to a repair request. The response contains `writes`.
 fn repair_response(writes: &[Write]) -> RepairResponse {
     let mut store = Store::default();
     let mut range_state = RangeState {
@@ -121,7 +121,8 @@ fn repair_response(writes: &[Write]) -> RepairResponse {
     RepairResponse::Page(store.read_page(vec![query], PageLimits { bytes: 1 << 20 }))
 }
 
-/// Returns a valid SWIM datagram: the longest response to an announcement.
+/// Returns a valid datagram of the SWIM failure detector. It is the longest datagram that a peer
+/// sends when a new node announces itself.
 fn datagram() -> Vec<u8> {
     let timing = Timing {
         probe_period_ms: 250,
@@ -143,7 +144,8 @@ fn datagram() -> Vec<u8> {
     responses.max_by_key(Vec::len).unwrap()
 }
 
-/// Applies each edit, given as (position, kind, byte): replace, flip a bit, remove or insert.
+/// Returns `bytes` after the edits in `damage`. An edit is a tuple (position, kind, byte). Its kind
+/// selects whether to replace a byte, flip a bit, remove a byte or insert one.
 fn damaged(mut bytes: Vec<u8>, damage: &[(Index, u8, u8)]) -> Vec<u8> {
     for (position, kind, byte) in damage {
         if bytes.is_empty() {
@@ -199,7 +201,8 @@ fn check_canonical<T: FromStr + Display>(text: &str) -> Result<(), TestCaseError
     Ok(())
 }
 
-/// Delivers messages from a peer to member 1, runs its timers, and checks that it can still write.
+/// Delivers a peer's messages to a replica and runs the replica's timers. Checks that the replica
+/// still accepts a write.
 fn check_replica_survives(messages: &[Vec<u8>]) -> Result<(), TestCaseError> {
     let mut replica = replica(1);
     for bytes in messages {

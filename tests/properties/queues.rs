@@ -1,5 +1,5 @@
-//! Compares two queues with naive models: the parking lot, where requests wait for their
-//! dependencies, and the causal buffer, where pushed writes do.
+//! Compares two queues with naive models. The parking lot holds client requests until their
+//! dependencies arrive. The causal buffer does the same for writes from peers.
 
 use causet::core::Millis;
 use causet::core::causality::buffer::{BufferLimits, CausalBuffer, PushedWrite};
@@ -15,10 +15,11 @@ const LOT_SIZE: usize = 8;
 
 #[derive(Debug, Clone)]
 enum LotStep {
-    /// Adds a request that waits for this write for at most this many milliseconds.
+    /// Adds a request that waits for the given write. The request times out after the given number
+    /// of milliseconds.
     Park(AwaitedWrite, Millis),
-    /// Everything awaited from this writer, or from the watermark, has arrived up to this
-    /// timestamp.
+    /// The given writer's writes have arrived up to the given timestamp. If there is no writer, the
+    /// watermark has reached that timestamp.
     Arrive(AwaitedWrite),
     Elapse(Millis),
 }

@@ -1,6 +1,6 @@
-//! Stores exchange repair pages and collect tombstones in any order. Each store must hold the
-//! latest version of every key among the writes that its clock covers, and replaying its change log
-//! must reproduce its contents.
+//! Stores copy writes from each other and discard tombstones, in any order. For each key, a store
+//! must hold the latest write that its vector clock covers. A replay of the store's change log must
+//! reproduce its contents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,7 +94,8 @@ impl Cluster {
         self.writes.push(write);
     }
 
-    /// Transfers pages that are small enough to hold only one or two writes each.
+    /// Copies to store `to` the writes that it lacks and that store `from` has. Each page of the
+    /// transfer holds only one or two writes.
     fn repair(&mut self, from: usize, to: usize) {
         let mut remaining = RangeState {
             slots: SlotSet::all(),
@@ -115,8 +116,8 @@ impl Cluster {
         self.nodes[to].clock.merge(&remaining.coverage.clock);
     }
 
-    /// Collects tombstones up to the first write that this node lacks. Other nodes may lack the
-    /// tombstones, and then need a full repair.
+    /// Makes node `n` discard the tombstones that precede the first write that it lacks. Another
+    /// node may not have received those tombstones yet, and then needs a full repair.
     fn collect(&mut self, n: usize) {
         let node = &mut self.nodes[n];
         let ids = self.writes.iter().map(Write::id);
@@ -125,8 +126,8 @@ impl Cluster {
         }
     }
 
-    /// Checks that each store has, for each key, the latest write that its clock covers, and no
-    /// deleted value.
+    /// Checks each key of each store against the latest write that the store's vector clock covers.
+    /// The store must hold the value of that write, or no value if the write is a delete.
     fn check(&self) -> Result<(), TestCaseError> {
         for node in &self.nodes {
             let covered = self

@@ -1,5 +1,5 @@
 //! Generators of random IDs, clocks, metadata and writes. They draw from small sets, so that
-//! independent cases share writers and timestamps.
+//! separately generated values often have the same writers and timestamps.
 
 use std::sync::Arc;
 
@@ -68,8 +68,8 @@ fn any_deps() -> impl Strategy<Value = Arc<Dependencies>> {
     (base, any_clock()).prop_map(|(base, clock)| Arc::new(Dependencies { base, clock }))
 }
 
-/// Generates metadata as replicas issue it: the metadata's timestamp is at least as late as every
-/// entry.
+/// Generates metadata that a replica could have issued. Its timestamp is never earlier than any of
+/// its dependencies.
 pub(crate) fn any_metadata() -> impl Strategy<Value = Metadata> {
     let read_token = prop_oneof![Just(0), 1..1_u64 << 53];
     (any_timestamp(), any_deps(), read_token).prop_map(|(timestamp, deps, read_token)| Metadata {

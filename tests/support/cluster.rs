@@ -1,4 +1,4 @@
-//! Starts clusters of replica processes and waits for their state.
+//! Starts clusters of replica processes, and waits until they reach an expected state.
 
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
@@ -8,7 +8,8 @@ use super::proxy::Proxy;
 use super::replica::{Replica, ReplicaBuilder};
 use super::waiting::{TIMEOUT, eventually};
 
-/// A replica behind a proxy advertises `OUTER`, where the proxy listens, and listens on `INNER`.
+/// The IP address of the proxy. A replica behind the proxy advertises this address, but listens on
+/// `INNER`.
 const OUTER: [u8; 4] = [127, 0, 0, 2];
 const INNER: [u8; 4] = [127, 0, 0, 3];
 
@@ -98,11 +99,11 @@ impl Cluster {
         self.await_views(TIMEOUT, &all, &all);
     }
 
-    /// Waits until every link between two replicas is steady (healthy and carrying writes).
+    /// Waits until every replica has contacted every other replica and can send writes to it.
     ///
-    /// A full view does not show this, because a view starts out with all of `VIEW`. Removing or
-    /// forgetting a peer before the first contact has no effect on any generation (run) of that
-    /// peer.
+    /// A full view does not prove this, because a view lists all of `VIEW` from the start. Call
+    /// this before a test removes or forgets a peer. Before the first contact, such a request does
+    /// not affect the running peer.
     #[track_caller]
     pub(crate) fn await_links(&self, timeout: Duration) {
         let others = self.replicas.len() - 1;
@@ -137,8 +138,8 @@ impl Cluster {
         });
     }
 
-    /// Waits until no node awaits a write that any node made before this call, that is, until all
-    /// watermarks have passed the time of the call.
+    /// Waits until the watermarks of all nodes have passed the time of this call. After that, no
+    /// node is still waiting for an earlier write.
     #[track_caller]
     pub(crate) fn await_watermarks(&self) {
         self.await_watermarks_of(&(0..self.replicas.len()).collect::<Vec<_>>());

@@ -93,9 +93,10 @@ pub(crate) fn assert_absent(replica: &Replica, keys: &[String], metadata: &Metad
 
 /// Waits until the replicas have converged, with exactly `expected` as their contents.
 ///
-/// A returning node serves its stored keys before it has heard from any peer, so an early match
-/// proves nothing. The contents are compared once no node awaits a write from before this call, and
-/// again once no node has a merge pending.
+/// An early match proves nothing, because a restarted node serves its stored keys before it has
+/// heard from any peer. This function therefore compares the contents twice. It first waits until
+/// no node is waiting for an earlier write. It compares again when `causet_merge_pending` is 0 on
+/// every node.
 #[track_caller]
 pub(crate) fn await_settled(cluster: &Cluster, expected: &Contents) {
     cluster.await_ready();

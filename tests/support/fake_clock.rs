@@ -1,4 +1,4 @@
-//! A wall clock that a test can shift under a running node, by means of libfaketime.
+//! A wall clock that a test can change while a node is running. It uses libfaketime.
 //!
 //! The monotonic clock stays real, as it does when NTP or an operator steps a machine's clock.
 
@@ -19,7 +19,8 @@ pub(crate) struct FakeClock {
 }
 
 impl FakeClock {
-    /// Returns a clock that shows the real time, or `None` if the test must be skipped.
+    /// Returns a clock that starts at the real time. Returns `None` if libfaketime is missing, and
+    /// the test must then be skipped.
     pub(crate) fn new() -> Option<Self> {
         let directories = [
             &format!("/usr/lib/{ARCH}-linux-gnu"),

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use tempfile::TempDir;
 
-/// Creates a directory under `target/`. Declare it before the replicas that write to it, so that it
-/// is dropped after them.
+/// Creates a temporary directory under `target/`. Declare its variable before the replicas that
+/// write to it, so that Rust drops the replicas first.
 pub(crate) fn temp_dir() -> TempDir {
     TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory")
 }

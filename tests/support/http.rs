@@ -129,8 +129,8 @@ impl Connection {
         response.map_err(|error| sent.err().unwrap_or(error))
     }
 
-    /// Sends a request as a simple client does. After a 503 it retries up to seven times, with a
-    /// delay that starts at 10 ms and doubles: 1.27 s in all.
+    /// Sends a request, and retries up to seven times while the response is a 503. The delay starts
+    /// at 10 ms and doubles each time, for a total of 1.27 s.
     pub(crate) fn request_with_retries(&mut self, request: &Request) -> Response {
         for retry in 0..7 {
             let response = self.request(request).unwrap();
@@ -146,7 +146,8 @@ impl Connection {
         Response::read(&mut self.0)
     }
 
-    /// Reads the response to a HEAD request, which has no body whatever its headers announce.
+    /// Reads the response to a HEAD request. Such a response has no body, even if its headers
+    /// announce one.
     pub(crate) fn read_head(&mut self) -> io::Result<Response> {
         read_head(&mut self.0)
     }
@@ -163,7 +164,8 @@ impl Connection {
         !matches!(peeked, Err(error) if error.kind() == io::ErrorKind::WouldBlock)
     }
 
-    /// Blocks, and returns true if the server closes the connection without sending more data.
+    /// Waits until the server sends data or closes the connection. Returns true if it closed the
+    /// connection.
     pub(crate) fn gets_closed(&mut self) -> bool {
         match self.0.fill_buf() {
             Ok(bytes) => bytes.is_empty(),

@@ -42,8 +42,8 @@ impl Metadata {
         Self(text.into())
     }
 
-    /// Returns metadata that depends on a nonexistent write. Its timestamp is 30 s ahead, so no
-    /// replica can report the write as lost before then.
+    /// Returns metadata that depends on a write that does not exist. The write is dated 30 s in the
+    /// future, so no replica can report it as lost for 30 s.
     pub(crate) fn unsatisfiable() -> Self {
         Self::in_shard(UNSHARDED, &[(UNKNOWN_WRITER, timestamp_in(30_000))])
     }
@@ -87,7 +87,8 @@ impl Metadata {
         json["stamp"].as_u64().expect("metadata has a stamp")
     }
 
-    /// Returns the `base` field: all replicas had every write up to this timestamp.
+    /// Returns the `base` field, or 0 if it is absent. When a replica issued the metadata, all
+    /// replicas had every write up to that timestamp.
     #[track_caller]
     pub(crate) fn base(&self) -> u64 {
         let json: Value = serde_json::from_str(&self.0).expect("metadata is JSON");
@@ -104,8 +105,8 @@ impl Metadata {
         clock.clone().pop_first().expect("one entry")
     }
 
-    /// Returns metadata that depends on a write 30 s in the future, by the writer of this
-    /// metadata's only dependency.
+    /// Returns metadata that depends on a write dated 30 s in the future. The write has the same
+    /// writer as the only dependency of `self`.
     #[track_caller]
     pub(crate) fn with_future_write(&self) -> Self {
         let (writer, _) = self.only_entry();

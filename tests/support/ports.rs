@@ -1,8 +1,9 @@
 //! Hands out ports that no other test uses, in this or any other test process.
 //!
-//! A test holds a lock on a file named after each of its ports until its thread ends, so a port
-//! stays reserved while its replica is down. The ports lie below those that `scripts/` uses and
-//! below the system's ephemeral range, so that no outgoing connection blocks a restart.
+//! Each port has a lock file, and a test holds the lock until its thread ends. A port therefore
+//! stays reserved while its replica is down. The ports are lower than those that `scripts/` uses.
+//! They are also below the system's ephemeral range, so an outgoing connection cannot take the port
+//! of a replica that is restarting.
 
 use std::cell::RefCell;
 use std::fs::{File, TryLockError};
@@ -18,8 +19,8 @@ use super::waiting::{TIMEOUT, until};
 const FIRST: u16 = 12_000;
 const COUNT: u16 = 8_000;
 
-/// The number of ports that this process has tried. It only grows, so a port is not reused while
-/// processes of its previous test may still be exiting.
+/// The number of ports that this process has tried to reserve. The count only grows, so each test
+/// gets new ports. The processes of an earlier test may still be using the old ones.
 static TRIED: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
@@ -101,9 +102,10 @@ fn try_lock(port: u16) -> Option<File> {
 
 /// True if a TCP listener has the port, on any interface.
 ///
-/// A child process that another test is just spawning holds a copy of every open socket until it
-/// calls `exec`. The probe never listens, so such a copy cannot block the replica that binds next.
-/// A UDP probe could block it, which is why [`try_lock`] makes none.
+/// This function binds a TCP socket but never listens on it. Another test may be spawning a child
+/// process, which holds a copy of that socket until it calls `exec`. A copy that does not listen
+/// cannot stop a replica from binding the port. A copy of a UDP socket could, so [`try_lock`] does
+/// not check UDP.
 fn has_listener(port: u16) -> bool {
     let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a TCP socket");
     probe.set_reuse_address(true).expect("SO_REUSEADDR");

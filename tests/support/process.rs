@@ -111,7 +111,7 @@ impl Process {
         self.child.wait().expect("a killed child exits");
     }
 
-    /// Closes the standard input, which the command must have set to a pipe.
+    /// Closes the standard input of the process. The caller must have configured it as a pipe.
     pub(crate) fn close_stdin(&mut self) {
         drop(self.child.stdin.take().expect("stdin is piped"));
     }
@@ -138,7 +138,7 @@ impl Process {
         await_line(&self.stderr, text)
     }
 
-    /// Returns `None` while the process runs.
+    /// Returns the exit status, or `None` if the process is still running.
     pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().expect("a child can be waited for")
     }
@@ -213,7 +213,7 @@ impl Finished {
     }
 }
 
-/// Reads a file that is still being written, and so may end in the middle of a character.
+/// Reads an output file of a running process. The file may end in the middle of a UTF-8 character.
 fn read(file: &NamedTempFile) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
 }
@@ -228,8 +228,8 @@ fn await_line(file: &NamedTempFile, text: &str) -> String {
     })
 }
 
-/// Raises the limit on open files, which all tests share. Its usual soft value, 256 or 1,024, is
-/// too low for the tests that open hundreds of connections.
+/// Raises this process's limit on open files, which all tests share. The usual soft limit of 256 or
+/// 1,024 is too low for the tests that open hundreds of connections.
 fn raise_descriptor_limit() {
     static RAISE: Once = Once::new();
     RAISE.call_once(|| {

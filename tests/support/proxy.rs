@@ -1,8 +1,9 @@
 //! A proxy between replicas that simulates network partitions without root privileges.
 //!
-//! Each replica listens on one loopback address and advertises another, where the proxy relays TCP
-//! and UDP. During a partition, datagrams are dropped and TCP data is held back, as a kernel would
-//! hold it. The data arrives late when the partition heals, and replicas must tolerate that.
+//! Each replica listens on one loopback address and advertises another. The proxy listens on the
+//! advertised address and relays TCP and UDP to the replica. During a partition, the proxy drops
+//! datagrams and holds back TCP data, as a kernel would. It delivers that data when the partition
+//! heals, and replicas must tolerate the delay.
 //!
 //! [`Proxy::partition`] separates all replicas, and [`Proxy::isolate`] only one.
 
@@ -31,26 +32,27 @@ pub(crate) struct Proxy {
     isolated: Arc<Mutex<Option<Endpoint>>>,
 }
 
-/// Identifies a replica's traffic: datagrams by its port, outgoing connections by its process.
+/// Identifies the traffic of one replica. The proxy recognizes its datagrams by `port`, and its
+/// outgoing connections by `pid`.
 #[derive(Debug, Clone, Copy)]
 struct Endpoint {
     port: u16,
     pid: u32,
 }
 
-/// The dialing side of a relayed connection.
+/// The side of a relayed connection that opened it.
 #[derive(Debug)]
 struct Dialer {
     from: SocketAddr,
     to: SocketAddr,
-    /// Whether the isolated replica opened this connection. It is looked up once, after a replica
-    /// has been isolated.
+    /// Whether the isolated replica opened this connection. The proxy looks this up once, after a
+    /// test has isolated a replica.
     is_isolated: OnceLock<bool>,
 }
 
 impl Dialer {
-    /// True if process `pid` opened this connection. Also true if the socket is already closed and
-    /// its owner is unknown, so that no bytes cross the partition.
+    /// True if process `pid` opened this connection. The owner of a closed socket is unknown. The
+    /// result is then also true, so that no bytes can cross the partition.
     fn may_belong_to(&self, pid: u32) -> bool {
         let look_up = || sockets::is_owner(pid, self.from, self.to).unwrap_or(true);
         *self.is_isolated.get_or_init(look_up)
@@ -83,8 +85,8 @@ impl Proxy {
         self.state.store(PARTITIONED, Ordering::SeqCst);
     }
 
-    /// Partitions `replica` from all others, which still reach each other. Needs Linux and `ss`,
-    /// and supports one isolated process in the lifetime of a proxy.
+    /// Cuts `replica` off from all other replicas, which still reach each other. Needs Linux and
+    /// `ss`. A proxy can isolate only one process in its lifetime.
     pub(crate) fn isolate(&self, replica: &Replica) {
         let (port, pid) = (replica.address().port(), replica.pid());
         *self.isolated.lock().expect("no relay panics") = Some(Endpoint { port, pid });
@@ -115,8 +117,8 @@ impl Relay {
         self.state.load(Ordering::SeqCst) == state
     }
 
-    /// True if the isolated replica is the receiver of this relay's traffic, or if `is_sender`
-    /// identifies it as the sender.
+    /// True if this relay's traffic goes to or comes from the isolated replica. `is_sender` tells
+    /// whether a given replica sent the traffic.
     fn is_partitioned(&self, is_sender: impl FnOnce(Endpoint) -> bool) -> bool {
         let isolated = *self.isolated.lock().expect("no relay panics");
         isolated.is_some_and(|it| it.port == self.to.port() || is_sender(it))

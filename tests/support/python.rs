@@ -22,8 +22,8 @@ pub(crate) fn python() -> Option<Command> {
     Some(python)
 }
 
-/// The program `tests/roaming.py`. Its clients write at one replica and read at the others, and
-/// print a line for each round. It exits early if a call fails or a read returns an older value.
+/// A running `tests/roaming.py`. Its clients write at one replica and read at the others, and print
+/// a line for each round. The program exits early if a call fails or a read returns a stale value.
 #[derive(Debug)]
 pub(crate) struct RoamingClients(Process);
 

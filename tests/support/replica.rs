@@ -37,7 +37,8 @@ impl ReplicaBuilder {
         }
     }
 
-    /// Advertises `ip` to peers, and listens on `listen` or else on all interfaces.
+    /// Makes the replica advertise `ip` to its peers. It listens on `listen`, or on all interfaces
+    /// if that is `None`.
     pub(crate) fn at(mut self, ip: [u8; 4], listen: Option<[u8; 4]>) -> Self {
         self.address.set_ip(ip.into());
         self.listen = listen.map(IpAddr::from);
@@ -112,7 +113,7 @@ pub(crate) struct Replica {
     builder: ReplicaBuilder,
     /// `None` while the replica is down.
     process: Option<Process>,
-    /// The log of the processes that have exited.
+    /// The output of this replica's earlier processes, which have exited.
     earlier_log: String,
 }
 
@@ -308,8 +309,8 @@ impl Replica {
         self.fetch("/internal/v1/digest").expect_status(200).json()
     }
 
-    /// Returns the replica's vector clock, data hash, key count and tombstone count. They are equal
-    /// on replicas that have converged.
+    /// Returns the replica's vector clock, data hash, key count and tombstone count. Replicas that
+    /// have converged return the same four values.
     #[track_caller]
     pub(crate) fn data_summary(&self) -> [Value; 4] {
         let digest = self.digest();

@@ -1,15 +1,15 @@
 //! Limits how many tests run at once.
 //!
-//! The contract's time bounds are measured on real clocks, so tests fail on an overloaded machine.
-//! Each test therefore takes one slot from one of three pools and holds it until its thread ends.
-//! The first call of a test decides the pool; later calls do nothing. The number of test threads is
-//! set in `.cargo/config.toml`.
+//! The tests measure the contract's time limits in real time, so they fail on an overloaded
+//! machine. Each test therefore takes a slot from one of three pools, and holds it until its thread
+//! ends. A test's first call to `take_slot` decides the pool, and later calls do nothing.
+//! `.cargo/config.toml` sets the number of test threads.
 
 use std::cell::OnceCell;
 use std::sync::{Condvar, Mutex};
 use std::thread;
 
-/// The pool for tests that run containers, up to eight per test.
+/// The pool for tests that run containers. One such test runs up to eight containers.
 pub(crate) static CONTAINERS: Pool = Pool::new(2);
 /// The pool for tests that keep a core busy for seconds. Such a test must call `take_slot` first.
 pub(crate) static HEAVY: Pool = Pool::new(1);

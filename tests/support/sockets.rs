@@ -1,15 +1,16 @@
 //! Finds the process behind a loopback TCP connection, with `ss` and Linux's `/proc`.
 //!
-//! All replicas dial from 127.0.0.1, so the source address does not identify them. `/proc/net/tcp`
-//! is too slow for this: it lists thousands of closed connections, and heartbeats would time out.
+//! All replicas connect from 127.0.0.1, so the source address does not identify them. This module
+//! avoids `/proc/net/tcp`, which lists thousands of closed connections. Reading it would delay the
+//! proxy until heartbeats time out.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Whether process `pid` owns the socket at `from` that is connected to `to`. `None` if that socket
-/// has been closed.
+/// Returns whether process `pid` owns the local socket of the connection from `from` to `to`.
+/// Returns `None` if that socket has been closed.
 pub(crate) fn is_owner(pid: u32, from: SocketAddr, to: SocketAddr) -> Option<bool> {
     // The descriptors are read first: a socket that is closed in between then counts as closed,
     // not as another process's.

@@ -20,8 +20,8 @@ pub(crate) fn require<T>(tool: &str, found: Option<T>) -> Option<T> {
     found
 }
 
-/// Returns a new command for a program, or skips the test through [`require`] if running the
-/// program with `arguments` fails.
+/// Checks that `program` runs successfully with `arguments`, and returns a new command for it. If
+/// the check fails, [`require`] reports the test as skipped and the result is `None`.
 #[track_caller]
 pub(crate) fn require_program(program: &str, arguments: &[&str]) -> Option<Command> {
     let found = succeeds(program, arguments).then(|| Command::new(program));

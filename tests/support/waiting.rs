@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The deadline for events that have no time limit in the contract. It allows for a loaded machine.
+/// The deadline for events that have no time limit in the contract. It is long enough for a busy
+/// machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[expect(
@@ -55,8 +56,8 @@ pub(crate) fn until(timeout: Duration, what: &str, mut condition: impl FnMut() -
     eventually(timeout, what, || if condition() { Ok(()) } else { Err(()) });
 }
 
-/// Polls until `check` succeeds and returns the time since `start`. Unlike [`eventually`], it also
-/// panics if the success comes later than `bound` after `start`.
+/// Polls until `check` succeeds, and returns the time since `start`. Panics if that time exceeds
+/// `bound`. Unlike [`eventually`], it does not accept a late success.
 #[track_caller]
 pub(crate) fn within(
     start: Instant,

@@ -1,4 +1,5 @@
-//! The help of `causet verify`, and its one-line errors when a run cannot start.
+//! Tests the help text of `causet verify`, and the one-line errors that it prints when it cannot
+//! start.
 
 use super::verify;
 use crate::support::ports;

@@ -70,8 +70,8 @@ fn lost_writes_are_reported_separately_and_can_be_allowed() {
     );
 }
 
-/// A write that one node serves and another never gets is not lost, so `--allow-lost` does not
-/// excuse it.
+/// One node serves a write that the other node never receives. That write is not lost, so `causet
+/// verify` must fail even with `--allow-lost`.
 #[test]
 fn a_node_that_never_catches_up_is_distinguished_from_a_lost_write() {
     let [one, other] = start_all([Fault::LosesDataAt(u64::MAX), Fault::RefusesMetadata]);

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use crate::support::{Finished, Process, causet};
 
-/// The deadline for `causet verify`. It exceeds any test's run, including the check of the history.
+/// The deadline for `causet verify` to exit. It is long enough for any test's workload and for the
+/// consistency check that follows.
 const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs `causet verify` until it exits.

@@ -1,5 +1,6 @@
-//! Replicas with their stores, driven by random client requests, pushes and repairs. No replica
-//! ticks, so the watermarks stay at zero; `tests/model` covers watermarks, crashes and reshards.
+//! Replicas with their stores, driven by random client requests, pushes and repairs. The replicas
+//! never run their timers, so their watermarks stay at zero. `tests/model` tests watermarks,
+//! crashes and reshards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,9 +26,9 @@ use proptest::sample::Index;
 
 use crate::strategies::{member, writer};
 
-/// The number of nodes that take part in the steps.
+/// The number of nodes that the random steps of a test act on.
 pub(super) const WRITERS: usize = 3;
-/// The index of one more node, which the steps leave empty.
+/// The index of an extra node. The random steps never touch it, so it stays empty.
 pub(super) const OBSERVER: usize = WRITERS;
 const CLIENTS: usize = 3;
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -157,7 +158,8 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// Runs the steps, and checks the invariants of the affected node after each.
+    /// Returns a new cluster that has run `steps`. After each step, checks the invariants of the
+    /// node that the step affected.
     pub(super) fn after(steps: Vec<Step>) -> Self {
         let mut cluster = Self {
             nodes: (0..=OBSERVER).map(Node::new).collect(),
@@ -231,8 +233,8 @@ impl Cluster {
         }
     }
 
-    /// Lets `to` request a repair from `from`. Returns the request's number and the response,
-    /// or `None` if `to` is missing nothing.
+    /// Makes node `to` request its missing writes from node `from`. Returns the request's number
+    /// and the response, or `None` if `to` lacks no write.
     pub(super) fn begin_repair(&mut self, from: usize, to: usize) -> Option<(u64, RepairResponse)> {
         // The peers of earlier repairs become unreachable, so the request goes to `from`.
         self.now += CONFIG.silence_ms;
@@ -294,8 +296,8 @@ impl Cluster {
         (clock, current)
     }
 
-    /// Checks that a node holds the latest version of each key that its clock covers, and that the
-    /// clock covers the causes of every write that it covers.
+    /// Checks a node against the writes that its vector clock covers. The node must hold the latest
+    /// of those writes for each key. The clock must also cover all dependencies of those writes.
     pub(super) fn check(&self, node: usize) {
         let state = self.nodes[node].state();
         let covers = |id: &WriteId| state.0.covers(id);
