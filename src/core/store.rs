@@ -42,8 +42,8 @@ use crate::core::store::interning::Interner;
 pub enum ApplyOutcome {
     /// The write is now the key's current version.
     Stored {
-        /// The time at which the previous value expires or expired: zero if the key had no value,
-        /// and [`Timestamp::MAX`] if the value never expires.
+        /// The expiry deadline of the value that the write replaced. It is zero if the key had no
+        /// value, and [`Timestamp::MAX`] if the value had no deadline.
         previous_until: Timestamp,
     },
     /// The key already has this version or a later one; nothing was changed.
@@ -59,12 +59,12 @@ pub struct StoreSummary {
     pub tombstones: u64,
     /// The total [`Write::weight`] of values and tombstones.
     pub bytes: u64,
-    /// The wrapping sum of one hash per value that never expires, computed from its key and write
-    /// ID. Replicas with the same values have the same sum. Tombstones and expiring values are
-    /// excluded, because replicas remove them at different times.
+    /// A checksum of the values that never expire: the wrapping sum of a hash of each one's key and
+    /// write ID. Replicas with the same values have the same checksum. It excludes tombstones and
+    /// expiring values, because replicas remove those at different times.
     pub hash: u64,
-    /// The wrapping sum of one hash per value that has an expiry deadline, computed from its key
-    /// and write ID.
+    /// A checksum of the values that have an expiry deadline: the wrapping sum of a hash of each
+    /// one's key and write ID.
     pub expiring_hash: u64,
 }
 
@@ -121,7 +121,7 @@ struct SlotData {
 pub struct ReleasedSlots(Vec<Arc<SlotData>>);
 
 impl ReleasedSlots {
-    /// Returns the number of keys in the removed slots that had a value.
+    /// Returns the number of keys that had a value when their slots were removed.
     pub fn keys(&self) -> u64 {
         self.0.iter().map(|data| data.summary.keys).sum()
     }
@@ -136,10 +136,11 @@ pub struct Store {
     /// The keys whose value has an expiry deadline, ordered by deadline. May contain stale entries
     /// for slots that were removed from the store.
     expiring: BTreeSet<(Timestamp, Key)>,
-    /// For each writer, the latest tombstone that was garbage-collected, either here or at a peer
-    /// that repaired this store. A replica whose clock does not cover these needs a full repair.
+    /// For each writer, the timestamp of its latest garbage-collected tombstone. Includes
+    /// tombstones that a peer collected before it repaired this store. A replica that has missed
+    /// one of these deletes needs a full repair.
     collected: Clock,
-    /// The sorted key index for list requests; `None` until its first build begins.
+    /// The sorted key index for list requests. `None` until the store first starts to build it.
     index: Option<KeyIndex>,
     interner: Interner,
     summary: StoreSummary,
@@ -203,8 +204,8 @@ impl Store {
         self.slots[usize::from(slot_of(key))].versions.get(key)
     }
 
-    /// Removes the tombstones whose timestamp is at most `upto`. For an expired value, its deadline
-    /// must be at most `upto` too. Returns the number removed.
+    /// Removes the tombstones whose timestamp is at most `upto`, and returns how many it removed.
+    /// Keeps the tombstone of an expired value if the value's deadline is after `upto`.
     pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
         let mut collected = 0;
         while let Some(((collectable_at, id), key)) = self.tombstones.first_key_value() {
@@ -219,14 +220,15 @@ impl Store {
         collected
     }
 
-    /// Records that tombstones up to these write IDs were collected before a restart.
+    /// Restores the record of garbage-collected tombstones after a restart. `collected` holds the
+    /// timestamp of each writer's latest collected tombstone.
     pub fn record_collected(&mut self, collected: &Clock) {
         self.collected.merge(collected);
     }
 
-    /// Drops the record of collected tombstones for all writers except `recent_writers`. The other
-    /// writers have ended, and the vector clock keeps their last writes in its stable part, which
-    /// replaces that record.
+    /// Drops the record of garbage-collected tombstones for all writers except `recent_writers`.
+    /// The other writers have ended. A repair assumes that any of their writes may have been a
+    /// collected tombstone, so it needs no record for them.
     pub fn retain_collected(&mut self, recent_writers: &BTreeSet<Writer>) {
         self.collected
             .retain(|writer, _| recent_writers.contains(writer));
@@ -301,7 +303,8 @@ impl Store {
         }
     }
 
-    /// Reverses [`track`](Self::track) for a version that is no longer current.
+    /// Removes a version that is no longer current from the summaries and queues. This reverses
+    /// [`track`](Self::track).
     fn untrack(&mut self, slot: Slot, write: &Write) {
         let sizes = StoreSummary::of(write);
         self.summary.subtract(sizes);
@@ -324,8 +327,8 @@ impl Version {
             .filter(|_| self.content.value().is_some())
     }
 
-    /// Returns a tombstone's position in the garbage collection queue. A tombstone is collected
-    /// only up to a time that has reached both its timestamp and its expiry deadline, if any.
+    /// Returns a tombstone's sort key in the garbage collection queue. The key starts with the
+    /// tombstone's timestamp, or with its expiry deadline if that is later.
     fn gc_order(&self) -> (Timestamp, WriteId) {
         (
             self.absent_from()

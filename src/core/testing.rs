@@ -13,7 +13,8 @@ use crate::core::replication::replica::{Replica, ReplicaConfig};
 use crate::core::sharding::map::ShardMap;
 use crate::core::wire::{Heartbeat, ServingStatus, WriteBatch};
 
-/// A replica configuration with minimal timeouts and a causal buffer for four writes.
+/// A replica configuration with very short timeouts. It can buffer four writes that wait for their
+/// dependencies.
 pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 0,
     bootstrap_ms: 10,
@@ -27,7 +28,7 @@ pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
     },
 };
 
-/// Returns a wall time that a majority confirms.
+/// Returns the wall time `ms`, marked as confirmed by a majority of the members.
 pub(crate) fn wall(ms: u64) -> WallTime {
     WallTime {
         ms,
@@ -97,8 +98,8 @@ pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
     )
 }
 
-/// Returns a [`replica`] that serves with no data, because it found no peer to copy from within 10
-/// ms.
+/// Returns an empty [`replica`] that serves clients. It has waited 10 ms for a peer to copy data
+/// from, and found none.
 pub(crate) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
     let mut replica = replica(n, others);
     assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);

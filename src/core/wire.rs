@@ -51,7 +51,7 @@ pub enum WireError {
     /// The message decodes, but violates one of its invariants.
     #[error("inconsistent: {0}")]
     Inconsistent(&'static str),
-    /// The sender claims this node's address, so two nodes are configured with the same one.
+    /// The sender has the same address as this node, so one of the two is misconfigured.
     #[error("the sender claims this node's address, {0}; give each node its own address")]
     FromOwnAddress(Address),
 }
@@ -107,28 +107,32 @@ pub struct Heartbeat {
     pub cluster: Arc<ClusterState>,
     /// The sender's replication progress.
     pub report: Arc<ProgressReport>,
-    /// The sender's own wall clock reading, even while the sender uses the majority's time instead.
+    /// The reading of the sender's own wall clock. It is uncorrected, even if the sender has
+    /// switched to the time that a majority of the members agrees on.
     pub raw_wall_ms: u64,
-    /// The latest hash of the sender's values, for detecting divergence; `None` if it has none.
+    /// The latest hash of the sender's values, or `None` if the sender has no such hash. Peers
+    /// compare it with their own to detect divergence.
     pub digest: Option<Digest>,
 }
 
-/// The state that a [`Digest`] was computed for. Two digests with equal scopes must have equal
-/// hashes, or the replicas have diverged.
+/// Identifies the set of writes that a [`Digest`] covers. If two digests have equal scopes but
+/// different hashes, the replicas have diverged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestScope {
     /// A hash of the replica's slots and their vector clocks.
     pub clocks: u64,
-    /// Values that expire before this time are omitted: replicas remove them at different moments.
+    /// The digest omits values that expire before this time, because replicas remove them at
+    /// different moments.
     pub expiring_before: Timestamp,
 }
 
 /// A hash of a replica's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest {
-    /// The state that the hash was computed for.
+    /// Identifies the set of writes that the hash covers.
     pub scope: DigestScope,
-    /// The sum of one hash per value, computed from its key and write ID.
+    /// The sum of the hashes of all values. Each value's hash is computed from its key and write
+    /// ID.
     pub hash: u64,
 }
 
@@ -140,12 +144,14 @@ pub struct ProgressReport {
     pub status: ServingStatus,
     /// The wall time that the node uses, in milliseconds since the Unix epoch (protocol §15).
     pub wall_ms: u64,
-    /// The node will neither make nor accept by push a write at or below this timestamp.
+    /// The node will make no more writes at or below this timestamp. It will not accept pushed
+    /// writes at or below it either.
     pub closed_timestamp: Timestamp,
-    /// In the slots that the node owns, it awaits no write at or below this watermark.
+    /// For each member, the timestamp up to which this node expects no more writes from that
+    /// member. Applies to the slots that this node owns.
     pub watermark: Watermark,
-    /// The clocks and watermarks of all slots that the node stores, including slots that it keeps
-    /// only until their new owners have them.
+    /// The vector clocks and watermarks of all slots that the node stores. Includes slots that it
+    /// no longer owns but keeps until their new owners have copied them.
     pub range_states: Vec<RangeState>,
     /// True once the node has copied all slots that its newest shard map assigns to it.
     pub ready: bool,
@@ -198,9 +204,9 @@ impl WriteBatch {
 /// The response to a [`WriteBatch`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushResponse {
-    /// The receiver has processed the batch: each write was applied, buffered, already known, or
-    /// dropped. The receiver fetches dropped writes later by a repair. It has all of the writer's
-    /// writes up to this timestamp, and has persisted them if it has a data directory.
+    /// The receiver has processed the batch. It has all of the writer's writes up to this
+    /// timestamp, and has persisted them if it has a data directory. It may have buffered or
+    /// dropped later writes of the batch. It fetches dropped writes by a repair.
     Admitted(Timestamp),
     /// The receiver has applied nothing, and will fetch the writes by a repair.
     Refused(PushRefusal),
@@ -209,9 +215,9 @@ pub enum PushResponse {
 /// The reason why a [`WriteBatch`] was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PushRefusal {
-    /// The receiver's link to the sender is down, or is in the waiting period after an outage.
+    /// The receiver's link to the sender is down, or has only just recovered from an outage.
     Unsteady,
-    /// The receiver is stopping, or one of the two nodes is removed.
+    /// The receiver is shutting down, or an operator has removed the sender or the receiver.
     NotServing,
     /// The receiver does not know the sender as a member.
     UnknownSender,
@@ -245,15 +251,15 @@ pub struct RepairRequest {
 /// The data that a [`RepairRequest`] asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairQuery {
-    /// The current versions that the requester's clocks do not cover.
+    /// Asks for the current versions that the requester lacks, according to its vector clocks.
     Writes {
         /// The slots to repair, with the requester's clock for each.
         ranges: Vec<RequestedRange>,
         /// True to request a full repair, even if the requester has missed no tombstone.
         full: bool,
     },
-    /// A page of entries from the stable part of a vector clock (the entries of ended writers).
-    /// Messages carry only the ID of that part.
+    /// Asks for a page of entries from the stable part of a vector clock. That part holds the
+    /// entries of writers that have ended. Other messages carry only its ID.
     StableClock {
         /// The ID of the requested set of clock entries.
         id: StableId,
@@ -267,8 +273,9 @@ pub enum RepairQuery {
 pub struct RequestedRange {
     /// The slots to repair.
     pub slots: SlotSet,
-    /// A lower bound of the requester's clock. Its stable part (the entries of ended writers) is
-    /// sent only as an ID, so it must be one that the peer knows.
+    /// The requester has at least the writes that this clock covers. The message carries only the
+    /// ID of the clock's stable part (the entries of ended writers). The peer must already know
+    /// that part.
     pub clock: VectorClock,
 }
 
@@ -286,7 +293,8 @@ pub enum RepairResponse {
 /// Why a repair request was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepairRefusal {
-    /// The request refers by ID to clock entries (a stable part) that the peer no longer has.
+    /// The request names the stable part of a vector clock by its ID, and the peer no longer has
+    /// that part.
     UnknownClock,
     /// The peer's mailbox is full.
     Busy,

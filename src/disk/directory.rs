@@ -17,11 +17,11 @@ use super::record::{CheckpointEncoder, Record, Recovery};
 use super::{Disk, DiskError, PersistBatch, PersistOutcome, RecoveredState};
 use crate::core::id::writer::Generation;
 
-/// The disk counts as full when less than this is free. The reserve leaves space for deletes and
-/// for log compaction.
+/// The disk counts as full when fewer than this many bytes are free. The reserve leaves space for
+/// deletes and for log compaction.
 const RESERVE_BYTES: u64 = 64 << 20;
-/// Free space is checked each time this many bytes have been written, and after every command while
-/// the disk is full.
+/// The writer thread checks the free space each time it has written this many bytes. While the disk
+/// is full, it checks after every command.
 const SPACE_CHECK_BYTES: u64 = 8 << 20;
 const LOCK_FILE: &str = "lock";
 
@@ -78,12 +78,12 @@ impl Disk for DataDirectory {
     }
 }
 
-/// Opens or creates a data directory, recovers the stored state, and logs a new generation (the ID
-/// of this run).
+/// Opens or creates a data directory, and recovers the stored state. Then appends a new generation,
+/// which identifies this run of the node, to the log.
 ///
-/// `cluster` is the configured cluster name. `wall_ms` and `random` determine the new generation,
-/// and `random` also becomes the ID of a new directory. If a later write fails, the error is sent
-/// to `failed` and nothing more is persisted.
+/// `cluster` is the configured cluster name. `wall_ms` and `random` determine the new generation.
+/// `random` also becomes the ID of a new directory. If a later disk write fails, the writer thread
+/// sends the error to `failed` and persists nothing more.
 ///
 /// # Errors
 /// Returns a [`DiskError`] if the directory cannot be used. Its stored data is then unchanged.

@@ -1,8 +1,10 @@
-//! Reads the checkpoints of format 1, and migrates the last one.
+//! Reads checkpoints in format 1 of the data directory, and converts the last one to the current
+//! format.
 //!
-//! Format 1 dropped a writer's clock entry once the watermark had passed it, and kept only that
-//! writer's last write ID, for a week. The migration rebuilds the clock from those IDs and from the
-//! write IDs of the stored keys. The types here mirror the stored bytes and must not change.
+//! Format 1 removed a writer from the vector clock once the watermark had passed the writer's
+//! entry. It then kept only the writer's last write ID, for a week. The migration rebuilds the
+//! clock from those IDs and from the write IDs of the stored keys. The types here define the stored
+//! encoding and must not change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,9 +36,10 @@ pub(super) struct CheckpointV1 {
     hlc: Timestamp,
     report: StoredReport,
     stable: Watermark,
-    /// `None` if unchanged since the previous checkpoint of the segment.
+    /// The membership state. `None` if unchanged since the previous checkpoint of the log segment.
     cluster: Option<StoredCluster>,
-    /// `None` if unchanged since the previous checkpoint of the segment.
+    /// The last writes of the writers that the vector clocks no longer list. `None` if unchanged
+    /// since the previous checkpoint of the log segment.
     losses: Option<StoredLosses>,
 }
 
@@ -61,7 +64,8 @@ struct StoredRange {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredCluster {
-    /// Each member's generation, and whether it is forgotten.
+    /// Each member's generation, and whether the cluster has forgotten (stopped waiting for) that
+    /// member.
     generations: BTreeMap<Address, (Generation, bool)>,
     /// For each decision to forget a member: its time, the deciding member, and an unused number.
     decisions: BTreeMap<Member, (Timestamp, Member, u16)>,
@@ -79,7 +83,8 @@ struct StoredLosses {
 }
 
 impl CheckpointV1 {
-    /// Fills in the parts that were omitted because they were unchanged since `previous`.
+    /// Copies the fields that this checkpoint omits from the `previous` checkpoint. A checkpoint
+    /// omits fields that have not changed.
     pub(super) fn inherit(mut self, previous: Option<Self>) -> Self {
         if let Some(previous) = previous {
             self.cluster = self.cluster.or(previous.cluster);

@@ -11,7 +11,8 @@ use super::log;
 /// The format that this version writes. It also reads all earlier formats.
 const FORMAT: u32 = 2;
 const FILE_NAME: &str = "causet-format";
-/// A file system creates this entry at its root. A directory with only this entry counts as empty.
+/// Some file systems create this entry in their root directory. A directory with only this entry
+/// counts as empty.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// The contents of the `causet-format` file.
@@ -67,9 +68,9 @@ impl FormatFile {
         }
     }
 
-    /// Records the current format, and the cluster name if the directory had none. Call this before
-    /// writing any record, because an earlier version would report records of a newer format as
-    /// corruption.
+    /// Writes the current format number to the file. Adds the cluster name if the file had none.
+    /// Call this before writing any log record. Otherwise an earlier version of causet would report
+    /// the newer records as corruption.
     pub(super) fn update(self, path: &Path, cluster: Option<&str>) -> Result<Self, DiskError> {
         if self.cluster.as_deref() == cluster && self.format == FORMAT {
             return Ok(self);
@@ -96,8 +97,8 @@ impl FormatFile {
     }
 }
 
-/// Creates a directory and its missing ancestors, and syncs their parents so that they survive a
-/// power failure.
+/// Creates a directory and its missing ancestors. Syncs the parent of each new directory, so that
+/// the new directories survive a power failure.
 fn create_directory(path: &Path) -> io::Result<()> {
     let missing = path.ancestors().take_while(|path| !path.exists());
     let missing: Vec<&Path> = missing.collect();
@@ -111,8 +112,8 @@ fn create_directory(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks that a directory without a `causet-format` file is empty. If it holds log segments, it is
-/// a damaged data directory.
+/// Checks that a directory without a `causet-format` file is empty. Reports the directory as
+/// damaged if it holds log segments, and as not a data directory if it holds other files.
 fn check_empty(path: &Path) -> Result<(), DiskError> {
     let entries =
         fs::read_dir(path).map_err(|error| io_error(path, "read the directory", error))?;

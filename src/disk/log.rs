@@ -1,15 +1,17 @@
 //! The write-ahead log, stored as numbered segment files.
 //!
-//! Later records override earlier ones. Along with new changes, the store rewrites a few complete
-//! slots in each checkpoint, and a segment is deleted once every slot has been rewritten in a later
-//! one. Each segment starts with the number of the oldest segment still needed, so that recovery
-//! detects a missing one.
+//! Later records override earlier ones. Each checkpoint holds new changes, plus complete copies of
+//! a few slots. The log deletes a segment once later segments hold a complete copy of every slot.
+//! Each segment starts with the number of the oldest segment still needed, so recovery can detect a
+//! missing segment.
 //!
-//! A record's header holds a magic number, the record's length, the number of bytes of the segment
-//! that were synced before the record was written, and a hash of that number and the record. After
-//! a power failure any part of the unsynced data may be missing, even if later parts exist. A
-//! record that fails its hash is therefore corruption only if it is known to have been synced.
-//! Otherwise it marks the end of the log.
+//! A record's header holds a magic number, the record's length, a synced offset and a hash. The
+//! synced offset says how many bytes of the segment were synced before the record was written. The
+//! hash covers that offset and the record.
+//!
+//! After a power failure, any part of the unsynced data may be missing, even if later parts exist.
+//! Recovery therefore treats a wrong hash as corruption only if it knows that the record was
+//! synced. Otherwise the log ends before that record.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -25,12 +27,12 @@ use crate::core::sharding::slots::SlotSet;
 const MAGIC: [u8; 4] = *b"cst1";
 /// The size of a record's header: magic number (4 bytes), length (4), synced offset (8), hash (8).
 const HEADER_BYTES: usize = 24;
-/// The minimum and maximum target size of a segment. Between them, the target is a sixteenth of the
-/// whole log.
+/// The lower and upper limit of a segment's target size. Within these limits, the target is one
+/// sixteenth of the size of the whole log.
 const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
-/// A segment's target size grows by this much for each entry in the stable part of the vector clock
-/// (the entries of ended writers). Every segment repeats these entries, at about 27 bytes each, so
-/// the growth keeps them a small share of the segment.
+/// A segment's target size grows by this many bytes for each ended writer in the vector clock's
+/// stable part. Every segment repeats the clock entries of these writers, at about 27 bytes each.
+/// The larger target keeps those entries a small share of the segment.
 const BYTES_PER_STABLE_ENTRY: u64 = 256;
 const EXTENSION: &str = "log";
 
@@ -45,7 +47,8 @@ pub(super) struct Log {
     synced: u64,
     /// For each slot, the number of the latest segment that holds a complete copy of it.
     rewritten_in: Vec<u64>,
-    /// The most stable clock entries (those of ended writers) in one record of the last segment.
+    /// The largest number of clock entries for ended writers that any record of the last segment
+    /// holds.
     stable_entries: u64,
     /// The encoding buffer, reused between records.
     buffer: Vec<u8>,
@@ -56,18 +59,18 @@ pub(super) struct Log {
 pub(super) enum LogError {
     /// An operation on this path failed.
     Io(PathBuf, io::Error),
-    /// This segment is corrupt at this byte offset.
+    /// A segment is corrupt. Holds its path and the byte offset of the damage.
     Corrupt(PathBuf, u64),
-    /// This segment is needed but does not exist.
+    /// Recovery needs the segment at this path, but the file does not exist.
     Missing(PathBuf),
 }
 
 impl Log {
-    /// Replays the log in `directory`, truncates a torn tail, and starts a new segment. An empty
-    /// directory yields an empty log.
+    /// Replays the log in `directory`, cuts off any incompletely written records at its end, and
+    /// starts a new segment. An empty directory yields an empty log.
     ///
-    /// `replay` gets each record in order, with the slots to skip because a later record holds a
-    /// complete copy of them.
+    /// Calls `replay` with each record in order, and with a set of slots. `replay` can skip the
+    /// record's changes to those slots, because later records hold complete copies of them.
     pub(super) fn open(
         directory: &Path,
         mut replay: impl FnMut(Record, &Arc<SlotSet>),
@@ -135,7 +138,8 @@ impl Log {
         })
     }
 
-    /// Returns the slot whose latest complete copy is oldest. Log compaction resumes at this slot.
+    /// Returns the slot that log compaction has not rewritten for the longest time. Compaction
+    /// resumes at this slot.
     pub(super) fn oldest_slot(&self) -> Slot {
         let slots = (0..SLOTS).zip(&self.rewritten_in);
         slots.min_by_key(|(_, since)| **since).map_or(0, |it| it.0)
@@ -197,8 +201,8 @@ impl Log {
     }
 }
 
-/// Returns one set for each checkpoint, from last to first: the slots that replay can skip because
-/// a later checkpoint holds a complete copy of them.
+/// For each checkpoint, returns the slots of which a later checkpoint holds a complete copy. Replay
+/// can skip these slots. The result starts with the last checkpoint.
 fn superseded_slots(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<SlotSet>>, LogError> {
     let mut complete = Vec::new();
     for number in numbers {
@@ -304,7 +308,8 @@ fn decode_record(bytes: &[u8]) -> Option<DecodedRecord> {
     })
 }
 
-/// A record whose hash is verified but whose body is still encoded; see [`DecodedRecord`].
+/// A record that has passed its hash check but is not decoded yet. Decoding it gives a
+/// [`DecodedRecord`].
 struct Frame<'a> {
     record: &'a [u8],
     length: usize,

@@ -24,7 +24,8 @@ use crate::core::store::{Store, StoreChanges};
 pub use self::directory::{DataDirectory, open};
 pub use self::error::DiskError;
 
-/// Changes and a checkpoint that are persisted atomically: recovery finds both or neither.
+/// Changes to keys, and a checkpoint of the replica's state. The disk persists them atomically, so
+/// recovery finds both or neither.
 #[derive(Debug)]
 pub struct PersistBatch {
     /// The changes to keys since the previous batch.
@@ -64,8 +65,8 @@ pub struct RecoveredState {
     pub disk: Rc<dyn Disk>,
     /// The directory's random ID. Only copies of the directory have the same one.
     pub directory_id: String,
-    /// The generation that identifies this run. It is later than all earlier ones, and is already
-    /// in the log.
+    /// The generation that identifies this run of the node. It is later than every other generation
+    /// in the log, and has already been written to the log.
     pub generation: Generation,
     /// The replica's last saved state (clocks, members, shard map); `None` if none was saved yet.
     pub checkpoint: Option<ReplicaCheckpoint>,

@@ -23,14 +23,15 @@ use crate::core::wire::ProgressReport;
 /// A record of the log. The order of the variants and their fields is part of the stored format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// A process has started, and this generation identifies its run. The record is repeated at a
-    /// clean shutdown.
+    /// Marks the start of a run of the node, and holds that run's generation. The node writes the
+    /// record again at a clean shutdown.
     Generation(Generation),
     /// A checkpoint of format 1. This version reads these but never writes them.
     Format1(Box<format1::CheckpointV1>),
     /// The first record of every segment.
     SegmentStart {
-        /// The number of the oldest segment that recovery needs together with this one.
+        /// The number of the oldest segment that recovery needs. It needs every segment from that
+        /// one to this one.
         first: u64,
     },
     /// Changed keys, and the replica's state after these changes.
@@ -58,7 +59,7 @@ impl Record {
         }
     }
 
-    /// Returns the number of stable clock entries (those of ended writers) in this record.
+    /// Returns the number of vector clock entries for ended writers that this record holds.
     pub(super) fn stable_entries(&self) -> usize {
         match self {
             Self::Checkpoint(it) => it.stable_clocks.iter().map(|clock| clock.len()).sum(),
@@ -70,8 +71,8 @@ impl Record {
 /// The stored form of a [`PersistBatch`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct CheckpointRecord {
-    /// The slots of which `changes` holds a complete copy. This must stay the first field, for
-    /// [`Record::decode_complete_slots`].
+    /// The slots of which `changes` holds a complete copy. This must stay the first field, because
+    /// [`Record::decode_complete_slots`] decodes nothing after it.
     complete_slots: SlotSet,
     changes: Bytes,
     collected: Clock,
@@ -81,10 +82,11 @@ pub(super) struct CheckpointRecord {
     report: Arc<ProgressReport>,
     stable: Arc<Watermark>,
     merge_marks: MergeMarks,
-    /// `None` if unchanged since the previous checkpoint of the segment.
+    /// The membership state. `None` if unchanged since the previous checkpoint of the log segment.
     cluster: Option<Arc<ClusterState>>,
-    /// The stable clock parts (the entries of ended writers) that `report` refers to by ID. Omits
-    /// those that the segment's previous checkpoint also referred to.
+    /// The stable parts of the vector clocks in `report`, which stores only their IDs. A stable
+    /// part holds the entries of ended writers. Omits the parts that the segment's previous
+    /// checkpoint also used.
     stable_clocks: Vec<Arc<Clock>>,
 }
 
@@ -163,8 +165,8 @@ impl Recovery {
         }
     }
 
-    /// Replays the next record. Skips its changes in `superseded`, the slots that later records
-    /// rewrite in full.
+    /// Replays the next record. Skips its changes to the slots in `superseded`, because later
+    /// records hold complete copies of those slots.
     pub(super) fn replay(&mut self, record: Record, superseded: &Arc<SlotSet>) {
         match record {
             Record::Generation(generation) => self.generation = self.generation.max(generation),
@@ -182,12 +184,12 @@ impl Recovery {
         }
     }
 
-    /// Returns the latest generation in the log, the last checkpoint if there is one, and the
-    /// store.
+    /// Finishes recovery. Returns the latest generation in the log, the last checkpoint if there is
+    /// one, and the rebuilt store.
     ///
     /// # Errors
-    /// Fails if the changes cannot be decoded, or the last checkpoint refers to parts that are not
-    /// in the log.
+    /// Fails if the changes cannot be decoded. Also fails if the log lacks the membership state or
+    /// the clock entries that the last checkpoint refers to.
     pub(super) fn finish(
         self,
     ) -> Result<(Generation, Option<ReplicaCheckpoint>, Store), MalformedChanges> {
@@ -206,7 +208,8 @@ impl Recovery {
 }
 
 impl CheckpointRecord {
-    /// Fills in the parts that were omitted because they were unchanged since `previous`.
+    /// Copies the membership state and clock entries that this checkpoint omits from the `previous`
+    /// checkpoint. A checkpoint omits them if they have not changed.
     fn inherit(mut self, previous: Option<Self>) -> Self {
         let new = self.stable_clocks.drain(..).map(Arc::unwrap_or_clone);
         let mut known: Vec<StableClock> = new.map(StableClock::new).collect();

@@ -11,17 +11,20 @@ use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{MalformedChanges, Store};
 
-/// The maximum number of workers. More would only wait for the thread that reads the log.
+/// The maximum number of worker threads. More workers would not help, because the thread that reads
+/// the log is then the bottleneck.
 const THREADS_MAX: usize = 4;
 /// Changes are sent to the workers in chunks of at least this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The log reader blocks when this many chunks are queued for one worker.
 const QUEUED_CHUNKS_MAX: usize = 4;
 
-/// The encoded changes of one record, and the slots to skip because a later record rewrites them.
+/// The encoded changes of one log record, and the slots whose changes replay skips. A later record
+/// holds a complete copy of those slots.
 type RecordChanges = (Bytes, Arc<SlotSet>);
 
-/// Worker threads that replay changes into one partial store each.
+/// Worker threads that replay the log's changes. Each worker builds a store for its own share of
+/// the slots.
 #[derive(Debug)]
 pub(super) struct ReplayPool {
     threads: Vec<(SyncSender<Chunk>, Worker)>,

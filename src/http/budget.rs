@@ -1,5 +1,6 @@
-//! Limits the total size of the request bodies in memory, including those of requests that wait for
-//! dependencies. The limits on body size and on connections alone would allow far too much.
+//! Limits the total size of all request bodies in memory. The bodies of requests that wait for
+//! dependencies count too. Without this limit, every connection could hold a body of the maximum
+//! size at once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,10 +1,11 @@
-//! Enforces timeouts on every request of a connection, and limits the bytes read after a rejection.
+//! Enforces timeouts on every request of a connection. Also limits how much of a rejected request
+//! the server reads.
 //!
-//! actix-web applies its timeout only to the first request of a connection, and keeps reading
-//! without limit after it has rejected a body. [`Connection`] therefore wraps the socket. It shares
-//! a [`ConnectionState`] with the request handlers, which tells it what the incoming bytes belong
-//! to. When a limit is exceeded it reports end of file, so actix-web acts as if the client had
-//! disconnected.
+//! actix-web applies its timeout only to the first request of a connection. It also keeps reading
+//! without limit after it has rejected a body. [`Connection`] therefore wraps the socket. The
+//! request handlers update a shared [`ConnectionState`], so the wrapper knows which part of a
+//! request is arriving. When the client exceeds a limit, the wrapper reports end of file. actix-web
+//! then acts as if the client had disconnected.
 
 use std::cell::Cell;
 use std::io;
@@ -24,8 +25,8 @@ const HEAD_TIMEOUT_RESPONSE: &[u8] = b"HTTP/1.1 408 Request Timeout\r\ncontent-t
 /// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timeouts {
-    /// The time from the first byte of a request to the end of its head. Also the time spent
-    /// draining a rejected body.
+    /// The time that a client has to send a request's headers, counted from the first byte. It also
+    /// limits how long the server reads and discards a rejected body.
     pub(super) request: Duration,
     /// The longest time that a connection may be idle between two requests.
     pub(super) idle: Duration,
@@ -42,13 +43,15 @@ enum Phase {
     Idle,
     /// Part of a request head has arrived.
     Head,
-    /// A head has arrived, followed by a body that no header declares. Reading stops, because
-    /// actix-web would parse that body as the next request.
+    /// The headers have arrived, followed by a body that they do not declare. The connection stops
+    /// reading, because actix-web would parse that body as the next request.
     BodyWithoutLength,
-    /// A handler is running. Reading the body has its own limits.
+    /// A handler is running. This module sets no deadline, because the code that reads the body has
+    /// its own limits.
     Request,
-    /// A request was rejected before its body was read. Up to `remaining` more bytes are read and
-    /// discarded, so that a client that writes before it reads still gets the response.
+    /// The server rejected a request before reading its body. It reads and discards up to
+    /// `remaining` more bytes, because some clients read the response only after sending the whole
+    /// body.
     Draining { remaining: usize },
 }
 
@@ -73,7 +76,8 @@ impl ConnectionState {
         self.0.get().0 == Phase::BodyWithoutLength
     }
 
-    /// Records that the request was rejected, and allows `remaining` more bytes of it to be read.
+    /// Records that the server rejected the request. The connection then reads at most `remaining`
+    /// more bytes.
     pub(super) fn drain(&self, remaining: usize) {
         self.enter(Phase::Draining { remaining });
     }
@@ -85,14 +89,14 @@ impl ConnectionState {
         }
     }
 
-    /// Restarts the current timeout when response bytes are written, because the client cannot
-    /// continue before it has the response.
+    /// Records that the server wrote response bytes, and restarts the current timeout. The client
+    /// cannot continue before it has the response.
     fn record_write(&self) {
         self.enter(self.0.get().0);
     }
 
-    /// Records bytes read from the socket. Returns how many of them to pass to actix-web; 0 closes
-    /// the connection.
+    /// Records that `bytes` arrived on the socket. Returns how many of them to pass to actix-web. A
+    /// result of 0 closes the connection.
     fn record_read(&self, bytes: &[u8]) -> usize {
         match self.0.get() {
             // No request starts with a brace, so this is an undeclared body of the previous
@@ -114,8 +118,9 @@ impl ConnectionState {
     }
 }
 
-/// Returns the length of the request head if it declares no body but is followed by a JSON object.
-/// Some clients send the bodies of GET and DELETE that way.
+/// Detects a JSON body that the request's headers do not declare. Some clients send the bodies of
+/// GET and DELETE that way. Returns the offset at which that body starts, or `None` if there is no
+/// such body.
 fn head_length_if_body_undeclared(request: &[u8]) -> Option<usize> {
     let mut length = 0;
     for line in request.split_inclusive(|byte| *byte == b'\n') {
@@ -141,8 +146,8 @@ pub(super) struct Connection<S> {
     stream: S,
     state: ConnectionState,
     timeouts: Timeouts,
-    /// Wakes the reader at least once per [`Timeouts::request`] to check the deadline. Resetting
-    /// the timer for each request would cost more than these occasional needless checks.
+    /// Wakes the reading task at least once per [`Timeouts::request`] to check the deadline. Some
+    /// of these checks are needless, but they cost less than resetting the timer for each request.
     timer: Pin<Box<Sleep>>,
     /// True if the last write was incomplete, so the client is still receiving a response.
     is_write_blocked: bool,
@@ -163,8 +168,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.state.clone()
     }
 
-    /// Returns the time by which the client must send more, or `None` while it is being served. A
-    /// client that does not read its response is dropped by the kernel's TCP user timeout.
+    /// Returns the time by which the client must send more bytes. Returns `None` while the server
+    /// is handling a request or is blocked on sending a response. If a client never reads its
+    /// response, the kernel's TCP user timeout closes the connection.
     fn deadline(&self) -> Option<Instant> {
         let (phase, since) = self.state.0.get();
         match phase {
@@ -189,7 +195,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         false
     }
 
-    /// Sends a 408 to a client with an incomplete head, if the socket accepts it without blocking.
+    /// Sends a 408 response if the client has sent only part of its request headers. Sends nothing
+    /// if the write would block.
     fn send_head_timeout(&mut self, context: &mut Context<'_>) {
         if matches!(self.state.0.get(), (Phase::Head, _)) && !self.is_write_blocked {
             let _ = Pin::new(&mut self.stream).poll_write(context, HEAD_TIMEOUT_RESPONSE);

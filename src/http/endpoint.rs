@@ -1,9 +1,10 @@
-//! The steps that surround every handler: reading the body before it, and error responses,
-//! connection handling and metrics after it.
+//! The steps that run around every handler. Before the handler, this module reads the body.
+//! Afterwards it turns errors into responses, closes the connection if necessary, and records
+//! metrics.
 //!
-//! The body is read first on every route, even for a GET or an unknown path, because a connection
-//! with an unread body cannot be reused. These steps are a wrapper function instead of middleware,
-//! which would box one more future for each request.
+//! Every route reads the body, even for a GET or an unknown path, because a connection with an
+//! unread body cannot be reused. The steps are a wrapper function because middleware would box one
+//! more future for each request.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ use super::request::Request;
 use super::state::{SharedState, Worker};
 use crate::metrics::Metrics;
 
-/// After a body is rejected, up to this multiple of the size limit is read and discarded, so that a
-/// client that writes before it reads still gets the response.
+/// After rejecting a body, the server reads and discards up to this many times the body size limit.
+/// Some clients read the response only after sending the whole body.
 const DRAIN_FACTOR: usize = 4;
 
 /// An async function that answers a [`Request`].
@@ -44,14 +45,14 @@ pub(super) enum BodyKind {
     Client,
     /// A heartbeat, push or repair request from a peer.
     Peer,
-    /// A client request that a peer has forwarded. It counts against the clients' budget, because
-    /// it stays in memory for as long as that client waits.
+    /// A client's request that a peer has forwarded. It counts against the memory budget for client
+    /// requests, because it stays in memory for as long as the client waits.
     Forwarded,
-    /// The body of a request for an unknown path, which is discarded.
+    /// The body of a request for an unknown path. The server reads and discards it.
     Ignored,
 }
 
-/// The properties that all methods of one path share.
+/// The settings that all HTTP methods of one path share.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Endpoint {
     /// The `route` label in the request metrics.
@@ -60,7 +61,8 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns an actix-web route that reads the body, calls `handler`, and finishes the response.
+    /// Returns an actix-web route that reads the body, calls `handler`, turns an error into a
+    /// response, and records metrics.
     pub(super) fn to(self, handler: impl Handler) -> Route {
         web::to(
             move |http: HttpRequest, payload: Payload, worker: Data<Worker>| {

@@ -11,7 +11,8 @@ use crate::core::causality::metadata::deps_to_json;
 use crate::core::wire::forward::InvalidRequest;
 use crate::service::ServiceError;
 
-/// The reason why a request gets an error response. Each `String` becomes its `"detail"`.
+/// The reason why a request gets an error response. A variant's `String` becomes the `"detail"`
+/// field of the response.
 ///
 /// Nothing was written, unless [`ApiError::may_have_applied`] is true.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,7 +27,7 @@ pub(super) enum ApiError {
     BodyTooLarge {
         limit_bytes: usize,
     },
-    /// The bodies of all requests in progress exceed the memory budget.
+    /// This body would push the total size of all request bodies in memory over the limit.
     BodyBudgetExceeded,
     /// The request has a body but no `Content-Length`. Some clients send GET and DELETE that way.
     BodyWithoutLength,
@@ -34,9 +35,11 @@ pub(super) enum ApiError {
     /// The connection or the chunked framing broke in the middle of the body.
     BodyIncomplete(String),
     MalformedQuery(String),
-    /// The body has no valid node address. Holds a detail only if the body is not a JSON object.
+    /// The body has no valid node address. Holds an explanation only if the body is not a JSON
+    /// object.
     MalformedAddress(Option<String>),
-    /// The body has no valid shard count. Holds a detail only if the body is not a JSON object.
+    /// The body has no valid shard count. Holds an explanation only if the body is not a JSON
+    /// object.
     MalformedShardCount(Option<String>),
     MalformedForget,
     MalformedPeerMessage(String),

@@ -1,9 +1,9 @@
-//! Collects the peers' reports and derives the watermark bound and the stable watermark from them
-//! (protocol §6).
+//! Collects the peers' progress reports (protocol §6). They determine how far this node's watermark
+//! may rise. They also determine the stable watermark, which is the least watermark of any member.
 //!
-//! Both are minimums over all of [`ClusterState::members`], up or down, so one member that is down
-//! holds them back. Neither can be lowered again, so only reports from peers with the same
-//! membership state and shard map count.
+//! Both values are minimums over all of [`ClusterState::members`], so neither advances while a
+//! member is down. An advance cannot be undone. A report therefore counts only if its sender has
+//! the same membership state and shard map as this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,16 +31,17 @@ pub struct PeerReports {
     pub latest: Arc<Heartbeat>,
     /// When the latest heartbeat arrived.
     pub received_at: Millis,
-    /// The report of the heartbeat before the latest. Pushes that were in flight at that time have
-    /// since arrived or been lost.
+    /// The report in the peer's second-latest heartbeat. The peer's pushes from that time are no
+    /// longer in flight: each has arrived or is lost.
     pub previous: Option<Arc<ProgressReport>>,
-    /// The latest report that was sent with the same membership state as this node's.
+    /// The latest report that the peer sent while it had the same membership state as this node.
     agreed: Option<Arc<ProgressReport>>,
-    /// The report that this node is catching up with. It stays fixed until this node has all writes
-    /// in it, so the watermark advances even if the node is always behind the peer's latest report.
+    /// The report whose writes this node is trying to catch up with. The target stays fixed until
+    /// this node has all of those writes. The watermark can therefore advance even if this node
+    /// always lags behind the peer's latest report.
     target: Option<Arc<ProgressReport>>,
-    /// The peer's closed timestamp (up to which it makes no more writes), taken from the latest
-    /// report whose writes this node has all applied.
+    /// The latest closed timestamp of the peer that this node has caught up with. The peer makes no
+    /// more writes up to it, and this node has every write that the peer reported with it.
     covered_upto: Timestamp,
 }
 
@@ -53,8 +54,8 @@ impl StabilityTracker {
         }
     }
 
-    /// Records a peer's heartbeat. It counts towards the watermarks only if `agrees` is true, which
-    /// means that the peer has the same membership state as this node.
+    /// Records a peer's heartbeat. `agrees` tells whether the peer has the same membership state as
+    /// this node. If it does not, the heartbeat cannot advance any watermark.
     pub fn record_heartbeat(&mut self, heartbeat: Arc<Heartbeat>, now: Millis, agrees: bool) {
         let from = heartbeat.from;
         let report = heartbeat.report.clone();
@@ -81,7 +82,7 @@ impl StabilityTracker {
         self.peers.insert(from.member, reports);
     }
 
-    /// Stops counting the reports received so far towards the watermarks. Call this when the
+    /// Prevents the reports received so far from advancing any watermark. Call this when the
     /// membership state changes or this node gains slots.
     pub fn reset_agreement(&mut self) {
         for reports in self.peers.values_mut() {
@@ -89,8 +90,8 @@ impl StabilityTracker {
         }
     }
 
-    /// Returns a member's reports, unless they are from a different generation (run) of the member
-    /// than the one in `cluster`.
+    /// Returns the reports from `member`. Returns `None` if it has sent none in its current
+    /// generation (run), as recorded in `cluster`.
     pub fn peer(&self, member: Member, cluster: &ClusterState) -> Option<&PeerReports> {
         let reports = self.peers.get(&member);
         reports.filter(|reports| reports.latest.from.generation == cluster.generation(member))
@@ -108,10 +109,12 @@ impl StabilityTracker {
         members.all(|member| self.peer(member, cluster).is_some_and(&predicate))
     }
 
-    /// Returns the timestamp to which the watermark may rise: the least of all members' closed
-    /// timestamps (up to which they make no more writes). A peer's closed timestamp counts only
-    /// once `range_states` includes the writes in the same report. `own` is this node and its
-    /// closed timestamp.
+    /// Returns the timestamp to which this node's watermark may rise. This is the least closed
+    /// timestamp of any member. A member makes no more writes at or below its closed timestamp.
+    ///
+    /// A peer reports its closed timestamp together with the writes that it has. The timestamp
+    /// counts only once `range_states` includes those writes. `own` holds this node and its closed
+    /// timestamp.
     pub fn closed_and_covered(
         &mut self,
         own: (Member, Timestamp),
@@ -128,9 +131,9 @@ impl StabilityTracker {
         least
     }
 
-    /// Raises the stable watermark to the least watermark of all members and returns it. `own` is
-    /// this node and its watermark. The result never decreases: a member that loses its data
-    /// bootstraps before it serves again.
+    /// Raises the stable watermark to the least watermark of any member, and returns it. `own`
+    /// holds this node and its watermark. The result never decreases. That is safe even if a member
+    /// loses its data, because the member copies the data back before it serves again.
     pub fn stable(&mut self, own: (Member, Watermark), cluster: &ClusterState) -> &Watermark {
         let (own, mut least) = own;
         for member in cluster.members().filter(|member| *member != own) {
@@ -166,8 +169,9 @@ impl StabilityTracker {
 }
 
 impl PeerReports {
-    /// Returns the peer's closed timestamp (up to which it makes no more writes), taken from the
-    /// latest report whose writes `range_states` all includes.
+    /// Returns the latest closed timestamp of the peer that this node has caught up with. This node
+    /// has caught up once `range_states` includes every write that the peer reported with that
+    /// timestamp.
     fn advance_covered(&mut self, range_states: &RangeStates) -> Timestamp {
         let covers =
             |report: &ProgressReport| includes_all(range_states.iter(), &report.range_states);
@@ -185,7 +189,8 @@ impl PeerReports {
     }
 }
 
-/// True if a repair from `theirs` would add nothing to `ours` in the slots that both hold.
+/// True if the range states `ours` include every write of `theirs`. Compares only the slots that
+/// both sides hold.
 pub fn includes_all<'a>(
     ours: impl Iterator<Item = &'a RangeState>,
     theirs: &'a [RangeState],
@@ -228,8 +233,8 @@ mod tests {
         Arc::new(heartbeat)
     }
 
-    /// Returns the millisecond to which member 1 may raise its watermark, if its own closed
-    /// timestamp is at 1,000 ms.
+    /// Returns the time in milliseconds to which member 1 may raise its watermark. Member 1 has the
+    /// closed timestamp 1,000 ms, and has applied member 2's writes up to `applied_ms`.
     fn bound(tracker: &mut StabilityTracker, peers: &[u16], applied_ms: u64) -> u64 {
         let (own, replica) = ((member(1), at(1_000)), replica(1, peers));
         tracker

@@ -1,8 +1,9 @@
 //! The shard map: the assignment of members to shards (protocol §9 and §10).
 //!
-//! A [`ShardMap`] lists every owner of every shard and is always sent in full. It determines where
-//! data is stored, but has no effect on write IDs. The map with the largest [`MapId`] wins, so all
-//! nodes converge on the same map regardless of the order in which they receive maps.
+//! A [`ShardMap`] lists every owner of every shard, and nodes always send the whole map. It
+//! determines which nodes store which data, but has no effect on write IDs. A node keeps the map
+//! with the largest [`MapId`]. All nodes therefore converge on one map, in whatever order they
+//! receive maps.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,8 +27,8 @@ pub const REPLICAS_MIN: usize = 2;
 pub struct MapId {
     /// Increases with each reshard. Adding or replacing a member keeps the epoch.
     epoch: u64,
-    /// The creation time in wall-clock milliseconds. A map derived from the settings has a hash of
-    /// its contents here instead, or 0 if it is unsharded.
+    /// The map's creation time, in wall-clock milliseconds. An initial map, which nodes derive from
+    /// their settings, has a hash of its contents here instead. The unsharded map has 0.
     timestamp: u64,
     /// The node that created the map; `None` for a map that nodes derive from their settings.
     author: Option<Member>,
@@ -36,7 +37,8 @@ pub struct MapId {
 impl MapId {
     /// The epoch of the initial map of a sharded cluster.
     const FIRST_EPOCH: u64 = 1;
-    /// A decoded epoch or timestamp must be below this limit, so that a later map can exceed it.
+    /// An epoch or timestamp in a decoded ID must be below this limit. That leaves room to give
+    /// later maps larger IDs without overflow.
     const FIELD_LIMIT: u64 = 1 << 51;
 
     /// Returns the epoch, which increases with each reshard and is 0 for an unsharded cluster.
@@ -68,7 +70,7 @@ impl fmt::Display for MapId {
 pub struct ShardMap {
     id: MapId,
     /// The sorted owners of each shard. Empty in an unsharded cluster, where every node owns the
-    /// single shard. Shared, because maps are cloned far more often than they are created.
+    /// single shard. The `Arc` makes the frequent clones of a map cheap.
     shards: Arc<Vec<Vec<Member>>>,
     /// The slots of each shard, computed on first use.
     slots: Arc<OnceLock<Vec<SlotSet>>>,
@@ -256,7 +258,8 @@ impl ShardMap {
         placement::shard_of(placement::slot_of(key), self.shard_count())
     }
 
-    /// Returns the shard that `node` owns, if any, as a range: its index and the number of shards.
+    /// Returns the shard that `node` owns, or `None` if it owns none. The result holds the shard's
+    /// index and the total number of shards.
     pub fn range_of(&self, node: Member) -> Option<ShardRange> {
         let shard = self.shards().find(|shard| self.is_owner(node, *shard))?;
         ShardRange::new(shard, self.shard_count())

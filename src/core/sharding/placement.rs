@@ -1,11 +1,11 @@
-//! Key → slot → shard.
+//! Maps each key to a slot, and each slot to a shard.
 //!
 //! A key's slot is the upper 14 bits of its XXH3-64 hash with seed 0. A slot's shard depends only
 //! on the number of shards. Shard sizes differ by at most one slot, and going from N to N + 1
 //! shards moves only the slots that the new shard receives.
 //!
-//! Both functions are part of the protocol and must never change: nodes that disagreed would look
-//! for the same key in different places.
+//! Both mappings are part of the protocol and must never change. Nodes with different mappings
+//! would look for the same key in different shards.
 
 use xxhash_rust::xxh3::xxh3_64;
 

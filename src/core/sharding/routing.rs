@@ -1,28 +1,30 @@
-//! Chooses the owners to which a request is forwarded (ADR 12).
+//! Chooses which owners of a shard get a forwarded request, and in which order (ADR 12).
 
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId};
 
 use super::map::ShardMap;
 
-/// A snapshot of the cluster with the information that routing needs. It is never updated, so a
-/// holder may keep using it, but it becomes stale.
+/// A snapshot of the shard map and of the live nodes, for routing requests. It never changes, so it
+/// becomes stale when the cluster changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topology {
     /// This node's address.
     pub own_address: Address,
     /// The active shard map.
     pub map: ShardMap,
-    /// The nodes in the view, sorted. Includes this node unless it is removed.
+    /// The sorted addresses in the view, which is this node's list of live nodes. Includes this
+    /// node, unless an operator has removed it.
     pub view: Vec<Address>,
     /// The nodes in the view that currently do not respond, sorted. They get no requests.
     pub unreachable: Vec<Address>,
 }
 
-/// How a forwarded request chooses among the owners of its shard.
+/// The order in which a node tries the owners of a shard when it forwards a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnerChoice {
-    /// Any owner is acceptable. The counter selects the first one to try, which spreads the load.
+    /// Any owner is acceptable. The number selects the owner to try first, so varying it spreads
+    /// the load.
     Rotating(usize),
     /// The first reachable owner in address order. An owner checks a conditional write only against
     /// its own store, so racing conditional writes must all reach the same owner. Otherwise more
@@ -31,9 +33,8 @@ pub enum OwnerChoice {
 }
 
 impl OwnerChoice {
-    /// True if the next owner is tried when an owner refuses the request because of unmet
-    /// dependencies or overload. An owner that is unreachable or serves no clients is always
-    /// skipped.
+    /// True if the forwarding node tries the next owner after a refusal for unmet dependencies or
+    /// overload. It always skips an owner that is unreachable or serves no clients.
     pub fn fails_over_on_refusal(self) -> bool {
         matches!(self, Self::Rotating(_))
     }

@@ -1,8 +1,8 @@
 //! Sets of slots, as fixed-size bitmaps.
 //!
 //! A set is serialized as its runs of consecutive slots, each a `(first, last)` pair. A shard
-//! consists of few runs, so this form is small. Every heartbeat carries sets, so runs are found a
-//! word at a time.
+//! consists of few runs, so this form is small. Every heartbeat carries sets, so serialization must
+//! be fast. It scans the bitmap 64 bits at a time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -121,8 +121,8 @@ impl SlotSet {
         self.find_bit(from, |word| word)
     }
 
-    /// Returns the first slot at or after `from` whose bit is set, with `transform` applied to each
-    /// word of the bitmap.
+    /// Applies `transform` to each word of the bitmap, and returns the first slot at or after
+    /// `from` whose bit is then set.
     fn find_bit(&self, from: Slot, transform: impl Fn(u64) -> u64) -> Option<Slot> {
         let mut mask = u64::MAX << (from % 64);
         let words = self.0.get(usize::from(from / 64)..).unwrap_or_default();
@@ -178,8 +178,8 @@ impl FromIterator<Slot> for SlotSet {
     }
 }
 
-/// A serialized `(first, last)` run of slots is reversed or exceeds the last slot. The message that
-/// contains it is rejected.
+/// The error for a decoded `(first, last)` run of slots that is reversed or goes past the last
+/// slot. The receiver rejects the whole message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid run of slots from {0} to {1}")]
 pub struct InvalidSlotRun(Slot, Slot);

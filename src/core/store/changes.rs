@@ -1,7 +1,7 @@
 //! Records the store's changes for the write-ahead log, and replays them (protocol §14).
 //!
-//! Changes are encoded as they happen. The thread that writes them to disk therefore shares no data
-//! with the store, and the store never waits for it.
+//! The store encodes each change as it happens. The thread that writes the changes to disk
+//! therefore shares no data with the store, and the store never waits for that thread.
 //!
 //! Each batch of changes also rewrites some slots in full, in round-robin order. Once all slots
 //! have been rewritten, the log records from before that cycle are obsolete. This compacts the log
@@ -18,11 +18,12 @@ use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::{SLOTS, Slot, slot_of_str};
 use crate::core::sharding::slots::SlotSet;
 
-/// For each changed byte, log compaction rewrites this many bytes of live data. With 1, the log
-/// holds about twice the live data, and about twice the changed bytes are written.
+/// Log compaction rewrites this many bytes of live data for each byte that changes. With a factor
+/// of 1, the log is about twice as large as the live data. The node then writes about two bytes to
+/// disk for each changed byte.
 const REWRITE_FACTOR: u64 = 1;
-/// The assumed size of a log record without changes. It counts as changed bytes, so that the log of
-/// an idle node is compacted too.
+/// The assumed size of a log record that holds no changes. Each record earns log compaction a
+/// budget for this many bytes, so compaction also progresses on an idle node.
 const RECORD_OVERHEAD_BYTES: u64 = 512;
 
 /// One change to the store, as it is read from the log. In the log, each change is preceded by its
@@ -91,14 +92,16 @@ const LENGTH_BYTES: usize = 4;
 pub struct StoreChanges {
     /// The changes in order, each preceded by its length.
     pub bytes: Vec<u8>,
-    /// The slots whose entire contents are in this batch. Earlier log records of them are obsolete.
+    /// The slots of which this batch holds a complete copy. Earlier changes to these slots in the
+    /// log are obsolete.
     pub complete_slots: SlotSet,
-    /// For each writer, the latest tombstone that was garbage-collected, as of the end of this
+    /// For each writer, the timestamp of its latest garbage-collected tombstone at the end of this
     /// batch.
     pub collected: Clock,
 }
 
-/// The bytes are not a valid sequence of changes. The changes before the invalid one were applied.
+/// The error for bytes that are not a valid sequence of changes. The store has already applied the
+/// changes before the invalid one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed store changes")]
 pub struct MalformedChanges;
@@ -115,8 +118,8 @@ impl StoreChanges {
     }
 }
 
-/// The changes since the last batch was taken, and the progress of log compaction, which rewrites
-/// the slots in turn.
+/// Collects the store's changes for the next batch of the write-ahead log. Also tracks which slot
+/// log compaction rewrites next.
 #[derive(Debug)]
 pub(super) struct ChangeLog {
     changes: StoreChanges,
@@ -144,8 +147,8 @@ impl ChangeLog {
 }
 
 impl Store {
-    /// Starts to record changes for [`Store::take_changes`]. Log compaction, which rewrites the
-    /// slots in turn, begins at slot `from`.
+    /// Starts to record changes for [`Store::take_changes`]. `from` is the first slot that log
+    /// compaction will rewrite.
     pub fn start_change_log(&mut self, from: Slot) {
         self.change_log = Some(ChangeLog {
             changes: StoreChanges::default(),
@@ -242,8 +245,8 @@ impl Store {
     }
 }
 
-/// True if an encoded change may affect an included slot. Decodes only the key, which is faster
-/// than decoding the whole change.
+/// True if an encoded change may affect a slot for which `includes` is true. Decodes only the key,
+/// which is faster than decoding the whole change.
 fn may_affect(change: &[u8], includes: impl Fn(Slot) -> bool) -> bool {
     match postcard::take_from_bytes::<u32>(change) {
         Ok((CLEAR_TAG, _)) | Err(_) => true,

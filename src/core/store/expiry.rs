@@ -1,8 +1,9 @@
 //! Values that expire at a deadline.
 //!
-//! A value is *hidden* from the moment that a request's time reaches its deadline. It is *removed*
-//! later, when the cluster agrees that the deadline has passed, and leaves a tombstone with the
-//! same write ID. Key counts and digests correct for values that are hidden but not removed yet.
+//! The store *hides* a value from any request whose time has reached the value's deadline. It
+//! *removes* the value later, when the cluster agrees that the deadline has passed. The removal
+//! leaves a tombstone with the same write ID. Key counts and digests leave out values that are
+//! hidden but not removed yet.
 
 use std::sync::Arc;
 
@@ -13,8 +14,8 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 
-/// The maximum number of values removed in one call. It bounds how long the thread's other actors
-/// wait.
+/// The maximum number of expired values that one call removes. The limit keeps the call from
+/// blocking other actors on the same thread for long.
 const EXPIRE_BATCH_MAX: usize = 10_000;
 
 impl Store {
@@ -57,7 +58,8 @@ impl Store {
         self.expiring_before(now.next(), slots).count() as u64
     }
 
-    /// Returns a hash of the values in `slots`, omitting those that expire before the given time.
+    /// Returns a hash of the values in `slots`. Omits the values whose deadline is before
+    /// `expiring_before`.
     pub fn digest(&self, slots: &SlotSet, expiring_before: Timestamp) -> u64 {
         let summary = self.summary_of(slots);
         let all = summary.hash.wrapping_add(summary.expiring_hash);

@@ -4,9 +4,9 @@
 //! nothing. Each version arrives with its own copy of its dependencies. The interner replaces that
 //! copy with an equal one that it has seen recently, which saves memory.
 //!
-//! The table has [`TABLE_SIZE`] entries, indexed by hash. It holds weak references, so dependencies
-//! are freed with the last version that uses them. A hit is checked for equality, so a collision
-//! only costs memory.
+//! The interner is a hash table with [`TABLE_SIZE`] entries. It holds weak references, so
+//! dependencies are freed with the last version that uses them. It shares an entry only after
+//! checking it for equality. A hash collision therefore only costs memory.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -16,8 +16,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::core::causality::write::{Dependencies, Version};
 
-/// The number of table entries. Each costs a pointer, plus 40 bytes while it refers to dependencies
-/// that are no longer in use.
+/// The number of entries in the interner's hash table. Each entry is one weak pointer. An entry
+/// whose dependencies are no longer in use also keeps 40 bytes allocated.
 const TABLE_SIZE: u16 = 1_024;
 
 /// A fixed-size cache of recently seen dependencies.
@@ -43,8 +43,8 @@ impl Interner {
         deps
     }
 
-    /// Interns the dependencies of `version`. Does nothing if the version is shared and therefore
-    /// immutable.
+    /// Replaces the dependencies of `version` with an equal cached copy, if there is one. Does
+    /// nothing if another reference to the version exists, because the version is then immutable.
     pub(super) fn intern_deps(&mut self, version: &mut Arc<Version>) {
         if let Some(version) = Arc::get_mut(version) {
             version.deps = self.intern(version.deps.clone());

@@ -1,8 +1,9 @@
 //! Lists keys in byte order.
 //!
-//! The store groups keys by slot, so lists need a separate sorted index. Building it is slow for a
-//! large store, so the caller builds it from a snapshot on another thread. The store records the
-//! keys that change meanwhile, and updates the index when it is installed.
+//! The store groups keys by slot, so listing needs a separate sorted index. Building the index is
+//! slow for a large store, so the caller builds it from a snapshot on another thread. The store
+//! records the keys that change meanwhile. It applies those changes when the caller installs the
+//! finished index.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -41,23 +42,26 @@ pub struct ListResult {
     pub values: Vec<Value>,
     /// The key after which the next page starts; `None` on the last page.
     pub after: Option<Key>,
-    /// The causal metadata of the versions that were examined, including tombstones.
+    /// The causal metadata of the versions that the store read for this page, including tombstones.
     pub observed: Metadata,
 }
 
-/// The maximum number of keys examined for one page. It bounds how long the thread's other actors
-/// wait.
+/// The maximum number of keys that the store examines for one page. The limit keeps a list request
+/// from blocking other actors on the same thread for long.
 const EXAMINED_KEYS_MAX: usize = 4_000;
 /// A page ends once its values reach this many bytes.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// The sorted keys of all current versions. May also contain keys of slots since removed.
+/// A sorted index of the store's keys, including keys with a tombstone. It may still contain keys
+/// of slots that the store has removed.
 #[derive(Debug, Default)]
 pub(super) struct KeyIndex {
     keys: BTreeSet<Key>,
-    /// The number of the build in progress, if any, and the keys added or removed since it began.
+    /// Set while a new index is being built. Holds that build's sequence number, and the keys added
+    /// or removed since the build began.
     build: Option<(u64, Vec<Key>)>,
-    /// The number of builds started so far, which is also the number of the latest one.
+    /// Counts how often the store has started to build an index. The count is the sequence number
+    /// of the latest build.
     builds_started: u64,
     is_ready: bool,
 }
@@ -90,8 +94,9 @@ impl StoreSnapshot {
 }
 
 impl Store {
-    /// Starts an index build. Returns the build's number and the snapshot to build from. Keys
-    /// cannot be listed until the first index is [installed](Store::install_index).
+    /// Starts to build a new key index. Returns a sequence number for this build, and the snapshot
+    /// to build the index from. The store cannot list keys until the first index is
+    /// [installed](Store::install_index).
     pub fn begin_index(&mut self) -> (u64, StoreSnapshot) {
         let index = self.index.get_or_insert_default();
         index.builds_started += 1;
@@ -99,8 +104,9 @@ impl Store {
         (index.builds_started, self.snapshot())
     }
 
-    /// Installs the result of build `number`, unless a later build has started. Returns the set
-    /// that is no longer needed, so that the caller can drop it on another thread.
+    /// Installs `keys` as the key index, unless a build later than `number` has started. Returns
+    /// the old index, or `keys` if it was not installed. The caller can drop the result on another
+    /// thread.
     pub fn install_index(&mut self, number: u64, keys: BTreeSet<Key>) -> BTreeSet<Key> {
         let mut index = self.index.take().unwrap_or_default();
         let build = index.build.take_if(|(build, _)| *build == number);
@@ -121,9 +127,9 @@ impl Store {
         replaced
     }
 
-    /// Returns a page of the keys in `range` that have a value at `now`; `None` until an index is
-    /// installed. The page's metadata omits the writes at or below `stable`, because no member
-    /// still awaits them.
+    /// Returns a page of the keys in `range` that have a value at `now`. Returns `None` until a key
+    /// index is installed. The page's metadata omits the writes at or below the watermark `stable`,
+    /// because no member is still waiting to receive them.
     pub fn list(
         &self,
         query: &ListQuery,

@@ -1,9 +1,11 @@
 //! The store's side of a repair: reading a page for a peer, and applying a peer's page.
 //!
-//! A page is complete for its slots and is read in one step, so the store keeps no state for the
-//! requester. A *full* page also lists the IDs of the current versions that the requester already
-//! has. The requester then drops each version that the page omits but the sender's clock covers,
-//! because the sender has overwritten or deleted it.
+//! A page repairs each of its slots completely, and the store reads it in one step. The store
+//! therefore keeps no state between a peer's requests.
+//!
+//! A *full* page also lists the IDs of the current versions that the requester already has. The
+//! requester looks for its own versions that the sender's clock covers but the page omits. It drops
+//! them, because the sender has overwritten or deleted them.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,33 +26,37 @@ const WRITE_ID_BYTES: usize = 48;
 /// reads them from its store in one step.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RepairPage {
-    /// The slots that this page repairs completely, grouped by the peer's clock and watermark.
+    /// The slots that this page repairs, in groups. The responding peer has one vector clock and
+    /// one watermark for each group.
     pub parts: Vec<RepairPart>,
     /// The current versions that the requester's clock does not cover, including tombstones.
     pub writes: Vec<Write>,
-    /// For the slots under full repair, the write IDs of the current versions not in `writes`.
+    /// The write IDs of the peer's current versions that the requester already has. Lists them only
+    /// for slots that get a full repair.
     pub retained: Vec<WriteId>,
-    /// The latest merge mark that the peer knows: the time at which a replica found that it had
-    /// missed old writes or deletes, which calls for full repairs. Zero if none is pending.
+    /// The latest merge mark that the responding peer knows, or zero if no merge is pending. A
+    /// merge mark is the time at which a replica found that it had missed old writes or deletes. It
+    /// triggers full repairs.
     pub merge_mark: Timestamp,
 }
 
-/// The slots of a [`RepairPage`] for which the responding peer has the same clock and watermark.
+/// A group of slots in a [`RepairPage`]. The responding peer has one vector clock and one watermark
+/// for the whole group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairPart {
-    /// The peer's vector clock and watermark, with the slots of this page that they apply to.
+    /// The slots of this group, and the responding peer's vector clock and watermark for them.
     pub range_state: RangeState,
-    /// The latest tombstone of each writer that the peer has garbage-collected. Omits the ended
-    /// writers that are in the stable part of the peer's clock.
+    /// For each writer, the timestamp of the latest tombstone that the responding peer has
+    /// garbage-collected. Omits the ended writers in the stable part of the peer's clock.
     pub collected: Clock,
     /// True for a full repair: the page contains or lists every current version in these slots.
     pub full: bool,
 }
 
 impl RepairPart {
-    /// True if the peer may have garbage-collected a tombstone in `slots` that `clock` does not
-    /// cover. For ended writers (the stable part of the peer's clock), any write may have been such
-    /// a tombstone.
+    /// True if a replica with `clock` may have missed a delete in `slots` whose tombstone the peer
+    /// has garbage-collected. The peer keeps no such record for the ended writers in the stable
+    /// part of its clock. Any missed write of those writers therefore counts.
     pub fn has_collected_beyond(&self, clock: &VectorClock, slots: &SlotSet) -> bool {
         !clock.covers_entries(&self.collected, slots)
             || !clock.covers_stable(self.range_state.coverage.clock.stable(), slots)
@@ -60,33 +66,34 @@ impl RepairPart {
 /// The size limit of a repair page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PageLimits {
-    /// A page ends with the slot at which it reaches this many bytes.
+    /// Once a page has this many bytes, the store adds no further slot to it.
     pub bytes: usize,
 }
 
 impl PageLimits {
-    /// Returns the number of examined versions at which a page ends. The limit bounds how long the
-    /// thread's other actors wait.
+    /// Returns how many versions the store may examine before it ends a page. The limit keeps a
+    /// repair from blocking other actors on the same thread for long.
     fn versions_max(self) -> usize {
         (self.bytes / 16).max(1)
     }
 }
 
-/// The part of a peer's repair request for slots that share one vector clock at this replica.
+/// One group of slots from a peer's repair request. This replica has one vector clock for the whole
+/// group.
 #[derive(Debug, Clone)]
 pub struct PageQuery {
     /// The slots to read, with this replica's vector clock and watermark for them.
     pub range_state: RangeState,
-    /// A lower bound of the peer's clock.
+    /// The requesting peer has at least the writes that this clock covers.
     pub peer_clock: VectorClock,
     /// True if the peer requests a full repair, even if it has missed no tombstone.
     pub full: bool,
 }
 
 impl PageQuery {
-    /// Returns the timestamp up to which the peer has every write that this replica has. Assumes
-    /// that the peer has all writes of the ended writers in the stable part of this replica's
-    /// clock.
+    /// Returns a timestamp up to which the requesting peer lacks none of this replica's writes.
+    /// Ignores the ended writers in the stable part of this replica's clock: the peer must already
+    /// have all their writes.
     fn complete_upto(&self) -> Timestamp {
         let recent = self.range_state.coverage.clock.recent();
         let behind = self.peer_clock.behind_on(recent, &self.range_state.slots);
@@ -165,9 +172,9 @@ impl Store {
         })
     }
 
-    /// Applies a repair page from a peer. In slots under full repair, also removes the versions
-    /// that the peer has applied but no longer stores. The caller must already have dropped from
-    /// the page the writes that this replica's clock covers.
+    /// Applies a repair page from a peer. In slots that get a full repair, also removes each
+    /// version that the peer once applied but no longer stores. The caller must first remove the
+    /// page's writes that this replica's clock already covers.
     pub fn apply_page(&mut self, mut page: RepairPage) {
         page.retained.sort_unstable();
         for part in &page.parts {

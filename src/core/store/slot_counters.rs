@@ -1,9 +1,9 @@
 //! Detects whether a key may have been written since it was looked up.
 //!
-//! Some writes depend on the key's current version: a DELETE of an absent key writes nothing, and a
+//! Some writes depend on the key's current version. A DELETE of an absent key writes nothing, and a
 //! conditional write requires an unchanged key. The lookup in the store is asynchronous, so another
-//! write may be on its way to the store when the result arrives. In that case the slot's counter
-//! has changed, and the lookup is repeated.
+//! write can make its result stale. Every write increments a counter for its slot. If that counter
+//! changed during the lookup, the node repeats the lookup.
 
 use crate::core::sharding::placement::{SLOTS, Slot};
 
@@ -16,8 +16,8 @@ pub struct SlotCounters {
 }
 
 impl SlotCounters {
-    /// Creates the counters. `seed` must differ between generations (runs) of the node, so that a
-    /// reading from one never equals a reading from another.
+    /// Creates the counters. `seed` must differ for each generation (run) of the node, so that
+    /// counter values from different generations never compare equal.
     pub fn new(seed: u32) -> Self {
         Self {
             slots: vec![0; usize::from(SLOTS)],
@@ -31,12 +31,12 @@ impl SlotCounters {
         *counter = counter.wrapping_add(1);
     }
 
-    /// Records that any slot may have been written.
+    /// Records a change that may affect every slot.
     pub fn increment_all(&mut self) {
         self.all = self.all.wrapping_add(1);
     }
 
-    /// Returns a reading that changes whenever `slot` may have been written.
+    /// Returns a pair of counters that changes whenever a key in `slot` may have been written.
     pub fn get(&self, slot: Slot) -> (u32, u32) {
         (self.all, self.slots[usize::from(slot)])
     }

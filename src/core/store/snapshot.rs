@@ -7,12 +7,12 @@ use super::{SlotData, Store};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::slots::SlotSet;
 
-/// The contents of some slots at one moment. A snapshot shares its data with the store, which
-/// copies a slot when it modifies the slot.
+/// The contents of some slots at one moment. A snapshot shares its data with the store. The store
+/// copies a shared slot before modifying it.
 #[derive(Debug)]
 pub struct StoreSnapshot {
     pub(super) slots: Vec<Arc<SlotData>>,
-    /// Values whose deadline is at most this time are left out.
+    /// The snapshot omits values whose expiry deadline is at or before this time.
     now: Timestamp,
     /// The number of values that are left out because they have expired.
     hidden: u64,

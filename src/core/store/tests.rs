@@ -94,8 +94,8 @@ fn clock(upto: &[WriteId]) -> VectorClock {
     entries.collect::<Clock>().into()
 }
 
-/// Reads all repair pages for a peer with `peer_clock`. The store's clock covers member 1 up to 100
-/// ms, and its watermark has passed all writes.
+/// Reads all repair pages for a peer with `peer_clock`. The responding replica has member 1's
+/// writes up to 100 ms. Its watermark is later than every write.
 fn pages(store: &Store, peer_clock: &VectorClock, bytes: usize) -> Vec<RepairPage> {
     let (mut pages, mut rest) = (Vec::new(), SlotSet::all());
     while !rest.is_empty() {

@@ -1,9 +1,10 @@
-//! The envelope of every peer call and datagram: cluster, sender and intended receiver.
+//! The envelope around every peer call and datagram. It names the cluster, the sender and the
+//! intended receiver.
 //!
-//! Addresses are reused and DNS records go stale, so a message can reach a node that it was not
-//! meant for. A node accepts a message only if it is the named receiver and, where both sides have
-//! a cluster name, the names are equal. Otherwise it responds with a [`Rejection`], which tells the
-//! sender why. A rejection is never answered.
+//! Addresses are reused and DNS records go stale, so a message can reach the wrong node. A node
+//! accepts a message only if the envelope names it as the receiver. If both nodes have a cluster
+//! name, the names must also be equal. Otherwise the node responds with a [`Rejection`], which
+//! tells the sender why. A node never answers a rejection.
 //!
 //! A packet is the protocol version, a kind byte, and text fields that each start with their length
 //! (two bytes, big-endian). The payload of a message follows its fields unchanged. Addresses travel
@@ -35,7 +36,7 @@ pub const ENVELOPE_MAX_BYTES: usize = 2 + 3 * 2 + CLUSTER_MAX_BYTES + 2 * ADDRES
 /// A node's cluster name and address, as they appear in an envelope.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnvelopeIdentity {
-    /// Empty if the cluster has no name.
+    /// The cluster's name. Empty if the cluster has none.
     cluster: String,
     address: String,
 }
@@ -49,7 +50,8 @@ pub enum OpenedPacket<'a> {
     Rejected(Rejection),
     /// Another node has rejected a message that this node sent.
     Returned(Rejection),
-    /// A rejection of a message that this node did not send; it is dropped.
+    /// Another node has rejected a message that this node did not send. This node ignores the
+    /// packet.
     Stray,
 }
 
@@ -97,7 +99,8 @@ impl EnvelopeIdentity {
         packet(MESSAGE, &fields, payload)
     }
 
-    /// Checks a packet that has reached this node.
+    /// Decodes the envelope of a received packet, and checks whether the packet is meant for this
+    /// node.
     ///
     /// # Errors
     /// [`WireError`] if the bytes are not a packet of this protocol version.
@@ -131,7 +134,8 @@ impl EnvelopeIdentity {
 }
 
 impl Rejection {
-    /// Returns why the message was rejected. A cluster mismatch takes precedence.
+    /// Returns why the message was rejected. If both the cluster and the receiver were wrong, the
+    /// reason is the cluster.
     pub fn reason(&self) -> RejectionReason {
         let (sender, reached) = (&self.sender.cluster, &self.reached.cluster);
         if conflict(sender.as_bytes(), reached.as_bytes()) {
@@ -244,7 +248,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Validates a field that will appear in logs and metric labels.
+/// Converts an envelope field to text that is safe for logs and metric labels. Fails if the field
+/// is too long, is not UTF-8, or contains a control character.
 fn text(field: &[u8], max_bytes: usize) -> Result<String, WireError> {
     let text = std::str::from_utf8(field).ok();
     text.filter(|text| text.len() <= max_bytes && !text.contains(char::is_control))

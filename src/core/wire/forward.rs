@@ -46,8 +46,8 @@ pub enum ForwardedOperation {
 }
 
 impl ForwardedOperation {
-    /// True if the operation only reads, so it can be retried after an attempt with an unknown
-    /// result.
+    /// True if the operation only reads. The sender can then safely retry it, even if an earlier
+    /// attempt may have been executed.
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Kvs(request) => !request.operation.is_write(),
@@ -60,8 +60,8 @@ impl ForwardedOperation {
         matches!(self, Self::Kvs(request) if request.is_conditional())
     }
 
-    /// Returns the shard that the operation addresses under `map`, or `None` if it has no valid
-    /// key.
+    /// Returns the shard that must execute the operation according to `map`. Returns `None` if the
+    /// operation's key is invalid.
     pub fn shard(&self, map: &ShardMap) -> Option<ShardId> {
         match self {
             Self::Kvs(request) => request.operation.key().map(|key| map.shard_of(key)),
@@ -94,12 +94,12 @@ impl ForwardedOperation {
     }
 }
 
-/// The part of a client's list request that goes to one shard.
+/// A request to one shard for its share of the keys that a client wants listed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListRequest {
     /// The shard to list. The request is refused if the owner's map has a different shard count.
     pub shard_range: ShardRange,
-    /// Selects the keys.
+    /// The prefix, start and size of the page to list.
     pub query: ListQuery,
     /// The client's causal metadata.
     #[serde(with = "MetadataFields")]
@@ -120,14 +120,14 @@ pub struct ListPage {
     /// The client's new metadata, which covers the versions read for this page.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// Writes that the client's metadata named and that are lost.
+    /// The writes that the client depends on but that no replica has any more.
     pub lost: LossReport,
 }
 
 /// The writes in a client's metadata that no replica has any more.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
-    /// The lost timestamp range of each affected writer.
+    /// For each writer with lost writes, the range of their timestamps.
     pub writes: LostWrites,
     /// If set, the writes of all writers up to this timestamp are lost as well.
     pub base: Option<Timestamp>,
@@ -139,7 +139,8 @@ impl LossReport {
         self.writes.is_empty() && self.base.is_none()
     }
 
-    /// Adds another shard's report. If both name a writer, the range in `other` is kept.
+    /// Merges another shard's report into this one. If both list the same writer, keeps the
+    /// timestamp range from `other`.
     pub fn merge(&mut self, other: Self) {
         self.writes.extend(other.writes);
         self.base = self.base.max(other.base);
@@ -161,11 +162,11 @@ pub enum ForwardResponse {
     NotServing,
     /// Both nodes use the same map, but the receiver does not own the shard. Nothing was applied.
     NotOwner,
-    /// The receiver uses this other map; the map with the smaller ID is outdated. Nothing was
-    /// applied.
+    /// The receiver uses a different shard map, which this variant holds. Of the two maps, the one
+    /// with the smaller ID is outdated. Nothing was applied.
     OtherMap(ShardMap),
-    /// The receiver gave up because it lost contact with the sender or its actors stopped. A write
-    /// may have been applied.
+    /// The receiver stopped processing the request, because it lost contact with the sender or is
+    /// shutting down its actors. A write may have been applied.
     Abandoned,
 }
 
@@ -190,12 +191,12 @@ pub enum OwnerError {
     Paused,
     /// The timestamp in the client's metadata is too far ahead of the owner's wall clock.
     ClockSkew {
-        /// The distance from the owner's wall clock, in milliseconds.
+        /// How far the timestamp is ahead of the owner's wall clock, in milliseconds.
         ahead_ms: u64,
     },
     /// The owner's store is over its byte limit.
     StoreFull,
-    /// A mailbox or waiting list of the owner is full.
+    /// The owner has too many requests queued or waiting.
     Overloaded,
 }
 
@@ -211,8 +212,8 @@ impl OwnerError {
     }
 }
 
-/// The binary form of [`Metadata`] between nodes. `Metadata` does not implement serde's traits, so
-/// that it cannot be mistaken for the JSON form that clients see.
+/// The binary form in which nodes send [`Metadata`] to each other. Clients get a different, JSON
+/// form. `Metadata` itself does not implement serde's traits, so code cannot mix up the two forms.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Metadata")]
 struct MetadataFields {

@@ -53,8 +53,8 @@ impl LogDirectory {
     }
 }
 
-/// Writes equally long generation records numbered 1 to `records`, and syncs after number `synced`.
-/// Returns the segment's bytes and the offset of the first generation record.
+/// Writes generation records of equal length, numbered 1 to `records`. Syncs the log after record
+/// number `synced`. Returns the segment's bytes and the offset of the first generation record.
 fn write_generations(directory: &LogDirectory, records: u64, synced: u64) -> (Vec<u8>, usize) {
     let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
     let start = fs::read(directory.last_segment()).unwrap().len();
@@ -196,8 +196,8 @@ fn contents(store: &Store) -> BTreeMap<Key, u64> {
         .collect()
 }
 
-/// Persists random writes and removals of whole slots, then loses a random part of the unsynced
-/// data.
+/// Persists random writes and random removals of whole slots. Then simulates a power failure by
+/// discarding a random part of the unsynced data.
 #[test]
 fn after_a_power_failure_the_store_recovers_to_the_last_synced_checkpoint_or_a_later_one() {
     for seed in 0..30 {

@@ -23,7 +23,7 @@ use crate::http::response::{self, CHUNK_BYTES, SharedBody};
 /// The longest time to live, in seconds: 100 years.
 const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
 
-/// Enough room for the JSON fields of a typical response other than its value and metadata.
+/// The bytes to reserve for a typical response, in addition to its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
 
 /// Reads, writes or deletes the key in the path.
@@ -41,8 +41,8 @@ pub(in crate::http) async fn execute(request: &Request<'_>) -> Result<HttpRespon
     Ok(print(&result, request.has_metadata_header()))
 }
 
-/// Parses a request. A malformed one becomes [`KvsOperation::Invalid`] instead of failing here,
-/// because some errors that only the service layer can detect must be reported first.
+/// Parses a request. A malformed request becomes [`KvsOperation::Invalid`] and does not fail here.
+/// The service layer may find another error, such as an unavailable shard, that takes precedence.
 fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
     let key = parse_key(request.last_segment());
     let invalid = |error| KvsOperation::Invalid {
@@ -84,7 +84,8 @@ fn unreadable(method: KvsMethod, detail: String) -> InvalidRequest {
     }
 }
 
-/// Returns the operation, or its first defect in this order: value, time to live, condition, key.
+/// Parses the operation. Checks the value, the time to live, the condition and the key in that
+/// order, and returns the first error.
 fn parse_operation(
     method: KvsMethod,
     key: &Result<Key, InvalidRequest>,
@@ -110,8 +111,8 @@ fn parse_operation(
     })
 }
 
-/// Logs a warning if a request has no `causal-metadata` but a field with a similar name. Such a
-/// client would otherwise lose its causal guarantees without noticing.
+/// Logs a warning if a request lacks `causal-metadata` but has a field with a similar name. A
+/// client that misspells the name loses its causal guarantees and gets no error.
 fn warn_of_misspelled_metadata(request: &Request<'_>, body: &ClientBody<'_>) {
     if let Some(name) = body.misspelled_metadata()
         && !request.has_metadata_header()
@@ -154,7 +155,8 @@ fn parse_content(body: &ClientBody<'_>) -> Result<(Value, Option<u64>), InvalidR
     Ok((value, ttl.map(parse_ttl_ms).transpose()?))
 }
 
-/// Converts a time to live from seconds to milliseconds, rounding down to no less than 1.
+/// Parses a time to live in seconds, and returns it in milliseconds. Rounds down, but returns at
+/// least 1.
 fn parse_ttl_ms(json: &str) -> Result<u64, InvalidRequest> {
     match json.parse::<f64>() {
         Ok(seconds) if seconds > 0.0 && seconds <= TTL_MAX_S => {
@@ -167,8 +169,9 @@ fn parse_ttl_ms(json: &str) -> Result<u64, InvalidRequest> {
     }
 }
 
-/// Builds the response for a result. The JSON is assembled by hand so that a large value can be
-/// sent straight from the store's buffer; a serializer would copy it for every reader.
+/// Builds the HTTP response for the result of a key operation. Assembles the JSON without a
+/// serializer, which would copy the value for every response. The server can thus send a large
+/// value straight from the store's buffer.
 fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
     let (status, start, stored) = match &result.outcome {
         KvsOutcome::Created => (StatusCode::CREATED, r#"{"result":"created""#, None),

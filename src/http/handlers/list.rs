@@ -29,8 +29,8 @@ struct ListBody<'a> {
     values: Option<Vec<&'a RawValue>>,
     after: Option<&'a Key>,
     causal_metadata: &'a RawValue,
-    /// The lost writes that the client depended on, by writer. It is a map so that a writer with
-    /// losses in several shards appears once.
+    /// The lost writes that the client depended on, as a range of timestamps for each writer. A
+    /// writer appears once, even if several shards have lost its writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<BTreeMap<String, (u64, u64)>>,
 }

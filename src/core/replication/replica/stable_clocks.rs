@@ -1,9 +1,10 @@
-//! Resolves the stable parts of peers' vector clocks, which messages name only by an ID.
+//! Finds the stable part of a peer's vector clock. The stable part holds the entries of writers
+//! that have ended. Messages carry only its ID.
 //!
-//! The owners of a shard normally have the same stable part, so the ID is found at once. If two
-//! owners moved an entry into it at different moments, each can derive the other's part from its
-//! own clock. Only a replica that lacks entries, at a bootstrap or a merge, fetches the part from
-//! the peer, page by page.
+//! The owners of a shard normally have the same stable part, so a replica already knows the ID. Two
+//! owners may move an entry into their stable parts at different moments. Each can then derive the
+//! other's part from its own clock. A replica fetches the part from the peer, page by page, only if
+//! it lacks some entries. That happens at a bootstrap or a merge.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,12 +19,12 @@ use crate::core::id::writer::Member;
 use crate::core::replication::stability::PeerReports;
 use crate::core::wire::{Heartbeat, RepairQuery, RepairRefusal, RepairResponse};
 
-/// How long the cache keeps a vector clock's stable part (the entries of ended writers) that no
-/// message refers to. A dropped part is fetched again if needed.
+/// The cache drops the stable part of a vector clock after this long without use. The replica
+/// fetches the part again if it needs it later.
 const UNUSED_MAX_MS: Millis = 10_000;
 
-/// A cache of the recently used stable parts of vector clocks (the entries of ended writers),
-/// including this replica's own.
+/// A cache of the stable parts of this replica's and its peers' vector clocks. A stable part holds
+/// the entries of writers that have ended.
 #[derive(Debug, Default)]
 pub(super) struct StableClocks {
     /// The stable parts by ID, each with the time of its last use.
@@ -31,15 +32,14 @@ pub(super) struct StableClocks {
     fetch: Option<Fetch>,
 }
 
-/// The progress of fetching the stable part of a peer's vector clock: the entries of ended writers,
-/// which messages name only by an ID.
+/// The progress of fetching the stable part of a peer's vector clock, one page at a time.
 #[derive(Debug)]
 struct Fetch {
     from: Member,
     id: StableId,
     entries: Clock,
-    /// True if the last request was answered. Otherwise the fetch is abandoned, so that another
-    /// peer can be asked.
+    /// False while the peer has not answered the last request. If it is still false when the next
+    /// request is due, this replica abandons the fetch and can ask another peer.
     may_continue: bool,
 }
 
@@ -59,8 +59,8 @@ impl StableClocks {
 }
 
 impl Replica {
-    /// Caches the stable parts of this replica's vector clocks. Its messages carry only their IDs,
-    /// so peers may need to fetch the entries.
+    /// Caches the stable parts of this replica's vector clocks, so that peers can fetch them.
+    /// Messages carry only the ID of a stable part.
     pub(super) fn register_own_clocks(&mut self, now: Millis) {
         let persisted = self
             .persisted_report
@@ -73,8 +73,9 @@ impl Replica {
         }
     }
 
-    /// Fills in the stable part of a peer's vector clock, which arrives only as an ID, from the
-    /// cache or from this replica's clocks. Returns false if the part has to be fetched.
+    /// Replaces the ID of the stable part in a peer's `clock` with the part's entries. Takes them
+    /// from the cache, or derives them from this replica's clocks. Returns false if this replica
+    /// must fetch them from the peer.
     pub(super) fn resolve(&mut self, clock: &mut VectorClock, now: Millis) -> bool {
         if clock.stable().is_resolved() {
             return true;
@@ -88,8 +89,9 @@ impl Replica {
         clock.resolve(|_| found)
     }
 
-    /// Fills in the stable parts, which arrive only as IDs, of a heartbeat's vector clocks for this
-    /// replica's slots. Returns true if all of these parts were found.
+    /// Fills in the stable part of each vector clock in a heartbeat, which carries only the part's
+    /// ID. Skips clocks for slots that this replica does not hold. Returns true if it found every
+    /// part that it needs.
     pub(super) fn resolve_heartbeat(
         &mut self,
         heartbeat: &mut Arc<Heartbeat>,
@@ -113,8 +115,8 @@ impl Replica {
                 .any(|own| own.slots.intersects(&theirs.slots))
     }
 
-    /// Returns a range state from the peer's last heartbeat whose vector clock is incomplete here,
-    /// because the entries of its stable part have to be fetched.
+    /// Finds a vector clock in the peer's last heartbeat whose stable part this replica must still
+    /// fetch. Returns the range state that contains that clock.
     pub(super) fn unknown_clock<'a>(&self, peer: &'a PeerReports) -> Option<&'a RangeState> {
         peer.latest.report.range_states.iter().find(|theirs| {
             let id = theirs.coverage.clock.stable().id();
@@ -122,8 +124,8 @@ impl Replica {
         })
     }
 
-    /// Returns a peer's range states with the stable parts of their vector clocks filled in. Skips
-    /// a state if this replica knows only the ID of that part.
+    /// Returns a peer's range states, with the stable part of each vector clock filled in. Skips a
+    /// range state if its stable part is missing and not in the cache.
     pub(super) fn resolved<'a>(
         &'a self,
         theirs: &'a [RangeState],
@@ -148,8 +150,9 @@ impl Replica {
         });
     }
 
-    /// Returns the request for the next page of entries, if the stable part of a peer's vector
-    /// clock is being fetched.
+    /// Continues to fetch the stable part of a peer's vector clock. Returns the peer and the
+    /// request for the next page. Returns `None` if no fetch is in progress or the last request got
+    /// no answer.
     pub(super) fn next_clock_query(&mut self) -> Option<(Member, RepairQuery)> {
         let fetch = self.stable_clocks.fetch.take();
         let fetch = fetch.filter(|fetch| fetch.may_continue)?;
@@ -159,8 +162,8 @@ impl Replica {
         Some((fetch.from, RepairQuery::StableClock { id, skip }))
     }
 
-    /// Responds with one page of entries from the stable vector clock part `id`, skipping the first
-    /// `skip` entries.
+    /// Returns one page of entries from the stable part with this `id`, for a peer that is fetching
+    /// it. The page starts after the first `skip` entries.
     pub(super) fn clock_page(&mut self, id: StableId, skip: usize, now: Millis) -> RepairResponse {
         let Some(stable) = self.stable_clocks.get(id) else {
             return RepairResponse::Refused(RepairRefusal::UnknownClock);

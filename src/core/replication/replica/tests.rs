@@ -1,6 +1,6 @@
-//! Tests of repairs and merges between a few replicas with their stores. Messages are encoded and
-//! decoded, so a receiver gets only the ID of a vector clock's stable part and has to look up the
-//! entries.
+//! Tests of repairs and merges between a few replicas, each with a store. The tests encode and
+//! decode the messages. As in production, a receiver therefore gets only the ID of a vector clock's
+//! stable part.
 
 mod time;
 
@@ -18,7 +18,7 @@ use crate::core::testing::{
 };
 use crate::core::wire::{Digest, RepairPage, RepairQuery, RepairResponse, decode, encode};
 
-/// A replica and its store. Monotonic time and wall time are the same.
+/// A replica and its store. The tests use one value for both its monotonic time and its wall time.
 struct Node {
     replica: Replica,
     store: Store,
@@ -33,7 +33,8 @@ fn round_trip<M: serde::Serialize + serde::de::DeserializeOwned>(message: &M) ->
 }
 
 impl Node {
-    /// Returns member `n` among `others`, after it has found no peer to bootstrap from.
+    /// Returns an empty node for member `n`, whose peers are `others`. The node has given up
+    /// looking for a peer to copy data from.
     fn empty(n: u16, others: &[u16]) -> Self {
         let mut replica = replica(n, others);
         assert_eq!(replica.next_repair(10), None);
@@ -82,7 +83,8 @@ impl Node {
         self.replica.receive_heartbeat(Arc::new(heartbeat), now);
     }
 
-    /// Makes one repair request to `peer`, if one is due, and returns it.
+    /// Sends the next repair request to `peer` and applies the response. Returns the request's
+    /// query, or `None` if no repair is due.
     fn request_repair(
         &mut self,
         peer: &mut Self,
@@ -141,7 +143,8 @@ fn forget_decision() -> ForgetDecision {
     }
 }
 
-/// Lets all nodes tick and repair from each other for ten rounds. Returns the time afterwards.
+/// Runs ten rounds in which each node ticks and then repairs from every other node. Returns the
+/// time at which the last round ends.
 fn run(nodes: &mut [Node], mut now: Millis) -> Millis {
     for _ in 0..10 {
         for at in 0..nodes.len() {
@@ -161,7 +164,8 @@ fn set(keys: &[&str]) -> BTreeSet<String> {
     keys.iter().map(|key| (*key).to_owned()).collect()
 }
 
-/// Returns an empty replica with a repair request in flight since 20 ms, and the request's number.
+/// Returns an empty replica that sent a repair request at 20 ms and has no response yet. Also
+/// returns the request's number.
 fn repairing() -> (Replica, u64) {
     let (mut newcomer, source) = (replica(1, &[2]), Node::empty(2, &[1]));
     let heartbeat = source.replica.heartbeat(ServingStatus::Serving, wall(20));
@@ -282,9 +286,9 @@ fn a_replica_that_missed_a_collected_tombstone_drops_the_key_and_does_not_spread
     assert_eq!((stale.keys(), deleter.keys()), (set(&["y"]), set(&["y"])));
 }
 
-/// Returns three nodes that disagree about `x`. Member 3 wrote `x` while the others had stopped
-/// waiting for it. Member 1 deleted `x` later and still has the tombstone, which member 2 has
-/// collected. Members 1 and 2 have since fetched the old write from member 3.
+/// Returns three nodes that disagree about the key `x`. Member 3 wrote `x` after the others had
+/// stopped waiting for member 3. Member 1 deleted `x` later and still has the tombstone. Member 2
+/// has garbage-collected that tombstone. Members 1 and 2 then fetched the old write from member 3.
 fn diverged() -> [Node; 3] {
     let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
     let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));

@@ -1,7 +1,8 @@
 //! The rules that depend on wall time: the closed timestamp, and when values expire.
 //!
-//! Hiding an expired value is reversible and follows the node's own view of time. Removing it is
-//! not, so it needs the other members' clocks: no minority of wrong clocks can remove a value.
+//! A node first hides an expired value and later removes it. Hiding is reversible, so the node
+//! decides by its own time. Removal is permanent, so the node also checks the other members'
+//! clocks. A minority of members with wrong clocks therefore cannot cause a removal.
 
 use super::Replica;
 use crate::core::Millis;
@@ -11,29 +12,33 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 
 impl Replica {
-    /// Returns the wall time to use, given the reading `raw_ms` of the node's own clock.
+    /// Returns the wall time that this node should use. This is `raw_ms`, the reading of its own
+    /// clock, unless a majority of the members agrees on a very different time.
     pub fn wall_time(&mut self, raw_ms: u64, now: Millis) -> WallTime {
         self.clock_vote.read(raw_ms, now)
     }
 
-    /// If the wall time is pending (not yet checked against the peers after a start or a clock
-    /// jump), returns the deadline for that check.
+    /// After a start or a clock jump, the node waits to compare its clock with its peers' clocks.
+    /// Returns the time at which that wait ends at the latest, or `None` if the node is not
+    /// waiting.
     pub fn wall_time_pending_until(&self) -> Option<Millis> {
         self.clock_vote.pending_until()
     }
 
-    /// Lets only the current members vote on the wall time.
+    /// Updates the set of members whose clocks this node compares to choose its wall time.
     pub(super) fn update_voters(&mut self, now: Millis) {
         let members: Vec<Member> = self.cluster.members().collect();
         self.clock_vote.set_members(&members, now);
     }
 
-    /// Returns the time at which a request is evaluated: values that expire by then are hidden, and
-    /// new TTLs count from then. This time is not before the client's timestamp or the replica's
-    /// closed timestamp, so a client that saw a key expire never sees that value again.
+    /// Returns the time at which to evaluate a request. Values that expire by then are hidden, and
+    /// new TTLs count from then. It is normally no earlier than the client's timestamp or the
+    /// replica's closed timestamp. A client that saw a value expire therefore does not see it
+    /// again.
     ///
-    /// Two majorities overlap, so the clocks that they confirm are at most twice the drift apart. A
-    /// timestamp further ahead stems from a wrong clock and is ignored.
+    /// If a majority confirms `wall`, this function ignores timestamps more than twice
+    /// `max_drift_ms` ahead of it. Any two majorities overlap, so such a timestamp must come from a
+    /// wrong clock.
     pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
         let limit = match wall.support {
             TimeSupport::Majority => {
@@ -46,9 +51,10 @@ impl Replica {
         plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
     }
 
-    /// Advances the closed timestamp (up to which this node makes no more writes) to the slowest
-    /// member's wall clock minus the margin. This cannot be undone, so nothing happens while no
-    /// other member has checked this node's clock.
+    /// Advances the closed timestamp to the slowest member's wall time minus `margin_ms`. This node
+    /// makes no more writes at or below that timestamp, and can never lower it. The function
+    /// therefore does nothing unless a majority supports `wall` or every peer has reported its
+    /// time.
     pub(super) fn advance_closed_timestamp(&mut self, wall: WallTime) {
         let mut others = self.cluster.members().filter(|it| *it != self.own);
         let is_checked = match wall.support {
@@ -66,14 +72,16 @@ impl Replica {
         }
     }
 
-    /// Returns the earliest wall time that any member, up or down, has last reported.
+    /// Returns the minimum of `own_ms` and the wall time that each peer last reported. Peers that
+    /// are down count too.
     pub(super) fn slowest_clock_ms(&self, own_ms: u64) -> u64 {
         let slowest = self.stability.slowest_clock_ms();
         slowest.map_or(own_ms, |slowest| slowest.min(own_ms))
     }
 
-    /// Returns the time up to which expired values may be removed. This is the later of the stable
-    /// watermark and, if a majority of the members is reachable, the slowest wall clock among them.
+    /// Returns the time up to which this node may remove expired values. If a majority of the
+    /// members is reachable, the result is at least the slowest wall time among them. It is also at
+    /// least the stable watermark, capped at `wall`. It is zero while the wall time is pending.
     pub(super) fn expired_upto(&self, now: Millis, wall: WallTime) -> Timestamp {
         if wall.support == TimeSupport::Pending {
             return Timestamp::ZERO;

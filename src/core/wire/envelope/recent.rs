@@ -1,4 +1,5 @@
-//! A bounded record of recent rejections. It limits the rate of log lines and feeds a gauge.
+//! A bounded record of recently rejected peer messages. The node uses it to limit how often it logs
+//! a rejection, and to report rejections in a metric.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,8 @@ use crate::core::Millis;
 pub(super) const REPORTED_MS: Millis = 10_000;
 /// A rejection that keeps occurring is logged at this interval.
 pub(super) const LOG_EVERY_MS: Millis = 60_000;
-/// The maximum number of distinct recent rejections. Further ones are neither recorded nor logged.
+/// The maximum number of distinct rejections in the record. While the record is full, the node
+/// neither records nor logs new ones.
 pub(super) const ENTRIES_MAX: usize = 64;
 
 /// Which way the rejected message went.
@@ -21,16 +23,17 @@ pub enum Direction {
     Outbound,
 }
 
-/// A rejected message as this node records it: the other node, the reason, and the mismatch.
+/// Describes a rejected message: the other node, the reason, and the name or address that did not
+/// match.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RejectedPeer {
     /// The sender of an inbound message, or the address that an outbound one was sent to.
     pub peer: String,
     /// Why the message was rejected.
     pub reason: RejectionReason,
-    /// The name or address that did not match. For a cluster mismatch, the other cluster's name.
-    /// Otherwise the address that an inbound message was meant for, or that an outbound one
-    /// reached.
+    /// The name or address that did not match. If the clusters differ, this is the other cluster's
+    /// name. If the receiver was wrong, it is the address that an inbound message was meant for, or
+    /// the address that an outbound message reached.
     pub found: String,
 }
 
@@ -68,7 +71,8 @@ impl Occurrence {
     }
 }
 
-/// The rejections that a node has recently made or received.
+/// The messages that this node has recently rejected, and its own messages that peers have recently
+/// rejected.
 #[derive(Debug, Default)]
 pub struct RecentRejections(BTreeMap<RejectedPeer, Occurrence>);
 

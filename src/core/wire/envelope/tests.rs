@@ -9,8 +9,8 @@ fn node(cluster: Option<&str>, n: usize) -> EnvelopeIdentity {
     EnvelopeIdentity::new(cluster, address(n))
 }
 
-/// Delivers to `reached` a message that `sender` addressed to node `to`. Returns the rejection, or
-/// `None` if the message is accepted.
+/// Has `sender` address a message to node `to`, and delivers it to the node `reached`. Returns the
+/// rejection, or `None` if `reached` accepts the message.
 fn rejection(
     sender: &EnvelopeIdentity,
     to: usize,

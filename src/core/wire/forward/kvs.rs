@@ -15,7 +15,8 @@ pub struct KvsRequest {
     /// The client's causal metadata. The owner must have applied the writes that it names.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// For a conditional write, the [`read_token`] (a hash of the key's version) that must match.
+    /// For a conditional write, the [`read_token`] of the version that the client read. The token
+    /// is a hash. The write succeeds only if the key's current version has the same token.
     pub expected_token: Option<u64>,
     /// The longest wait for dependencies, in milliseconds. `None` selects the server's default.
     pub wait_ms: Option<u64>,
@@ -24,7 +25,8 @@ pub struct KvsRequest {
 }
 
 impl KvsRequest {
-    /// Returns an unconditional request with the default wait, which waits for no other replica.
+    /// Returns an unconditional request. It waits the default time for dependencies, and does not
+    /// wait for other replicas.
     pub fn new(operation: KvsOperation, metadata: Metadata) -> Self {
         Self {
             operation,
@@ -35,11 +37,12 @@ impl KvsRequest {
         }
     }
 
-    /// Makes the write conditional: the key must be unchanged since the response that returned the
-    /// metadata `read`. If `read` is empty, the key must be absent.
+    /// Makes the write conditional. `read` is the metadata from an earlier response for this key.
+    /// The write succeeds only if the key has not changed since that response. If `read` is empty,
+    /// the key must be absent.
     ///
-    /// The write also depends on `read`: an owner that has not applied that version yet would
-    /// otherwise report a false conflict.
+    /// Also adds `read` to the write's dependencies. Otherwise an owner that has not yet applied
+    /// the version in that response would report a false conflict.
     pub fn require_unchanged(&mut self, read: &Metadata) {
         self.metadata.merge(read);
         self.expected_token = Some(match self.operation.key() {
@@ -76,15 +79,15 @@ pub enum KvsOperation {
         /// The key to delete.
         key: Key,
     },
-    /// A malformed request, which changes nothing. It is still routed like a valid one, because
-    /// other errors take precedence (contract §2): an unavailable shard always, and an unmet
-    /// dependency over most defects.
+    /// A malformed request, which changes nothing. The node still routes it like a valid request,
+    /// because other errors take precedence (contract §2). An unavailable shard is reported before
+    /// any defect in the request. An unmet dependency is reported before most defects.
     Invalid {
         /// The key, or `None` if the key itself is invalid.
         key: Option<Key>,
         /// The kind of operation that the client intended.
         method: KvsMethod,
-        /// The first defect found, with checks made in the order that the API contract specifies.
+        /// The request's first defect, in the order of checks that the API contract specifies.
         error: InvalidRequest,
     },
 }
@@ -132,7 +135,7 @@ pub enum InvalidRequest {
     NoValue(String),
     /// The time to live is not a number in the allowed range.
     MalformedTtl(String),
-    /// The metadata that a conditional write gives as its condition is malformed.
+    /// The condition of a conditional write is not valid causal metadata.
     MalformedCondition(String),
     /// The key has more than [`Key::MAX_CHARS`] characters.
     KeyTooLong,
@@ -156,7 +159,8 @@ impl InvalidRequest {
 pub struct WriteConcern {
     /// The number of replicas, including the one that accepts the write. 0 means the same as 1.
     pub replicas: usize,
-    /// The longest wait for replicas, in milliseconds. The write succeeds even if it runs out.
+    /// The longest wait for other replicas, in milliseconds. The write succeeds even if the wait
+    /// times out.
     pub timeout_ms: u64,
 }
 
@@ -178,15 +182,16 @@ impl WriteConcern {
 pub struct KvsResponse {
     /// The effect of the request, or the state of the key that it read.
     pub outcome: KvsOutcome,
-    /// The client's new metadata. It covers the metadata sent and the version read or written.
+    /// The client's new metadata. It combines the request's metadata with the version that the
+    /// request read or wrote.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
     /// The key's shard under the map that the owner used. `None` in a cluster without shards.
     pub shard: Option<ShardId>,
-    /// The number of replicas known to have the write. `None` unless the request wrote and waited
-    /// for other replicas.
+    /// The number of replicas that are known to have the write. `None` if the request wrote nothing
+    /// or did not wait for other replicas.
     pub replicas: Option<usize>,
-    /// Writes that the client's metadata named and that are lost.
+    /// The writes that the client depends on but that no replica has any more.
     pub lost: LossReport,
 }
 

@@ -47,8 +47,8 @@ fn a_timestamp_far_ahead_of_a_confirmed_clock_hides_no_value() {
     assert_eq!(time_for(&node, wrong), Timestamp::from_ms(20));
 }
 
-/// The margin protects a node that restarts empty with its clock set back by less than the margin:
-/// its new writes are still later than every collected tombstone.
+/// A node may restart without data and with its clock set back. If the step back is smaller than
+/// `margin_ms`, the node's new writes are still later than every garbage-collected tombstone.
 #[test]
 fn the_closed_timestamp_trails_the_slowest_clock_by_the_margin_and_never_goes_back() {
     for slow_by_ms in [0, 30_000] {
