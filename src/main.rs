@@ -1,7 +1,7 @@
 //! The `causet` command. All of its code is in the library, so that the tests can share one build.
 
-/// Most allocations of a request are freed on another thread, which the system allocator does
-/// slowly.
+/// Replaces the system allocator, which is slow at freeing memory that another thread allocated. A
+/// request frees most of its memory in that way.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,5 +1,5 @@
-//! A node's Prometheus metrics. Each node has its own registry, so the nodes of a simulation, which
-//! share one process, do not share counts.
+//! A node's Prometheus metrics. Each node has its own registry, so simulated nodes in one process
+//! keep separate counts.
 
 use std::collections::HashMap;
 use std::fs;
@@ -184,7 +184,7 @@ families! {
     peer_messages_malformed: IntCounterVec("causet_peer_messages_malformed_total", &["kind"]);
 }
 
-/// Returns bucket bounds that double from 50 µs to 26 s.
+/// Returns the bucket bounds for latency histograms. They double at each step, from 50 µs to 26 s.
 fn latency_buckets() -> Vec<f64> {
     (0..20).map(|power| 50e-6 * f64::from(1 << power)).collect()
 }
@@ -223,7 +223,8 @@ impl Metrics {
         lock.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a mailbox to `causet_mailbox_depth`, under the label `actor`.
+    /// Reports a mailbox's length in the `causet_mailbox_depth` metric, labelled with the actor's
+    /// name.
     pub fn watch_mailbox(&self, actor: &'static str, depth: &MailboxDepth) {
         self.mailboxes().push((actor, depth.clone()));
     }
@@ -250,8 +251,8 @@ impl Metrics {
         self.store_bytes.set(as_gauge(summary.bytes));
     }
 
-    /// Removes the series of a peer that is no longer a member. Otherwise the number of series
-    /// would grow with every address ever seen.
+    /// Removes the time series that describe a peer that has left the cluster. Otherwise the number
+    /// of series would grow with every peer address ever seen.
     pub fn drop_peer(&self, peer: &str) {
         drop_series(&self.outbox_writes, peer);
         drop_series(&self.outbox_overflows, peer);
@@ -351,7 +352,8 @@ mod tests {
         assert!(text.contains("causet_mailbox_depth{actor=\"store\"} 0"));
     }
 
-    /// Checks the rules of `promtool check metrics` that a new family could break.
+    /// Checks the metric names against those rules of `promtool check metrics` that a newly added
+    /// metric could break.
     #[test]
     fn every_name_has_the_suffix_of_its_type_and_uses_only_base_units() {
         const NON_BASE_UNITS: [&str; 9] = [

@@ -1,7 +1,7 @@
 //! Assembles a node: creates its actors, connects them, and starts and stops them in order.
 //!
-//! [`Node::start`] builds a node on any [`PeerTransport`], so the simulator runs the same actor
-//! graph that [`serve()`] puts behind HTTP and UDP. No other module knows all actors.
+//! [`Node::start`] builds a node on any [`PeerTransport`]. The simulator therefore runs the same
+//! actors as [`serve()`], which uses HTTP and UDP. This is the only module that knows all actors.
 
 mod actor_config;
 mod graph;
@@ -58,7 +58,7 @@ pub struct Environment {
     pub wall_clock: Arc<dyn WallClock>,
     /// The seed of all of the node's random choices.
     pub seed: u64,
-    /// The state read from the data directory. `None` for a node that does not persist.
+    /// The state read from the data directory. `None` if the node keeps no data on disk.
     pub recovered: Option<RecoveredState>,
 }
 
@@ -77,11 +77,11 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node's actors on the current arbiter. The node announces itself to its peers at
-    /// once, and runs until it is [halted](Node::halt) or the actix system ends.
+    /// Starts a node's actors on the current actix arbiter (event loop). The node announces itself
+    /// to its peers at once, and runs until it is [halted](Node::halt) or the actix system ends.
     ///
     /// # Panics
-    /// If the settings ask for more shards than their nodes allow. Validated settings never do.
+    /// If the settings list too few nodes for the number of shards. Validated settings never do.
     #[expect(
         clippy::too_many_lines,
         reason = "one flat list of the actors and their parts"
@@ -220,8 +220,9 @@ impl Node {
         Router::new(self.handle.clone(), self.transport.clone())
     }
 
-    /// Handles an inbound datagram; under overload it is dropped. If it is meant for another node
-    /// or cluster, returns the rejection to send back to its source.
+    /// Passes an inbound datagram to the `View` actor, or drops it if that actor is overloaded. If
+    /// the datagram is meant for another node or cluster, returns a rejection for the caller to
+    /// send back.
     pub fn receive_datagram(&self, bytes: &Bytes) -> Option<Bytes> {
         match self.handle.open_datagram(bytes) {
             InboundDatagram::Deliver(bytes) => {
@@ -270,7 +271,7 @@ async fn request<M: Send + 'static>(edge: &Edge<M>, message: impl FnOnce(Reply<(
     let _ = response.await;
 }
 
-/// Returns the function with which `Broadcaster` starts a `PeerLink` for a new peer.
+/// Returns a function that starts a `PeerLink` actor. `Broadcaster` calls it for each new peer.
 fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> Rc<dyn Fn(Address) -> LinkEdges> {
     Rc::new(move |peer| {
         let link = PeerLink::new(peer, parts.clone()).start();

@@ -14,15 +14,15 @@ use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-/// Some programs put this mark at the start of every UTF-8 file.
+/// The UTF-8 byte order mark. Some programs put it at the start of every file.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-/// The maximum number of unknown field names that are kept. A body may have any number of them.
+/// The parser keeps the names of at most this many unknown fields, however many the body has.
 const UNKNOWN_NAMES_MAX: usize = 8;
 
 /// The fields of a JSON object.
 pub(super) struct Members<'a, const N: usize> {
-    /// The JSON text of each requested field, in the order requested. `None` if it is missing.
+    /// The JSON text of each requested field, in the order requested. A missing field is `None`.
     pub(super) known: [Option<&'a RawValue>; N],
     /// The names of the first few fields that were not requested.
     pub(super) unknown: Vec<Cow<'a, str>>,
@@ -35,9 +35,10 @@ impl<const N: usize> Members<'_, N> {
     };
 }
 
-/// Returns the fields called `names` from the JSON object in `body`. A blank body has no fields.
+/// Splits the JSON object in `body` into fields, and returns those that `names` lists. A blank body
+/// counts as an empty object.
 ///
-/// The error explains to the client why the body is not a JSON object.
+/// If the body is not a JSON object, the error is an explanation for the client.
 pub(super) fn members<'a, const N: usize>(
     body: &'a [u8],
     names: [&'static str; N],

@@ -1,5 +1,5 @@
-//! The [`Request`] that handlers receive, and the headers and body fields that several routes
-//! share.
+//! Defines the [`Request`] that handlers receive. Also parses the headers and body fields that
+//! several routes share.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -40,8 +40,8 @@ impl Request<'_> {
         &self.worker.shared
     }
 
-    /// Returns the last segment of the path, still percent-encoded. actix-web's `Path` extractor
-    /// would replace invalid UTF-8 instead of reporting it.
+    /// Returns the last segment of the path, still percent-encoded. This avoids actix-web's `Path`
+    /// extractor, which silently replaces invalid UTF-8.
     pub(super) fn last_segment(&self) -> &str {
         let path = self.http.uri().path();
         path.rsplit_once('/').map_or(path, |(_, segment)| segment)
@@ -63,7 +63,8 @@ impl Request<'_> {
         self.http.headers().contains_key(CAUSAL_METADATA)
     }
 
-    /// Returns the client's metadata: that of the body, merged with all `Causal-Metadata` headers.
+    /// Returns the client's causal metadata, merged from the body and all `Causal-Metadata`
+    /// headers.
     pub(super) fn metadata(&self, body: &ClientBody<'_>) -> Result<Metadata, InvalidRequest> {
         let mut metadata = match body.metadata {
             Some(json) => Metadata::from_json(json.get()).map_err(malformed_metadata)?,
@@ -78,12 +79,12 @@ impl Request<'_> {
         Ok(metadata)
     }
 
-    /// Returns the `wait` preference in milliseconds.
+    /// Returns the `wait` value of the `Prefer` header, converted from seconds to milliseconds.
     pub(super) fn preferred_wait_ms(&self) -> Option<u64> {
         preferred_wait_ms(self.http.headers())
     }
 
-    /// Returns the `replicas` preference: the number of replicas that a write should reach.
+    /// Returns the `replicas` value of the `Prefer` header: how many replicas a write should reach.
     pub(super) fn preferred_replicas(&self) -> Option<usize> {
         preference(self.http.headers(), "replicas")?.try_into().ok()
     }
@@ -93,8 +94,8 @@ fn malformed_metadata(error: impl std::error::Error) -> InvalidRequest {
     InvalidRequest::MalformedMetadata(error.to_string())
 }
 
-/// Splits a header line at the commas outside of brackets. A proxy may join repeated headers with
-/// commas (RFC 9110, section 5.3).
+/// Splits a header line at each comma that is not inside brackets or braces. One line can hold
+/// several values, because a proxy may join repeated headers with commas (RFC 9110, section 5.3).
 fn split_header_line(line: &str) -> impl Iterator<Item = &str> {
     let mut depth = 0_i32;
     line.split(move |c| {
@@ -111,8 +112,8 @@ fn preferred_wait_ms(headers: &HeaderMap) -> Option<u64> {
     preference(headers, "wait").map(|seconds| seconds.saturating_mul(1_000))
 }
 
-/// Returns the numeric preference called `wanted`. As RFC 7240 requires, a malformed preference is
-/// ignored, and the first of several counts.
+/// Returns the number that the `Prefer` headers give for the name `wanted`. As RFC 7240 requires,
+/// it skips malformed entries and uses the first match.
 fn preference(headers: &HeaderMap, wanted: &str) -> Option<u64> {
     let lines = headers
         .get_all(PREFER)
@@ -133,7 +134,7 @@ const METADATA_MEMBER: &str = "causal-metadata";
 /// The largest edit distance at which a field name counts as a misspelling of `causal-metadata`.
 const TYPOS_MAX: usize = 2;
 
-/// The fields of a `/kvs` request body, as unparsed JSON text. `None` if a field is missing.
+/// The fields of a `/kvs` request body, as unparsed JSON text. A missing field is `None`.
 #[derive(Debug)]
 pub(super) struct ClientBody<'a> {
     pub(super) value: Option<&'a RawValue>,

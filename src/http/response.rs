@@ -38,7 +38,7 @@ pub(super) fn result(status: StatusCode, result: &str) -> HttpResponse {
     json(status, &serde_json::json!({ "result": result }))
 }
 
-/// Returns the display form of each item, for a JSON array of strings.
+/// Converts each item to a string, so that the result serializes as a JSON array of strings.
 pub(super) fn strings<T: ToString>(items: impl IntoIterator<Item = T>) -> Vec<String> {
     items.into_iter().map(|item| item.to_string()).collect()
 }

@@ -54,8 +54,8 @@ const UNKNOWN_PATH: Endpoint = Endpoint {
     body: BodyKind::Ignored,
 };
 
-/// `/kvs/<key>`. This is a scope with a guard instead of the pattern `/kvs/{key}`, because
-/// actix-web would run a regular expression for that on every request.
+/// Returns the route for `/kvs/<key>`. It matches the path with a guard function, because the
+/// pattern `/kvs/{key}` would make actix-web run a regular expression on every request.
 fn key_route() -> Scope {
     let endpoint = Endpoint {
         label: "/kvs",
@@ -71,8 +71,8 @@ fn is_key_path(path: &str) -> bool {
     key.is_some_and(|key| !key.is_empty() && !key.contains('/'))
 }
 
-/// The route for `GET /kvs`. Other methods get 404 instead of 405, because they need a key in the
-/// path and this path has none.
+/// Returns the route for `GET /kvs`, which lists keys. Other methods on `/kvs` get 404 instead of
+/// 405, because their routes need a key in the path.
 fn list_route() -> Resource {
     let endpoint = Endpoint {
         label: "/kvs (list)",
@@ -94,8 +94,8 @@ fn peer_route(call: Call) -> PathRoutes {
     PathRoutes::new(&http_udp::path(call), endpoint).on(Method::POST, handler)
 }
 
-/// Returns an empty set of handlers for a client or operator path. The path's metrics label is
-/// `pattern` without its parameter.
+/// Returns a client or operator route that has no handlers yet. In metrics, the route's label is
+/// the part of `pattern` before any `{parameter}`.
 fn path(pattern: &'static str) -> PathRoutes {
     let endpoint = Endpoint {
         label: literal_prefix(pattern).trim_end_matches('/'),

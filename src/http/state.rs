@@ -9,7 +9,7 @@ use crate::time::Uptime;
 #[derive(Debug, Clone)]
 pub struct SharedState {
     pub(super) limits: Limits,
-    /// The size limit for the body of a peer call, in bytes.
+    /// The size limit for the body of a request from another node, in bytes.
     pub(super) peer_body_max: usize,
     // Clients and peers have separate budgets, so that neither can starve the other.
     pub(super) client_bodies: BodyBudget,
@@ -19,8 +19,8 @@ pub struct SharedState {
 }
 
 impl SharedState {
-    /// Returns the state for a new server. `peer_body_max` is the size limit for the body of a peer
-    /// call, in bytes.
+    /// Returns the state for a new server. `peer_body_max` is the size limit for the body of a
+    /// request from another node, in bytes.
     pub fn new(limits: Limits, peer_body_max: usize) -> Self {
         let uptime = Uptime::starting();
         Self {
@@ -34,7 +34,7 @@ impl SharedState {
     }
 }
 
-/// The application data of one HTTP worker thread.
+/// The state of one HTTP worker thread, which actix-web stores as application data.
 #[derive(Debug)]
 pub(super) struct Worker {
     pub(super) router: Router,

@@ -20,23 +20,23 @@ use crate::core::wire::{
     WriteBatch,
 };
 
-/// Service → `Causality`: a client's request. It is answered once, by `Causality` or by `Store`. If
-/// the client has disconnected before the request is handled, nothing is done.
+/// Service → `Causality`: a client's request. Either `Causality` or `Store` sends the one response.
+/// `Causality` skips the request if the client has already disconnected.
 #[derive(Debug)]
 pub struct ClientRequest {
     /// The operation that the client requests.
     pub operation: Operation,
     /// The client's causal metadata: the writes that the request depends on.
     pub metadata: Metadata,
-    /// How long the request may wait for missing dependencies, in milliseconds. `None` means the
-    /// server's default; 0 means that it is refused at once.
+    /// How long the request may wait for missing dependencies, in milliseconds. `None` selects the
+    /// server's default. With 0, a missing dependency causes an immediate refusal.
     pub wait_ms: Option<u64>,
     /// Receives the response.
     pub reply: ClientReply,
 }
 
-/// The reply channel of a [`ClientRequest`]. It travels with the request to the actor that decides
-/// the outcome, and carries the result of the dependency check, which the response needs.
+/// The reply channel of a [`ClientRequest`]. Actors pass it along with the request until one of
+/// them responds. It also stores the result of the dependency check, which goes into the response.
 #[derive(Debug)]
 pub struct ClientReply {
     sender: Reply<ClientResponse>,
@@ -49,10 +49,11 @@ pub struct ClientReply {
 pub struct ClientResponse {
     /// The result of the operation.
     pub outcome: ClientOutcome,
-    /// The result of the request's dependency check; the default value if it did not pass one.
+    /// The result of checking the request's causal dependencies. It has the default value if the
+    /// request failed that check or never reached it.
     pub admitted: Admission,
-    /// The replica's shard when the request passed its dependency check; `None` if it did not pass,
-    /// or if the cluster has no shards.
+    /// The shard that the replica owned when it found the request's dependencies met. `None` if the
+    /// request did not pass that check, or if the cluster has no shards.
     pub shard: Option<ShardId>,
 }
 
@@ -74,13 +75,13 @@ impl ClientReply {
         self.shard = shard;
     }
 
-    /// Returns the time against which the request checks whether values have expired.
+    /// Returns the time of the request, which decides whether a value counts as expired.
     pub fn now(&self) -> Timestamp {
         self.admitted.now
     }
 
-    /// Sends the response. If the client has disconnected, the response is dropped, but a write
-    /// that was made stays.
+    /// Sends the response. If the client has disconnected, this drops the response but does not
+    /// undo the client's write.
     pub fn send(self, outcome: ClientOutcome) {
         let _ = self.sender.send(ClientResponse {
             outcome,
@@ -96,9 +97,9 @@ impl ClientReply {
 }
 
 impl ClientResponse {
-    /// Returns the metadata to give back to the client: the metadata that it `sent`, plus the
-    /// versions that it has just read or written, minus the writes that all members have or that
-    /// are lost.
+    /// Returns the causal metadata for the response. It starts from `sent`, the request's metadata,
+    /// and adds the versions that the client has just read or written. It omits lost writes and the
+    /// writes that all members already have.
     #[must_use]
     pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
         let observed = self.outcome.observed_version().map(AsRef::as_ref);
@@ -128,8 +129,8 @@ pub enum Operation {
         /// request is refused with [`ClientRefusal::Moved`].
         shard_range: ShardRange,
     },
-    /// Only checks that the dependencies are met. It is used for a request that will fail for
-    /// another reason, because the HTTP API must report unmet dependencies before that failure.
+    /// Checks the request's causal dependencies and does nothing else. The service sends this for
+    /// an invalid request, because the HTTP API must report unmet dependencies first.
     CheckDependencies,
 }
 
@@ -142,8 +143,8 @@ pub struct ClientWrite {
     pub value: Option<Value>,
     /// The value's time to live in milliseconds; `None` if it never expires.
     pub ttl_ms: Option<u64>,
-    /// For a conditional write, the [`read_token`](crate::core::causality::metadata::read_token) (a
-    /// hash) of the version that the key must still have. `None` writes unconditionally.
+    /// Makes the write conditional: the key's current version must still have this hash, its
+    /// [`read_token`](crate::core::causality::metadata::read_token). `None` writes unconditionally.
     pub if_unchanged: Option<u64>,
 }
 
@@ -168,7 +169,7 @@ impl ClientWrite {
 }
 
 impl Operation {
-    /// Returns the keys against which the request's dependencies are checked.
+    /// Returns the keys that the operation concerns, for use in the dependency check.
     pub fn subject(&self) -> RequestScope<'_> {
         match self {
             Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
@@ -178,8 +179,8 @@ impl Operation {
     }
 }
 
-/// The result of a [`ClientRequest`]. It holds the version that the client has read or written, on
-/// which the client depends from now on.
+/// The result of a [`ClientRequest`]. Most variants hold the version that the client has read or
+/// written. That version becomes one of the client's causal dependencies.
 #[derive(Debug)]
 pub enum ClientOutcome {
     /// A PUT created the key.
@@ -195,7 +196,7 @@ pub enum ClientOutcome {
     /// A conditional write found that the key has changed since the client read it. Holds the key's
     /// current version, if any. Nothing was written.
     Conflict(Option<Arc<Version>>),
-    /// A list returned this page of keys.
+    /// A list request returned this page of keys.
     Listed(ListResult),
     /// The dependencies of an [`Operation::CheckDependencies`] are met.
     DependenciesMet,
@@ -230,29 +231,30 @@ pub enum ClientRefusal {
         /// The dependencies that are missing.
         missing: Dependencies,
     },
-    /// The replica has not finished its initial copy of the data, or a list request arrived during
-    /// a repair.
+    /// The replica has not finished its initial copy of the data. A list request also gets this
+    /// refusal during a repair, or while the store builds its first key index.
     Starting,
-    /// An operator has removed this replica from the view.
+    /// An operator has removed this replica from the view (the list of live nodes).
     Removed,
     /// The replica is shutting down.
     Stopping,
-    /// The process was suspended for longer than the client waits. The client may have given up and
-    /// made later writes, which this write must not overtake.
+    /// The server process was suspended for longer than the client was willing to wait. The client
+    /// may have given up and written a newer value, which this write must not overwrite.
     Paused,
-    /// This replica does not own the key under its shard map, or its active map changed while the
-    /// request waited for dependencies. The caller has to route the request again.
+    /// The caller has to route the request again. Either this replica does not own the key, or the
+    /// shard map changed while the request waited for its dependencies.
     Moved,
     /// A timestamp in the client's metadata is further ahead of the wall clock than `max-drift-ms`
     /// allows.
     ClockSkew {
-        /// The timestamp's lead over the wall clock, in milliseconds.
+        /// How far the client's timestamp is ahead of the wall clock, in milliseconds.
         ahead_ms: u64,
     },
     /// The store has reached its byte limit, or its disk is full. This refusal applies only to
     /// PUTs.
     StoreFull,
-    /// A mailbox is full, or too many requests are waiting for the wall time to be confirmed.
+    /// An actor's mailbox is full, or too many requests are waiting while the node checks its wall
+    /// clock against its peers' clocks.
     Overloaded,
 }
 
@@ -265,27 +267,28 @@ impl From<AdmitError> for ClientRefusal {
     }
 }
 
-/// `PeerLink` → `Causality`: delivers a batch of writes that a peer has pushed and its link has
-/// accepted.
+/// `PeerLink` → `Causality`: delivers a batch of writes that a peer has sent to this node.
 ///
-/// [`PushResponse::Admitted`] means that each write was applied, buffered, already known, or
-/// dropped and left to a repair. After a refusal none of them was processed.
+/// The response [`PushResponse::Admitted`] means that `Causality` has handled every write. It
+/// applied the write, buffered it, already had it, or dropped it for a later repair to fetch. A
+/// refusal means that `Causality` handled none of the writes.
 #[derive(Debug)]
 pub struct DeliverBatch {
-    /// The writes, all of one writer and in timestamp order.
+    /// The writes, in timestamp order. They all come from the same writer.
     pub batch: WriteBatch,
     /// Receives the response for the peer.
     pub reply: Reply<PushResponse>,
 }
 
-/// `View` → `Causality`: a peer's heartbeat has arrived, and `View` has accepted its sender.
+/// `View` → `Causality`: passes on a heartbeat that came from the current run of a cluster member.
 #[derive(Debug)]
 pub struct PeerReported {
     /// The heartbeat, with the peer's clocks, watermark and wall time.
     pub heartbeat: Arc<Heartbeat>,
 }
 
-/// `PeerLink` → `Causality`: a repair request that `Causality` sent with `FetchRepair` has ended.
+/// `PeerLink` → `Causality`: reports the result of a `FetchRepair`, which asked a peer for the
+/// writes that this node lacks.
 #[derive(Debug)]
 pub struct RepairFetched {
     /// The peer that was asked.
@@ -293,8 +296,8 @@ pub struct RepairFetched {
     /// This node's generation (run ID) and the request's number, which together identify the
     /// request.
     pub request_id: (Generation, u64),
-    /// The peer's response, or a description of the failure. `Ok(None)` means that the request was
-    /// not sent, because the link to the peer has not yet worked for long enough to carry data.
+    /// The peer's response, or a description of the failure. `Ok(None)` means that `PeerLink` did
+    /// not send the request, because the peer has not been reachable for long enough.
     pub result: Result<Option<RepairResponse>, String>,
 }
 
@@ -317,23 +320,23 @@ pub struct ReadDigest {
 /// The response to [`ReadDigest`].
 #[derive(Debug, Clone)]
 pub struct DigestReport {
-    /// The identity (address, run and shard range) in the IDs of this node's writes; `None` if it
-    /// owns no shard.
+    /// The writer that this node puts in the IDs of its writes: its address, run and shard range.
+    /// `None` if the node owns no shard.
     pub writer: Option<Writer>,
-    /// The vector clocks and watermarks of all slots that this node holds, including slots that it
-    /// is handing to new owners or copying for a pending shard map.
+    /// The replication progress (vector clock and watermark) of every slot that this node holds.
+    /// This includes the slots that a reshard is moving to or from this node.
     pub range_states: Vec<RangeState>,
     /// The slots that this node owns under the active shard map.
     pub owned_slots: SlotSet,
-    /// The time at which a merge (a full comparison of the owners' data) became necessary; `None`
-    /// if no merge is pending.
+    /// The time at which it became necessary for the owners to merge, that is, to compare all their
+    /// data. `None` if no merge is pending.
     pub merge_mark: Option<Timestamp>,
-    /// The counts, size and hash of the current versions in the owned slots.
+    /// The key counts, total size and hash of the data that this node owns.
     pub summary: StoreSummary,
 }
 
-/// Service → `Causality` → `Store`: requests a snapshot of all slots that this replica owns. The
-/// reply is dropped unanswered while the replica is not serving or is in the middle of a repair.
+/// Service → `Causality` → `Store`: requests a snapshot of all keys that this replica owns. If the
+/// replica is not serving or is in the middle of a repair, `Causality` drops the reply channel.
 #[derive(Debug)]
 pub struct ExportSnapshot {
     /// Receives the snapshot.
@@ -354,19 +357,19 @@ pub struct StoreLimitCrossed {
     pub full: bool,
 }
 
-/// `Causality` → `Causality`: starts a checkpoint. The tick queues behind the messages that are
-/// already in the mailbox, so their writes share that checkpoint.
+/// `Causality` → `Causality`: starts saving a checkpoint to disk. `Causality` first handles the
+/// messages that are already in its mailbox, so one checkpoint covers all their writes.
 #[derive(Debug, Clone, Copy)]
 pub struct PersistTick;
 
-/// `Store` → `Causality`: the hash of the stored values that a `ComputeDigest` requested.
+/// `Store` → `Causality`: the response to `ComputeDigest`. It holds the hash of the stored values.
 #[derive(Debug, Clone, Copy)]
 pub struct DigestComputed(pub Digest);
 
-/// `Store` → `Causality`: the checkpoint that a `Persist` requested has been written.
+/// `Store` → `Causality`: the response to `Persist`. `Store` has written the checkpoint to disk.
 #[derive(Debug, Clone)]
 pub struct Persisted {
-    /// The replication progress that the checkpoint records, which heartbeats may now report.
+    /// The replication progress as of the checkpoint. Heartbeats may now report it to peers.
     pub report: Arc<ProgressReport>,
 }
 
@@ -374,7 +377,7 @@ pub struct Persisted {
 /// below it again.
 #[derive(Debug, Clone, Copy)]
 pub struct TombstoneLimitCrossed {
-    /// True if the limit is reached.
+    /// True if the number of tombstones is at or above `tombstones-max`.
     pub full: bool,
 }
 
@@ -383,7 +386,8 @@ pub struct TombstoneLimitCrossed {
 pub struct AwaitCondition {
     /// The condition to wait for.
     pub condition: ClusterCondition,
-    /// Answered once the condition holds. Dropped unanswered if too many requests are waiting.
+    /// Receives a reply once the condition holds. If too many requests are already waiting,
+    /// `Causality` drops this channel without a reply.
     pub reply: Reply<()>,
 }
 
@@ -398,18 +402,17 @@ pub struct PushAcknowledged {
     pub upto: Timestamp,
 }
 
-/// Service → `Causality`: asks how many replicas have a write that this node made, and for an
-/// update whenever that number grows.
+/// Service → `Causality`: subscribes to the number of replicas that have one of this node's writes.
 #[derive(Debug)]
 pub struct AwaitCopies {
-    /// The key that was written; its owners are the replicas that count.
+    /// The key that was written. Only replicas that own this key are counted.
     pub key: Key,
     /// The ID of the write.
     pub write_id: WriteId,
     /// The number of copies to wait for, including this node's.
     pub wanted: usize,
-    /// Receives the count whenever it changes. It is dropped once `wanted` replicas, or all owners,
-    /// have the write.
+    /// Receives the number of replicas that have the write, whenever it changes. `Causality` drops
+    /// this sender once `wanted` replicas, or all of the key's owners, have the write.
     pub copies: watch::Sender<usize>,
 }
 
@@ -420,7 +423,7 @@ pub enum ClusterCondition {
     AllHeardFrom,
     /// This shard map, or a later one, is active on every member.
     MapActive(MapId),
-    /// Every peer has all writes that this node has, in the slots that both hold.
+    /// Every peer has all of the writes that this node has, for the keys that both nodes store.
     WritesReplicated,
 }
 
@@ -434,6 +437,7 @@ pub struct ReadMemberProgress {
 /// Node → `Causality`: stops serving, as the first step of a shutdown.
 #[derive(Debug)]
 pub struct Drain {
-    /// Answered once all waiting client requests have been refused. No write is made after that.
+    /// Receives a reply once `Causality` has refused all waiting client requests. The node makes no
+    /// writes after that.
     pub reply: Reply<()>,
 }

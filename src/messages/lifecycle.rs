@@ -1,4 +1,4 @@
-//! The message that every actor receives.
+//! `Halt`, the message that stops an actor. Every actor handles it.
 
 /// Node → every actor: stops the actor at once and leaves its requests unanswered, as a crash
 /// would. Actors keep each other alive by holding channels to each other, so they never stop

@@ -1,4 +1,4 @@
-//! Bounded, measured message passing between actors.
+//! Message passing between actors, with a count and a limit for the messages in each mailbox.
 //!
 //! An [`Edge`] is the sending end for one message type and one receiving actor. Every message
 //! travels in a [`Mail`], which counts towards the receiver's [`MailboxDepth`] from the moment it
@@ -6,10 +6,11 @@
 //!
 //! - [`Edge::offer`] is for work that enters the node (HTTP requests, peer calls, datagrams). It
 //!   fails while the mailbox is full.
-//! - [`Edge::tell`] is for messages between the node's actors, and ignores the limit. Each offered
-//!   message causes a bounded number of these, so limiting the offers limits every mailbox,
-//!   provided that an actor checks [`Edge::has_room`] on its outgoing edges before it accepts new
-//!   work.
+//! - [`Edge::tell`] is for messages between the node's actors. It ignores the limit.
+//!
+//! Mailboxes still stay bounded, because each offered message causes only a bounded number of
+//! `tell` calls. For this to hold, an actor must check [`Edge::has_room`] on its outgoing edges
+//! before it accepts new work.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message, Recipient};
 use tokio::sync::oneshot;
 
-/// The sending end of a reply. If it is dropped unanswered, the requester gets an error.
+/// The sending end of a reply channel. Dropping it without a reply gives the requester an error.
 pub type Reply<T> = oneshot::Sender<T>;
 
-/// Counts the messages that wait in one actor's mailbox, and holds their limit. All edges to the
-/// actor share one counter.
+/// The number of messages that wait in one actor's mailbox, and the limit on that number. All
+/// senders to the actor share one counter.
 #[derive(Debug, Clone)]
 pub struct MailboxDepth {
     waiting: Arc<AtomicUsize>,
@@ -31,7 +32,8 @@ pub struct MailboxDepth {
 }
 
 impl MailboxDepth {
-    /// Returns the counter of an empty mailbox that refuses offers while `limit` messages wait.
+    /// Returns a counter that starts at zero. The mailbox is full while `limit` messages are
+    /// waiting.
     pub fn with_limit(limit: usize) -> Self {
         Self {
             waiting: Arc::new(AtomicUsize::new(0)),
@@ -39,7 +41,7 @@ impl MailboxDepth {
         }
     }
 
-    /// Returns the number of messages that have been sent but not opened.
+    /// Returns the number of messages that are waiting for the actor to handle them.
     pub fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
     }
@@ -57,7 +59,8 @@ impl MailboxDepth {
     }
 }
 
-/// A message in transit. It counts towards its mailbox's depth until it is opened or dropped.
+/// A message on its way to an actor. It counts as waiting in the actor's mailbox until the actor
+/// opens or drops it.
 #[derive(Debug)]
 pub struct Mail<M> {
     message: M,
@@ -81,7 +84,8 @@ impl<M: 'static> Message for Mail<M> {
     type Result = ();
 }
 
-/// Counts one message towards a mailbox's depth until it is dropped.
+/// A guard that keeps one message counted as waiting in a mailbox. Dropping the guard decrements
+/// the count.
 #[derive(Debug)]
 pub struct DepthGuard(Arc<AtomicUsize>);
 
@@ -109,7 +113,7 @@ pub struct Edge<M: Send + 'static> {
 }
 
 impl<M: Send + 'static> Edge<M> {
-    /// Returns an edge to `actor`. Messages sent over it count towards `depth`.
+    /// Returns a sender to `actor`. `depth` counts each sent message until the actor opens it.
     pub fn new<A>(actor: &Addr<A>, depth: &MailboxDepth) -> Self
     where
         A: Actor + Handler<Mail<M>>,
@@ -121,7 +125,8 @@ impl<M: Send + 'static> Edge<M> {
         }
     }
 
-    /// Sends a message unless the mailbox is full. Use it for work that enters the node.
+    /// Sends a message unless the mailbox is full. Use it for work from outside the node, such as
+    /// HTTP requests and datagrams.
     ///
     /// # Errors
     /// Fails if the mailbox is full or the actor has stopped; the message is dropped.
@@ -182,7 +187,8 @@ mod tests {
 
     use super::*;
 
-    /// A test actor that passes its mail on unopened, and stops when it receives the number 0.
+    /// A test actor that forwards each `Mail` to a channel without opening it. The number 0 stops
+    /// it.
     struct Relay(tokio::sync::mpsc::UnboundedSender<Mail<u32>>);
 
     impl Actor for Relay {

@@ -1,10 +1,12 @@
 //! The messages that actors exchange, and the means of sending them.
 //!
-//! Commands are named in the imperative, queries `Read*`, events in the past tense, and timers
-//! `*Tick`. A request carries a [`Reply`](mailbox::Reply) channel and flows only downwards (service
-//! → `Causality` → `Store`). Events flow upwards and expect no reply, so actors cannot wait for
-//! each other in a cycle. The reply channel travels with its request: the actor that decides the
-//! outcome answers directly, and no actor in between waits.
+//! A command has an imperative name, and an event has a name in the past tense. Queries are named
+//! `Read*`, and timer messages `*Tick`.
+//!
+//! A request carries a [`Reply`](mailbox::Reply) channel and flows in one direction only: service →
+//! `Causality` → `Store`. Events flow the other way and expect no reply, so actors cannot wait for
+//! each other in a cycle. The actor that decides a request's outcome replies directly, so no actor
+//! in between has to wait.
 
 pub mod causality;
 pub mod lifecycle;

@@ -1,5 +1,5 @@
-//! Messages to `Broadcaster` and its `PeerLink` children. `Broadcaster` forwards most of them
-//! unchanged to the link of the peer that they concern.
+//! Messages to `Broadcaster` and to its `PeerLink` actors, one for each peer. `Broadcaster`
+//! forwards most messages unchanged to the right `PeerLink`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use crate::core::id::Address;
 use crate::core::id::writer::Generation;
 use crate::core::wire::{PushResponse, RepairRequest, WriteBatch};
 
-/// `Causality` → `Broadcaster` → `PeerLink`: pushes a write made at this node to the other owners
-/// of its shard range.
+/// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes
+/// that own the key.
 #[derive(Debug, Clone)]
 pub struct PushWrite {
     /// The write, with the timestamp of the previous write by the same writer.
     pub pushed: PushedWrite,
-    /// The peers to push to, according to the shard map under which the write was made.
+    /// The peers that get the write, chosen by the shard map in use when this node made the write.
     pub recipients: Arc<BTreeSet<Address>>,
 }
 
@@ -40,7 +40,7 @@ pub struct FetchRepair {
 }
 
 /// `View` → `Broadcaster` → `PeerLink`: a heartbeat has arrived from a peer. If it is the first
-/// from this run (generation) of the peer, the link sends a heartbeat back at once.
+/// heartbeat from the peer's current run, `PeerLink` sends one back at once.
 #[derive(Debug, Clone, Copy)]
 pub struct HeartbeatReceived {
     /// The sender's address.
@@ -49,9 +49,9 @@ pub struct HeartbeatReceived {
     pub generation: Generation,
 }
 
-/// Service → `Broadcaster` → `PeerLink`: hands over a batch of writes that a peer has pushed. The
-/// link passes it to `Causality`. It refuses the batch instead if the peer is removed, or if the
-/// link is not steady (has not worked for long enough to carry writes).
+/// Service → `Broadcaster` → `PeerLink`: delivers a batch of writes from a peer. `PeerLink`
+/// normally passes the batch to `Causality`. It refuses the batch if an operator has removed the
+/// peer, or if the peer has not been reachable for long enough.
 #[derive(Debug)]
 pub struct ReceiveBatch {
     /// The batch, already validated: its writes have one writer and ascending timestamps.
@@ -60,11 +60,11 @@ pub struct ReceiveBatch {
     pub reply: Reply<PushResponse>,
 }
 
-/// `View` → `Broadcaster`: the set of peers that need a link has changed. Sent once at startup and
-/// then on each change.
+/// `View` → `Broadcaster`: lists the peers that need a `PeerLink` actor. `View` sends it at startup
+/// and whenever the list changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinksChanged {
-    /// Each peer's address, and true if an operator has removed it; sorted by address.
+    /// One pair for each peer, sorted by address. The flag is true if an operator removed the peer.
     pub links: Vec<(Address, bool)>,
 }
 

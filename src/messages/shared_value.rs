@@ -1,4 +1,4 @@
-//! A value that one task updates and any thread can read or wait for.
+//! A shared value. One task updates it, and any thread can read it or wait for it to change.
 
 use std::pin::pin;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -7,8 +7,8 @@ use tokio::sync::Notify;
 
 /// A shared cell that holds the latest value of type `T`. All clones refer to the same cell.
 ///
-/// Waiting tasks are woken in the order in which they began to wait. Tokio's `watch` channel wakes
-/// them in random order, which would make simulated runs of one seed differ.
+/// The cell wakes tasks in the order in which they began to wait. Tokio's `watch` channel uses a
+/// random order, so two simulations with the same seed would give different results.
 #[derive(Debug)]
 pub struct SharedValue<T>(Arc<(RwLock<Arc<T>>, Notify)>);
 

@@ -1,7 +1,7 @@
 //! Messages to `Store`, the actor that holds the current version of each key.
 //!
-//! `Causality` sends all requests, and they arrive in the order in which they were sent. A read
-//! therefore sees every write that the replica's vector clock covered when the read was sent.
+//! Only `Causality` sends requests to `Store`, and they arrive in order. A read therefore sees
+//! every write that `Causality` had recorded as applied before it sent the read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ pub struct ApplyWrites {
     pub writes: Vec<Write>,
 }
 
-/// Sends the response to a peer's push. A store with a disk holds the response back until the next
-/// [`Persist`] has completed, so that only persisted writes are acknowledged.
+/// Responds to a peer that has sent a batch of writes. If `Store` has a disk, it delays the
+/// response until the next [`Persist`] has completed, so it acknowledges only persisted writes.
 #[derive(Debug)]
 pub struct AcknowledgePush {
     /// The response to send.
@@ -37,9 +37,9 @@ pub struct AcknowledgePush {
     pub reply: Reply<PushResponse>,
 }
 
-/// Applies one page of a repair. A full repair, which copies whole slots, also removes the keys
-/// that the peer has deleted: the peer's vector clock covers their versions, but the peer no longer
-/// has them.
+/// Applies one page of the writes that a repair has fetched from a peer. In a full repair, which
+/// copies whole slots, `Store` also removes the keys that the peer has deleted. A key counts as
+/// deleted if the peer has applied the key's version but no longer has the key.
 #[derive(Debug)]
 pub struct ApplyPage {
     /// The page, without the writes that this replica had already applied.
@@ -80,21 +80,21 @@ pub struct CheckCondition {
     pub metadata: Metadata,
     /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
-    /// A counter that changes whenever the key's slot may have been written, as read when this
-    /// message was sent. If it has changed by the time of the confirmation, `Causality` repeats the
-    /// check.
+    /// The value of the slot's write counter when `Causality` sent this message. The counter
+    /// changes whenever a key in the same slot may have been written. If it has changed when
+    /// `Store` confirms the condition, `Causality` repeats the check.
     pub write_counter: (u32, u32),
     /// Delivers the outcome to the client.
     pub reply: ClientReply,
 }
 
-/// `Store` → `Causality`: the response to a [`CheckCondition`] whose condition holds. `Causality`
-/// is to make the write.
+/// `Store` → `Causality`: the condition of a [`CheckCondition`] holds, so `Causality` can now make
+/// the write.
 #[derive(Debug)]
 pub struct ConditionConfirmed(pub CheckCondition);
 
-/// Lists one page of keys for a client. The request is refused while `Store` is still building its
-/// first key index.
+/// Lists one page of keys for a client. `Store` refuses the request until it has built its sorted
+/// index of the keys for the first time.
 #[derive(Debug)]
 pub struct ReadList {
     /// The prefix, starting point and size of the page.
@@ -103,8 +103,8 @@ pub struct ReadList {
     pub shard_range: ShardRange,
     /// The time of the request. A value that expires at or before this time counts as absent.
     pub now: Timestamp,
-    /// The stable watermark. All members have the writes at or below it, so the page's causal
-    /// metadata omits them.
+    /// All members have the writes at or below this watermark, so the page's causal metadata omits
+    /// those writes.
     pub stable_watermark: Arc<Watermark>,
     /// Delivers the page to the client.
     pub reply: ClientReply,
@@ -113,11 +113,11 @@ pub struct ReadList {
 /// Reads one page of the writes that a peer lacks, in response to its repair request.
 #[derive(Debug)]
 pub struct ReadPage {
-    /// For each set of slots to read: this replica's vector clock and watermark when the message
-    /// was sent, and the peer's vector clock.
+    /// The sets of slots to read. Each entry has the peer's vector clock for those slots. It also
+    /// has this replica's vector clock and watermark, as of the time when the message was sent.
     pub ranges: Vec<PageQuery>,
-    /// The time at which a merge (a full comparison of the owners' data) became necessary, to pass
-    /// on to the peer; zero if no merge is pending.
+    /// The time at which it became necessary for the owners to merge, that is, to compare all their
+    /// data. Zero if no merge is pending. `Store` passes this time on to the peer.
     pub merge_mark: Timestamp,
     /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
@@ -134,8 +134,7 @@ pub struct ReadSnapshot {
     pub reply: Reply<StoreSnapshot>,
 }
 
-/// Fills in the key counts, size and hash of a [`DigestReport`], over the slots that this node
-/// owns.
+/// Completes a [`DigestReport`] with the key counts, size and hash of the data that this node owns.
 #[derive(Debug)]
 pub struct ReadSummary {
     /// The report, complete except for its `summary`.
@@ -151,17 +150,18 @@ pub struct ReadSummary {
 pub struct CollectGarbage {
     /// Values that expire at or before this time become tombstones.
     pub expire_upto: Timestamp,
-    /// The writers for which the store keeps a record of the latest collected tombstone. It drops
-    /// that record for all other writers.
+    /// The writers for which `Store` must still remember the latest tombstone that it has removed.
+    /// `Store` discards this information for all other writers.
     pub recent_writers: BTreeSet<Writer>,
     /// Tombstones at or below this timestamp are removed.
     pub gc_horizon: Timestamp,
-    /// The slots that this node keeps only until their new owners have them. Their keys are counted
-    /// for a gauge.
+    /// The slots that this node keeps only until their new owners have copied them. `Store` reports
+    /// the number of keys in these slots as a metric.
     pub handoff_copies: SlotSet,
 }
 
-/// Removes all keys of slots that this node no longer owns, once their new owners have them.
+/// Removes all keys in the given slots. `Causality` sends it for slots that this node no longer
+/// owns, once the new owners have copied them.
 #[derive(Debug)]
 pub struct ReleaseSlots {
     /// The slots to empty.
@@ -172,8 +172,8 @@ pub struct ReleaseSlots {
 /// [`DigestComputed`](super::causality::DigestComputed).
 #[derive(Debug)]
 pub struct ComputeDigest {
-    /// A hash of the replica's vector clocks when the message was sent, and a time: values that
-    /// expire before it are left out of the digest.
+    /// Identifies the state to hash. It holds a hash of the replica's current vector clocks, and a
+    /// cutoff time. The digest omits values that expire before the cutoff.
     pub scope: DigestScope,
     /// The slots to include.
     pub slots: SlotSet,
@@ -186,7 +186,7 @@ pub struct ComputeDigest {
 /// message.
 #[derive(Debug)]
 pub struct Persist {
-    /// The replica's state after these changes.
+    /// The replica's state, including the effect of all changes that this message saves.
     pub checkpoint: ReplicaCheckpoint,
     /// True if the data must be synced to the disk before the responses are sent.
     pub sync: bool,

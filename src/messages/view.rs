@@ -23,7 +23,8 @@ pub struct ReadView {
     pub reply: Reply<Vec<Address>>,
 }
 
-/// Service → `View`: adds a node to the view, or readmits a removed one (contract §3, PUT).
+/// Service → `View`: adds a node to the list of live nodes, even if an operator had removed it
+/// (`PUT /view`, contract §3).
 #[derive(Debug)]
 pub struct AddMember {
     /// The address of the node to add.
@@ -32,28 +33,29 @@ pub struct AddMember {
     pub reply: Reply<AddOutcome>,
 }
 
-/// Service → `View`: removes a node from the views of all members (contract §3, DELETE).
+/// Service → `View`: removes a node from every member's list of live nodes (`DELETE /view`,
+/// contract §3).
 #[derive(Debug)]
 pub struct RemoveMember {
     /// The address of the node to remove.
     pub address: Address,
-    /// True to also forget the node, so that no member waits for it any more. A node that is down
-    /// can be forgotten, although it is not in the view.
+    /// True to also forget the node: the members then stop waiting for it to receive or send
+    /// writes. This works even for a node that is down and therefore not in the view.
     pub forget: bool,
     /// Receives the outcome.
     pub reply: Reply<RemoveOutcome>,
 }
 
-/// Transport → `View`: a SWIM datagram has arrived.
+/// Transport → `View`: a datagram of SWIM, the failure detection protocol, has arrived.
 #[derive(Debug)]
 pub struct DatagramReceived {
     /// The datagram, not yet decoded or validated.
     pub bytes: Bytes,
 }
 
-/// Service → `View`: merges the cluster state from a peer's heartbeat into this node's. `View` then
-/// forwards the heartbeat to `Causality`, if it comes from the current run (generation) of a
-/// member.
+/// Service → `View`: delivers a peer's heartbeat. `View` merges the heartbeat's cluster state into
+/// its own. If the heartbeat comes from the current run of a member, `View` then forwards it to
+/// `Causality`.
 #[derive(Debug)]
 pub struct ReceiveHeartbeat {
     /// The peer's heartbeat.
@@ -62,8 +64,8 @@ pub struct ReceiveHeartbeat {
     pub reply: Reply<HeartbeatResponse>,
 }
 
-/// `PeerLink` → `View`: a peer's response to a heartbeat included its cluster state, because that
-/// state differs from this node's. `View` merges it.
+/// `PeerLink` → `View`: delivers a peer's cluster state, which `View` merges into its own. A peer
+/// returns its state in response to a heartbeat if the two nodes' states differ.
 #[derive(Debug)]
 pub struct ClusterReported {
     /// The peer that responded.
@@ -72,26 +74,26 @@ pub struct ClusterReported {
     pub cluster: Arc<ClusterState>,
 }
 
-/// `Causality` → `View`: asks to forget (stop waiting for) the member that has been down longest,
-/// because the tombstone limit is reached and a member blocks garbage collection. It is sent once
-/// per heartbeat interval while that lasts; `View` decides whether and when to act.
+/// `Causality` → `View`: asks `View` to stop waiting for the member that has been down longest.
+/// `Causality` sends this once per heartbeat interval while the store is at its tombstone limit and
+/// a member blocks garbage collection. `View` decides whether and when to act.
 #[derive(Debug, Clone, Copy)]
 pub struct ForgetLongestDown {
     /// How long the tombstone count has been at or above its limit, in milliseconds.
     pub over_limit_ms: Millis,
 }
 
-/// `Causality` → `View`: this replica has finished its bootstrap (its initial copy of the data), or
-/// has to bootstrap again. Only a bootstrapped node may stop waiting for a down member without an
-/// operator's request.
+/// `Causality` → `View`: this replica has finished its initial copy of the data, or has to make
+/// that copy again. `View` needs to know, because a node without the data must not decide by itself
+/// to forget a member that is down.
 #[derive(Debug, Clone, Copy)]
 pub struct BootstrapChanged {
     /// True if the replica has completed its initial copy of the data.
     pub bootstrapped: bool,
 }
 
-/// `Causality` → `View`: every member that is up has copied the slots that the pending shard map
-/// assigns to it, so the map can become active.
+/// `Causality` → `View`: the pending shard map can become active. Every member that is up has
+/// copied the data that this map assigns to it.
 #[derive(Debug, Clone, Copy)]
 pub struct MapReady {
     /// The ID of the shard map that can become active. The message is ignored if a newer map is
@@ -99,11 +101,11 @@ pub struct MapReady {
     pub id: MapId,
 }
 
-/// Node → `View`: announces that this node is leaving, so that peers drop it from their views at
+/// Node → `View`: tells the peers that this node is leaving, so that they stop counting it as up at
 /// once. Afterwards `View` ignores datagrams and sends none.
 #[derive(Debug)]
 pub struct Leave {
-    /// Notified when the announcements have been sent.
+    /// Receives a reply once `View` has sent the peers its announcement that this node is leaving.
     pub reply: Reply<()>,
 }
 
@@ -119,22 +121,22 @@ pub struct ViewChanged {
 pub struct ReachabilityChanged {
     /// The peer's address.
     pub peer: Address,
-    /// True if the peer responds. Routing avoids peers that do not.
+    /// True if the peer responds. This node avoids forwarding requests to a peer that does not.
     pub reachable: bool,
 }
 
-/// Service → `View`: a peer responded to a forwarded request with a newer shard map than the one by
-/// which the request was routed.
+/// Service → `View`: this node has learned of a newer shard map. A peer returned the map in
+/// response to a request that this node had forwarded.
 #[derive(Debug)]
 pub struct MapLearned {
-    /// The peer's map. It becomes the pending map, unless this node knows a newer one.
+    /// The peer's shard map. This node prepares to switch to it, unless it knows a newer map.
     pub map: ShardMap,
 }
 
 /// Service → `View`: creates the next shard map (contract §4).
 #[derive(Debug)]
 pub struct ChangeMap {
-    /// How the new map differs from the newest known one.
+    /// The change to apply to the newest shard map that this node knows.
     pub change: MapChange,
     /// Receives the outcome immediately, before other nodes have learned of the new map.
     pub reply: Reply<MapOutcome>,

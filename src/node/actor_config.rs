@@ -12,7 +12,7 @@ use crate::core::replication::link::LinkRules;
 use crate::core::replication::outbox::OutboxLimits;
 use crate::core::replication::replica::ReplicaConfig;
 
-/// A generous allowance for the encoding overhead of a batch or repair page.
+/// The extra bytes that a peer message may need for encoding its writes. The estimate is generous.
 const FRAMING_BYTES: usize = 1 << 20;
 
 pub(super) fn peer_link_config(replication: &ReplicationSettings) -> PeerLinkConfig {
@@ -46,15 +46,15 @@ pub(super) fn membership_config(settings: config::MembershipSettings) -> Members
     }
 }
 
-/// Returns the timeout for connecting to an owner when a request is forwarded. A slower connection
-/// would be useless: a link counts as broken when connecting and responding take twice this long.
+/// Returns the timeout for connecting to another node to forward a request. It is half of
+/// `link_break_ms`, the time within which a peer must both accept a connection and respond.
 pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
     replication.link_break_ms / 2
 }
 
-/// How far a node's closed timestamp (at or below which it accepts no pushed write) trails the
-/// slowest wall clock, in milliseconds. If a push's delay plus the difference between clocks
-/// exceeds this, a repair has to deliver the write.
+/// The time that a peer's write has to reach this node, in milliseconds. A node refuses a pushed
+/// write whose timestamp is more than this far behind the slowest wall clock. A repair then has to
+/// fetch that write. Both network delay and clock differences use up this time.
 const MARGIN_MS: u64 = 2_000;
 
 pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
@@ -79,8 +79,8 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
     }
 }
 
-/// Returns the size limit for a peer message, in bytes. A full batch or page may exceed its limit
-/// by one write, whose value and metadata can each be as large as a client's body.
+/// Returns the size limit for a peer message, in bytes. It allows for one write beyond
+/// `batch_max_bytes`. That write's value and its metadata can each reach `body_max_bytes`.
 pub(super) fn peer_message_max(settings: &Settings) -> usize {
     settings.replication.batch_max_bytes + 2 * settings.limits.body_max_bytes + FRAMING_BYTES
 }

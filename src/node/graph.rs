@@ -1,4 +1,4 @@
-//! The edges of a node's actor graph: which component can send which message to which actor.
+//! Connects a node's actors. It defines which component can send which message to which actor.
 
 use actix::{Addr, Handler};
 
@@ -39,7 +39,8 @@ impl Mailboxes {
     }
 }
 
-/// The actors' addresses. They exist before the actors run, so that edges can form cycles.
+/// The actors' addresses. They exist before the actors start, so that two actors can each hold a
+/// channel to the other.
 pub(super) struct Graph {
     pub(super) causality: Addr<Causality>,
     pub(super) store: Addr<Store>,

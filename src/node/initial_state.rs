@@ -21,14 +21,13 @@ pub(super) struct InitialState {
     pub(super) checkpoint: Option<ReplicaCheckpoint>,
     pub(super) versions: Store,
     pub(super) disk: Option<Rc<dyn Disk>>,
-    /// The ID of the data directory. `None` for a node that does not persist.
+    /// The ID of the data directory. `None` if the node keeps no data on disk.
     pub(super) directory_id: Option<String>,
 }
 
 impl InitialState {
-    /// Builds the initial state from `recovered`, which was read from the data directory and is
-    /// `None` for a node that does not persist. A shard map in the checkpoint takes precedence over
-    /// the settings.
+    /// Builds the initial state. `recovered` is the content of the data directory, or `None` if the
+    /// node keeps no data on disk. A recovered shard map takes precedence over the settings.
     pub(super) fn new(
         recovered: Option<RecoveredState>,
         settings: &Settings,

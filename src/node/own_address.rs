@@ -1,7 +1,7 @@
-//! Start-up checks that no other node already uses this node's address or data directory.
+//! Checks at startup that no other node already uses this node's address or data directory.
 //!
-//! Of two nodes with one address, each would keep replacing the other as the member's current run,
-//! and they would lose writes that they have acknowledged.
+//! Two nodes with the same address would each claim to be the latest run of the same member. They
+//! would keep displacing each other, and would lose acknowledged writes.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -14,14 +14,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::core::id::Address;
 
-/// The timeout of the check for another node. On timeout the check passes, because a silent node
-/// cannot be distinguished from a broken network.
+/// How long to wait for another node to respond. After a timeout, this node assumes that no other
+/// node exists, because it cannot tell a silent node from a broken network.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// True if another node responds at `address`, where `listener` is supposed to be reachable.
+/// True if another node responds at `address`, which should lead to this node's `listener`.
 ///
-/// Sends a request with a random nonce to `address`, and sees whether it arrives at `listener` or
-/// gets a response from elsewhere. Other connections to `listener` are closed unanswered meanwhile.
+/// Sends a request with a random nonce to `address`. Then waits until the request arrives at
+/// `listener` or another node responds. Meanwhile, it closes all other connections to `listener`.
 ///
 /// # Errors
 /// If the listener cannot be used.
@@ -68,7 +68,7 @@ pub(super) async fn serves_directory(address: Address, directory: &str) -> bool 
     response.is_ok_and(|response| response.is_ok_and(|response| response.contains(&expected)))
 }
 
-/// Waits until a connection to `listener` sends exactly `request`.
+/// Accepts connections on `listener` until one of them starts with the bytes of `request`.
 async fn await_request(listener: &tokio::net::TcpListener, request: &[u8]) {
     let mut connections = FuturesUnordered::new();
     loop {
@@ -87,8 +87,8 @@ async fn read_prefix(mut stream: TcpStream, count: usize) -> Vec<u8> {
     read.map_or_else(|_| Vec::new(), |_| bytes)
 }
 
-/// True if a node answers the health `request` at `address`. A connection that is closed unanswered
-/// is retried, because the other node may be running this same check.
+/// Sends the health `request` to `address`, and returns true if a node responds. If the other side
+/// closes the connection, tries again: it may be a node that is running this same startup check.
 async fn responds_as_node(address: Address, request: &[u8]) -> bool {
     loop {
         let Ok(mut stream) = TcpStream::connect(address.to_string()).await else {

@@ -27,13 +27,13 @@ use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
 use crate::transport::http_udp::HttpUdp;
 
-/// The time that responses in progress get to finish at shutdown.
+/// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
 
 /// The number of connections that may wait to be accepted.
 const ACCEPT_BACKLOG: i32 = 2_048;
 
-/// An allowance for open files other than the connections of client requests.
+/// The number of file descriptors reserved for uses other than client requests.
 const OTHER_FILES: usize = 512;
 
 /// The size of the receive buffer. It is one byte more than the longest valid datagram, so that a
@@ -162,7 +162,8 @@ async fn open_disk(
     Ok(Some(recovered))
 }
 
-/// Raises the soft limit on open files to the hard limit. Shells often default to 1,024.
+/// Raises the soft limit on open files to the hard limit, because the soft limit is often only
+/// 1,024. Warns if the new limit is too low for `connections_max` connections.
 fn raise_open_files_limit(connections_max: usize) {
     // A forwarded request needs a second connection, to the key's owner.
     let needed = (2 * connections_max + OTHER_FILES) as u64;
@@ -177,9 +178,9 @@ fn raise_open_files_limit(connections_max: usize) {
 
 /// Binds the HTTP listener.
 ///
-/// On Linux, accepted connections inherit a TCP user timeout of `stall_timeout_ms`. Without it, a
-/// client that never reads could keep its response in memory forever, because the HTTP server's
-/// timeouts apply only to requests.
+/// On Linux, the kernel closes an accepted connection whose sent data makes no progress for
+/// `stall_timeout_ms` (the TCP user timeout). Otherwise a client that never reads could keep its
+/// response in memory forever. The HTTP server's own timeouts apply only to requests.
 fn bind_tcp(address: SocketAddr, stall_timeout_ms: u64) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(address)?;
     let socket = SockRef::from(&listener);
@@ -193,8 +194,8 @@ fn bind_tcp(address: SocketAddr, stall_timeout_ms: u64) -> io::Result<TcpListene
 
 /// Binds the UDP socket, and returns a handle for receiving and one for sending.
 ///
-/// The sending handle is a standard socket. Tokio reports a new socket as not writable until it has
-/// been polled, which would drop the node's first announcements.
+/// The sending handle is a `std` socket, not a Tokio one. Tokio treats a new socket as not writable
+/// until it has polled the socket, so the node's first datagrams would be dropped.
 fn bind_udp(address: SocketAddr) -> io::Result<(UdpSocket, std::net::UdpSocket)> {
     let sending = std::net::UdpSocket::bind(address)?;
     sending.set_nonblocking(true)?;

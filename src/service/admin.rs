@@ -14,8 +14,8 @@ use crate::core::wire::ServingStatus;
 use crate::messages::causality::ClusterCondition;
 use crate::messages::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
 
-/// The number of attempts after which [`add_to_shard`] gives up. Attempts are repeated because a
-/// concurrent change of the shard map can undo the addition.
+/// The maximum number of attempts that [`add_to_shard`] makes. It needs several, because a
+/// concurrent change of the shard map can remove the node from the shard again.
 const ADD_ROUNDS_MAX: u32 = 8;
 
 /// The effect of [`add_to_view`].
@@ -30,10 +30,11 @@ pub enum ViewAddition {
 /// The effect of [`remove_from_view`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ViewRemoval {
-    /// The node left the view (the nodes believed to be up). It is still a member of the cluster,
-    /// so the others keep tombstones until it has seen them.
+    /// The node is no longer in the view (the list of live nodes), but it is still a cluster
+    /// member. The other members keep their tombstones until the removed node has received them.
     Removed,
-    /// The node left the view, and the cluster no longer waits for it.
+    /// The node is no longer in the view (the list of live nodes). The other members have also
+    /// stopped waiting for it to receive or send writes.
     Forgotten,
 }
 
@@ -49,8 +50,8 @@ pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddit
     }
 }
 
-/// Removes a node from the view (the nodes believed to be up). With `forget`, the cluster also
-/// stops waiting for that node.
+/// Removes a node from the view (the list of live nodes). With `forget`, the other members also
+/// stop waiting for that node to receive or send writes.
 ///
 /// # Errors
 /// [`ServiceError::NotInView`] or [`ServiceError::SelfForgotten`].
@@ -67,15 +68,15 @@ pub async fn remove_from_view(
     }
 }
 
-/// Makes `node` an owner of `shard`, and waits until every node in the view uses a shard map that
-/// includes this assignment.
+/// Makes `node` an owner of `shard`. Waits until every live node uses a shard map that includes
+/// this assignment.
 ///
-/// Only one of several concurrent map changes wins. The change is therefore repeated on top of the
-/// winning map, until the active map already contains it.
+/// If several nodes change the map at once, only one change takes effect. This function therefore
+/// repeats its change until the active map contains it.
 ///
 /// # Errors
-/// The reason why the map cannot be changed, or [`ServiceError::Overloaded`] if other changes keep
-/// winning.
+/// The reason why the map cannot be changed, or [`ServiceError::Overloaded`] if concurrent changes
+/// override every attempt.
 pub async fn add_to_shard(
     handle: &NodeHandle,
     node: Address,
@@ -97,9 +98,9 @@ pub async fn add_to_shard(
     Err(ServiceError::Overloaded)
 }
 
-/// Reassigns the nodes to `shards` shards, and waits until every node in the view uses the new map
-/// and has copied the keys assigned to it. A concurrent reshard to the same count also counts as
-/// success.
+/// Redistributes the nodes over `shards` shards. Waits until every live node uses the new shard map
+/// and has copied its keys. Also succeeds if a concurrent reshard to the same number of shards
+/// takes effect instead.
 ///
 /// # Errors
 /// [`ServiceError::TooFewNodes`], [`ServiceError::ReshardSuperseded`], or
@@ -130,7 +131,8 @@ async fn run_reshard(handle: &NodeHandle, shards: usize) -> Result<(), ServiceEr
     }
 }
 
-/// Returns the map that contains the requested change, or the reason why the change was refused.
+/// Returns the ID of the shard map that contains the requested change, or the reason why the `View`
+/// actor refused the change.
 fn resulting_map(outcome: MapOutcome) -> Result<MapId, ServiceError> {
     match outcome {
         MapOutcome::Created(map) | MapOutcome::AlreadyMember(map) => Ok(map),
@@ -153,11 +155,12 @@ pub struct ReshardStatus {
     pub is_settled: bool,
     /// The progress of each member, sorted by address.
     pub members: Vec<MemberProgress>,
-    /// The number of keys that the reporting node holds only until their new owners have them.
+    /// The number of keys that the reporting node no longer owns, but keeps until their new owners
+    /// have copied them.
     pub handoff_keys: i64,
 }
 
-/// Returns how far each member has got in adopting the active shard map and copying its keys.
+/// Returns each member's progress in copying its keys and switching to the active shard map.
 ///
 /// # Errors
 /// If the actors are overloaded or have stopped.
@@ -193,14 +196,15 @@ pub async fn check_ready(handle: &NodeHandle) -> Result<(), ServiceError> {
 pub struct ReplicaDigest {
     /// The shard range that the node writes to. `None` if it owns no shard.
     pub shard_range: Option<ShardRange>,
-    /// For each writer, the latest applied write that is not yet known to be on all members.
+    /// For each writer, the latest write that this node has applied. Omits a writer if all members
+    /// are known to have that write.
     pub unstable_writes: Clock,
-    /// For each member, the timestamp up to which this node awaits no more of that member's writes,
-    /// combined over the slots that this node owns.
+    /// For each member, a timestamp: this node expects no more writes from that member at or below
+    /// it. The timestamps are merged over all slots that this node owns.
     pub watermark: Watermark,
-    /// The sizes and the hash of the stored versions.
+    /// The key counts, total size and hash of the stored data.
     pub summary: StoreSummary,
-    /// The ID of the node's data directory. `None` if it does not persist.
+    /// The ID of the node's data directory. `None` if the node keeps no data on disk.
     pub directory_id: Option<Arc<str>>,
 }
 

@@ -24,7 +24,7 @@ pub enum ServiceError {
     /// The replica has not finished its bootstrap (the initial copying of data from its peers).
     #[error("the replica is starting")]
     Starting,
-    /// An operator removed this node from the view.
+    /// An operator removed this node from the view (the list of live nodes).
     #[error("the node was removed from the view")]
     Removed,
     /// This node is shutting down.
@@ -39,20 +39,20 @@ pub enum ServiceError {
     /// The timestamp in a write's metadata is too far ahead of the replica's wall clock.
     #[error("the metadata is {ahead_ms} ms ahead of the wall clock")]
     ClockSkew {
-        /// The distance from the replica's wall clock, in milliseconds.
+        /// How far the timestamp is ahead of the replica's wall clock, in milliseconds.
         ahead_ms: u64,
     },
     /// The store is over its byte limit and accepts no PUT.
     #[error("the store is full")]
     StoreFull,
-    /// A mailbox or waiting list is full.
+    /// An actor's mailbox is full, or too many requests are already waiting.
     #[error("overloaded")]
     Overloaded,
     /// No owner of the shard was reachable and serving.
     #[error("no owner of the shard is available")]
     NoOwnerAvailable,
-    /// A write was forwarded to an owner, which did not report a result. The write may have been
-    /// applied.
+    /// This node forwarded a write to an owner of the key and got no result. The owner may have
+    /// applied the write.
     #[error("a forwarded write got no response")]
     ForwardUnanswered,
     /// An actor stopped before it responded. The request may have been applied.
@@ -61,23 +61,23 @@ pub enum ServiceError {
     /// The active shard map has no shard with the given ID.
     #[error("no such shard")]
     NoSuchShard,
-    /// The named node is not in the view.
+    /// The node that the request names is not in the view (the list of live nodes).
     #[error("the node is not in the view")]
     NotInView,
     /// The view already has the maximum number of members.
     #[error("the view is full")]
     ViewFull,
-    /// The cluster has forgotten this node (stopped waiting for it), so this node may not forget
-    /// other members.
+    /// This node may not tell the cluster to forget (stop waiting for) a member, because the
+    /// cluster has already forgotten this node.
     #[error("this node was forgotten")]
     SelfForgotten,
     /// The node to add to a shard already owns a different shard.
     #[error("the node is in another shard")]
     InAnotherShard,
-    /// Fewer than two nodes per requested shard are up.
+    /// Too few nodes are up for the requested number of shards. Each shard needs at least two.
     #[error("too few nodes for the shard count")]
     TooFewNodes,
-    /// A concurrent reshard with a different shard count won, and its map is active.
+    /// A concurrent reshard to a different number of shards took effect instead of this one.
     #[error("another reshard superseded this one")]
     ReshardSuperseded,
 }
@@ -128,7 +128,7 @@ impl From<OwnerError> for ServiceError {
     }
 }
 
-/// The reason why an inbound peer call got no response.
+/// The reason why this node could not handle a call from a peer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// The bytes are not a valid message of this protocol version. Nothing was applied.

@@ -1,10 +1,10 @@
 //! Forwards a request to the owners of its shard: chooses an owner, and retries on the others.
 //!
-//! - A request is forwarded at most one hop. The receiver executes or refuses it, so it cannot
-//!   loop, even if nodes use different shard maps.
-//! - A write is retried only if the previous attempt is known not to have applied it.
-//! - An owner that fails its heartbeats is skipped until they succeed again, so clients do not wait
-//!   for the same dead node one after another.
+//! - The receiver executes or refuses a request, and never forwards it again. A request therefore
+//!   cannot loop, even if nodes use different shard maps.
+//! - This node retries a write only if it knows that the previous attempt had no effect.
+//! - This node skips an owner that has stopped responding to heartbeats, until it responds again.
+//!   Otherwise every request would wait for the same dead node.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ use crate::core::wire;
 use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation};
 use crate::transport::{Call, CallError, PeerTransport};
 
-/// The number of shard map changes that one request follows before it fails.
+/// How often one request may be routed again because the shard map changed. After that it fails.
 pub(super) const MAP_CHANGES_MAX: u32 = 4;
 
 /// How long a forwarded request may still wait for its response after shutdown has begun.
@@ -57,12 +57,13 @@ enum Attempt {
     Unknown,
 }
 
-/// Sends requests to the owners of other shards. Each thread has its own.
+/// Sends requests to the owners of other shards. Each thread has its own `Forwarder`.
 #[derive(Debug)]
 pub(super) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
-    /// Incremented for each round of attempts, so that successive rounds start at different owners.
+    /// Selects the owner to try first. It increases with each pass over the owners, which spreads
+    /// requests among them.
     rotation: Cell<usize>,
 }
 
@@ -77,8 +78,8 @@ impl Forwarder {
 
     /// Forwards an operation that any owner may execute.
     ///
-    /// The first round looks for an owner that can execute it without waiting. If they all refuse,
-    /// the second round lets one owner wait for the dependencies until `deadline`.
+    /// First looks for an owner that can execute the operation at once. If all owners refuse, sends
+    /// it to one owner again, and lets that owner wait for missing dependencies until `deadline`.
     pub(super) async fn to_any_owner(
         &self,
         operation: &ForwardedOperation,
@@ -100,8 +101,9 @@ impl Forwarder {
         self.run_round(operation, self.rotate(), || 0).await
     }
 
-    /// Forwards a conditional write to the first available owner in address order, so that racing
-    /// writes meet at one replica. That owner's refusal is final.
+    /// Forwards a conditional write to the available owner with the lowest address, so that one
+    /// replica checks all competing writes. If that owner refuses the write, no other owner is
+    /// tried.
     pub(super) async fn to_first_owner(
         &self,
         operation: &ForwardedOperation,
@@ -142,7 +144,8 @@ impl Forwarder {
     }
 
     /// Tries the owners in turn until one returns a result. If they all refuse, returns the first
-    /// refusal. `wait_ms` gives the time that the next owner may wait for dependencies.
+    /// refusal. Before each attempt, it calls `wait_ms` to learn how long that owner may wait for
+    /// missing dependencies.
     async fn try_owners(
         &self,
         operation: &ForwardedOperation,
@@ -194,8 +197,8 @@ impl Forwarder {
         first_refusal.ok_or(ServiceError::NoOwnerAvailable)
     }
 
-    /// Passes a newer shard map to the `View` actor, and waits until that map is active or the
-    /// forward timeout ends.
+    /// Passes a newer shard map to the `View` actor, and waits until that map is active. Waits no
+    /// longer than the timeout for forwarded requests.
     async fn adopt_map(&self, map: ShardMap) {
         let (id, timeout_ms) = (map.id(), self.handle.forward_timeout_ms());
         self.handle.learn_map(map);
@@ -245,8 +248,8 @@ impl Forwarder {
         }
     }
 
-    /// Interprets the result of a call. Also returns its `outcome` label for
-    /// `causet_forwards_total`.
+    /// Converts the result of a call to an owner into an `Attempt`. Also returns the value for the
+    /// `outcome` label of the `causet_forwards_total` metric.
     fn classify(
         &self,
         owner: Address,
@@ -290,8 +293,8 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
 
 /// Returns the next reachable owner that has not been tried, if there is one.
 ///
-/// Fails with [`ServiceError::Moved`] if the operation is part of a list and the number of shards
-/// has changed since the list began.
+/// Fails with [`ServiceError::Moved`] if the operation lists keys and the number of shards has
+/// changed since the client's request began.
 fn next_owner(
     operation: &ForwardedOperation,
     topology: &Topology,

@@ -69,7 +69,7 @@ pub(crate) struct HandleParts {
     pub(crate) edges: HandleEdges,
     /// The cluster name and address that inbound peer messages must be addressed to.
     pub(crate) identity: EnvelopeIdentity,
-    /// The shard map and the view (the nodes believed to be up), kept current by the `View` actor.
+    /// The shard map and the list of live nodes. The `View` actor keeps both up to date.
     pub(crate) topology: SharedTopology,
     /// The ID of the node's data directory. Two directories have the same ID only if one was copied
     /// from the other. `None` if the node keeps no data on disk.
@@ -96,7 +96,7 @@ pub struct NodeHandle {
     identity: IdentityCheck,
 }
 
-/// Messages to the actors.
+/// Methods that send a message to an actor.
 #[expect(
     clippy::missing_errors_doc,
     reason = "all methods fail in the same two ways, which the type's comment lists"
@@ -125,14 +125,14 @@ impl NodeHandle {
         self.ask(&self.parts.edges.read_view, message).await
     }
 
-    /// Adds a node to the view.
+    /// Adds a node to the view (the list of live nodes).
     pub async fn add_member(&self, address: Address) -> Result<AddOutcome, ServiceError> {
         let message = |reply| AddMember { address, reply };
         self.ask(&self.parts.edges.add_member, message).await
     }
 
-    /// Removes a node from the view (the nodes believed to be up). With `forget`, the cluster also
-    /// stops waiting for that node.
+    /// Removes a node from the view (the list of live nodes). With `forget`, the other members also
+    /// stop waiting for that node to receive or send writes.
     pub async fn remove_member(
         &self,
         address: Address,
@@ -146,14 +146,14 @@ impl NodeHandle {
         self.ask(&self.parts.edges.remove_member, message).await
     }
 
-    /// Returns this node's range states (the vector clock and watermark of each set of slots) and a
-    /// summary of its store, both taken at the same moment.
+    /// Returns this node's replication progress (vector clocks and watermarks) and a summary of its
+    /// stored data. Both describe the same moment.
     pub async fn digest(&self) -> Result<DigestReport, ServiceError> {
         let message = |reply| ReadDigest { reply };
         self.ask(&self.parts.edges.read_digest, message).await
     }
 
-    /// Returns how far each member has got in adopting the newest shard map, sorted by address.
+    /// Returns each member's progress in switching to the newest shard map, sorted by address.
     pub async fn member_progress(&self) -> Result<Vec<MemberProgress>, ServiceError> {
         let message = |reply| ReadMemberProgress { reply };
         self.ask(&self.parts.edges.read_member_progress, message)
@@ -165,7 +165,8 @@ impl NodeHandle {
         self.ask(&self.parts.edges.read_status, message).await
     }
 
-    /// Creates the next shard map. Returns before other nodes have learned of it.
+    /// Creates a new shard map by applying `change`. Returns before other nodes learn of the new
+    /// map.
     pub(super) async fn change_map(&self, change: MapChange) -> Result<MapOutcome, ServiceError> {
         let message = |reply| ChangeMap { change, reply };
         self.ask(&self.parts.edges.change_map, message).await
@@ -177,7 +178,7 @@ impl NodeHandle {
         let _ = self.parts.edges.map_learned.offer(MapLearned { map });
     }
 
-    /// Waits until `condition` holds for all nodes in the view.
+    /// Waits until `condition` holds for all nodes that are up.
     pub(super) async fn await_condition(
         &self,
         condition: ClusterCondition,
@@ -190,9 +191,10 @@ impl NodeHandle {
         }
     }
 
-    /// Waits for a write made at this node to be replicated, and returns the number of replicas
-    /// known to have it. Returns as soon as the requested number of replicas have it, no more
-    /// replicas can confirm, or the requested timeout ends.
+    /// Waits until one of this node's writes has reached as many replicas as `concern` requests.
+    /// Stops early if no more replicas can confirm the write, or if the timeout in `concern`
+    /// expires. Returns the number of replicas that are known to have the write, including this
+    /// node.
     pub(super) async fn await_copies(
         &self,
         key: Key,
@@ -250,7 +252,8 @@ impl NodeHandle {
         self.ask(&self.parts.edges.read_repair, message).await
     }
 
-    /// Sends the message that `message` builds around a reply channel, and awaits the reply.
+    /// Creates a reply channel and passes it to `message`, which builds the message. Sends that
+    /// message and waits for the reply.
     async fn ask<M: Send + 'static, T>(
         &self,
         edge: &Edge<M>,
@@ -267,7 +270,7 @@ impl NodeHandle {
     }
 }
 
-/// Shared state that is read without a message.
+/// Methods that use shared state directly, without sending a message to an actor.
 impl NodeHandle {
     pub(crate) fn new(parts: HandleParts) -> Self {
         let (identity, metrics) = (parts.identity.clone(), parts.metrics.clone());
@@ -278,7 +281,7 @@ impl NodeHandle {
         }
     }
 
-    /// Returns the current shard map and view.
+    /// Returns the current shard map and the list of live nodes.
     pub fn topology(&self) -> Arc<Topology> {
         self.parts.topology.get()
     }
@@ -300,7 +303,8 @@ impl NodeHandle {
         tokio::time::timeout(timeout, satisfied).await.is_ok()
     }
 
-    /// Waits until a map newer than `id` is active on this node, for at most the forward timeout.
+    /// Waits until a shard map newer than `id` is active on this node. Waits no longer than the
+    /// timeout for forwarded requests.
     pub(super) async fn await_map_after(&self, id: MapId) {
         let is_newer = |topology: &Topology| topology.map.id() > id;
         self.await_topology_within(self.forward_timeout_ms(), is_newer)
@@ -322,8 +326,8 @@ impl NodeHandle {
         self.is_stopping.wait_for(|is_stopping| *is_stopping).await;
     }
 
-    /// Wraps a transport so that each message gets an envelope: a header that lets the receiver
-    /// check that the message is meant for it and its cluster.
+    /// Wraps a transport so that it adds a header, the envelope, to each message. The receiver uses
+    /// the envelope to check that the message has reached the right node and cluster.
     pub(crate) fn seal(&self, transport: Rc<dyn PeerTransport>) -> Rc<dyn PeerTransport> {
         let sender = Rc::new(self.identity.clone());
         Rc::new(SealedTransport::new(transport, sender))

@@ -27,7 +27,8 @@ pub(crate) enum InboundDatagram {
     Discard,
 }
 
-/// Checks that peer messages are addressed to this node and its cluster. Clones share their state.
+/// Checks that peer messages are addressed to this node and its cluster. All clones share one
+/// record of rejected messages.
 #[derive(Debug, Clone)]
 pub(super) struct IdentityCheck {
     identity: EnvelopeIdentity,
@@ -55,7 +56,7 @@ impl IdentityCheck {
         }
     }
 
-    /// Returns the payload of a call that is meant for this node.
+    /// Checks that a peer's call is addressed to this node and cluster, and returns its payload.
     pub(super) fn open_call<'a>(&self, body: &'a [u8]) -> Result<&'a [u8], PeerError> {
         match self.identity.open(body)? {
             OpenedPacket::Accepted(payload) => Ok(payload),
@@ -99,7 +100,8 @@ impl IdentityCheck {
         })
     }
 
-    /// Brings `causet_peer_refused` up to date. Called before each scrape, so it needs no timer.
+    /// Updates the `causet_peer_refused` metric. The node calls this whenever its metrics are read,
+    /// so no timer is needed.
     pub(super) fn update_gauge(&self) {
         let mut reports = self.reports();
         let reported = reports.recent.reported(self.uptime.now());

@@ -24,8 +24,8 @@ pub(super) async fn execute(
     complete(handle, request, response).await
 }
 
-/// Sends a request to the actors and returns their reply, with refusals as errors. The request is
-/// only borrowed, so the caller can retry it after an error.
+/// Sends a request to the actors and returns their reply. A refusal becomes an error. This function
+/// only borrows the request, so the caller can retry it after an error.
 pub(super) async fn submit(
     handle: &NodeHandle,
     request: &KvsRequest,
@@ -42,8 +42,8 @@ pub(super) async fn submit(
     }
 }
 
-/// Returns the operation to send to the actors. Most invalid requests become a dependency check,
-/// because the API contract ranks unmet dependencies above most other errors.
+/// Returns the operation to send to the actors. For most invalid requests, that operation only
+/// checks the causal dependencies. The API must report unmet dependencies before most other errors.
 fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
     let if_unchanged = request.expected_token;
     Ok(match &request.operation {
@@ -64,10 +64,10 @@ fn actor_operation(request: &KvsRequest) -> Result<Operation, ServiceError> {
     })
 }
 
-/// Waits until a submitted write has reached as many replicas as the client asked for, if it asked,
-/// and builds the client's result.
+/// Builds the client's response from the actors' reply. If the client asked for its write to reach
+/// several replicas, waits for those replicas first.
 ///
-/// Takes the request by value so that its metadata can be updated in place instead of copied.
+/// Takes the request by value, so that it can update the metadata without copying it.
 pub(super) async fn complete(
     handle: &NodeHandle,
     request: KvsRequest,
@@ -99,11 +99,12 @@ pub(super) async fn complete(
     })
 }
 
-/// The error for an actor reply that does not fit the request. The actors never send one; if they
-/// did, the effect of the request would be unknown.
+/// The error to return if an actor's reply is of the wrong kind for the request. This should never
+/// happen. The error tells the client that the effect of the request is unknown.
 const UNEXPECTED_REPLY: ServiceError = ServiceError::ActorStopped;
 
-/// Converts the actors' outcome for one key. Returns `None` for an outcome of another operation.
+/// Converts the actors' outcome of a GET, PUT or DELETE into the result for the client. Returns
+/// `None` for a refusal, or for the outcome of any other operation.
 fn client_outcome(outcome: &ClientOutcome, now: Timestamp) -> Option<KvsOutcome> {
     Some(match outcome {
         ClientOutcome::Created(_) => KvsOutcome::Created,
@@ -129,8 +130,8 @@ fn stored_value(version: &Version, now: Timestamp) -> Option<StoredValue> {
     })
 }
 
-/// Returns the writes that the client's metadata `sent` names and that the replica's dependency
-/// check found to be lost.
+/// Returns the lost writes to report to the client. These are writes that the client's metadata,
+/// `sent`, depends on, but that the replica lacks and no longer waits for.
 fn loss_report(admission: &Admission, sent: &Metadata) -> LossReport {
     LossReport {
         writes: admission.lost.clone(),
@@ -138,7 +139,7 @@ fn loss_report(admission: &Admission, sent: &Metadata) -> LossReport {
     }
 }
 
-/// Lists one page of the shard that this node owns.
+/// Lists one page of the keys in this node's shard.
 pub(super) async fn list(
     handle: &NodeHandle,
     request: ListRequest,

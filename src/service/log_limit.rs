@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::core::Millis;
 use crate::time::Uptime;
 
-/// When the table holds this many senders it is cleared, so a sender's warning may repeat early.
+/// The maximum number of senders that a limiter remembers. At this number it forgets them all, so
+/// it may repeat a warning early.
 const SENDERS_MAX: usize = 1_024;
 const INTERVAL_MS: Millis = 60_000;
 
-/// Allows one kind of warning at most once a minute for each sender. Clones share their state.
+/// Limits one kind of warning to once a minute for each sender. All clones share the same limits.
 #[derive(Debug, Clone)]
 pub(crate) struct LogLimiter {
     uptime: Uptime,
@@ -26,8 +27,8 @@ impl LogLimiter {
         }
     }
 
-    /// True if a warning about `sender` may be logged now; it then counts as logged. All unknown
-    /// senders (`None`) share one allowance.
+    /// True if the caller may log a warning about `sender` now. In that case the limiter records
+    /// the warning as logged. All unknown senders (`None`) count as one sender.
     pub(crate) fn allows(&self, sender: Option<IpAddr>) -> bool {
         self.allows_at(sender, self.uptime.now())
     }

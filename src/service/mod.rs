@@ -1,9 +1,9 @@
 //! The operations that a node offers to clients, operators and peers, independent of HTTP.
 //!
 //! This layer sits between the HTTP handlers (or the simulator) and the actors. It decides which
-//! node executes a request, retries on other owners, merges lists across shards, waits for write
-//! concerns and runs multi-step admin operations. Requests, results and errors are typed; status
-//! codes and JSON belong to `http`.
+//! node executes a request, retries on other owners, and merges key lists from several shards. It
+//! also waits for writes to reach other replicas, and runs admin operations that take several
+//! steps. Requests, results and errors are Rust types; status codes and JSON belong to `http`.
 //!
 //! The code runs on the caller's thread, normally an HTTP worker, and holds no protocol state. It
 //! reaches the actors only by messages. Each module imports only those listed before it:

@@ -1,5 +1,5 @@
-//! Handles calls from other nodes: checks the envelope, decodes the message, and encodes the
-//! response.
+//! Handles calls from other nodes. It checks that a call is addressed to this node, decodes the
+//! message, and encodes the response.
 //!
 //! Heartbeats, pushes and repair requests go straight to an actor. A forwarded client request is
 //! executed on this node or refused; it is never forwarded again.
@@ -19,14 +19,17 @@ use crate::core::wire::forward::{
 use crate::core::wire::{self, Heartbeat, ServingStatus, WireError, WriteBatch};
 use crate::transport::Call;
 
-/// The longest time that a forwarded request waits for this node to catch up with the sender's view
-/// of the cluster, in milliseconds. A new map is sent to all nodes at once, so the gap is short.
+/// The longest time, in milliseconds, that a forwarded request waits for this node to get the
+/// sender's shard map or to see the sender as reachable. The wait can be short, because all nodes
+/// get a new map at about the same time.
 const CATCH_UP_MS: u64 = 500;
 
-/// Handles one call from a peer and returns the encoded response. `packet` includes the envelope.
+/// Handles one call from a peer and returns the encoded response. `packet` is the whole message,
+/// including the header that names its receiver.
 ///
 /// # Errors
-/// [`PeerError`] if the packet is malformed or misaddressed, or the actors cannot take it.
+/// [`PeerError`] if the packet is malformed or misaddressed, or if the actor that handles it is
+/// overloaded or has stopped.
 pub async fn handle_call(
     handle: &NodeHandle,
     call: Call,
@@ -138,8 +141,8 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
     }
 }
 
-/// Executes a request for one key on behalf of `sender`. A waiting write is abandoned when the
-/// sender becomes unreachable, because the sender then reports a failure to the client.
+/// Executes a request for one key that the node `sender` has forwarded. Abandons an unfinished
+/// write if `sender` becomes unreachable, because `sender` then reports a failure to the client.
 async fn execute_for(
     handle: &NodeHandle,
     sender: Address,
@@ -155,7 +158,8 @@ async fn execute_for(
     }
 }
 
-/// Returns the response for a request that was routed by `map` and failed on this node.
+/// Returns the response for a forwarded request that failed on this node. `map` identifies the
+/// shard map that the sender used.
 async fn error_response(handle: &NodeHandle, error: ServiceError, map: MapId) -> ForwardResponse {
     let error = match error {
         ServiceError::Invalid(error) => OwnerError::Invalid(error),

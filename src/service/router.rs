@@ -20,15 +20,15 @@ use crate::core::wire::forward::{
 };
 use crate::transport::PeerTransport;
 
-/// How long a conditional write waits for its dependencies if the client stated no wait. Such a
-/// write must run at one particular owner, so it allows time for writes still in flight to arrive
-/// there.
+/// How long a forwarded conditional write waits for missing dependencies, if the client set no wait
+/// time. Only one particular owner may execute such a write, and the client's earlier writes may
+/// still be on their way to that owner.
 const CONDITIONAL_WAIT_MS: u64 = 100;
 
-/// How long a write waits for other replicas if the client stated no wait.
+/// How long a write waits for other replicas to confirm it, if the client set no wait time.
 const WRITE_CONCERN_TIMEOUT_MS: u64 = 1_000;
 
-/// The pause before a list request retries a shard that had no serving owner.
+/// The pause before a list request tries a shard again, if none of the shard's owners was serving.
 const LIST_RETRY_MS: u64 = 50;
 
 /// Executes client requests for any key, whichever node owns it. Each thread has its own router,
@@ -52,8 +52,8 @@ impl Router {
         &self.handle
     }
 
-    /// Returns the write concern (how many replicas a write must reach, and how long to wait for
-    /// them) from a client's preferences, with this node's defaults and limits applied.
+    /// Returns how many replicas a write must reach, and how long to wait for them. The arguments
+    /// are the client's preferences. This node fills in its defaults and caps the wait.
     pub fn write_concern(&self, replicas: Option<usize>, wait_ms: Option<u64>) -> WriteConcern {
         let limits = self.handle.limits();
         let timeout_ms = wait_ms.unwrap_or(WRITE_CONCERN_TIMEOUT_MS);
@@ -187,7 +187,8 @@ impl Router {
         Err(ServiceError::NoOwnerAvailable)
     }
 
-    /// Lists one page of one shard. While no owner is serving, tries again until `deadline`.
+    /// Lists one page of the keys in one shard. If none of the shard's owners is serving, retries
+    /// until `deadline`.
     async fn list_shard(
         &self,
         request: ListRequest,
@@ -233,7 +234,7 @@ impl Router {
     }
 }
 
-/// Returns the client's error for a response that does not hold the expected result.
+/// Converts an owner's failed or unexpected response into the error for the client.
 fn into_error(response: ForwardResponse) -> ServiceError {
     match response {
         ForwardResponse::Failed(error) => error.into(),
@@ -241,10 +242,10 @@ fn into_error(response: ForwardResponse) -> ServiceError {
     }
 }
 
-/// Merges one page of each shard into one page of at most `limit` keys.
+/// Merges the shards' pages, one from each shard, into one page of at most `limit` keys.
 ///
-/// The result ends where the first incomplete page ends, because that shard may have further keys
-/// that sort before the other shards' remaining ones.
+/// If a shard has more keys than its page holds, the result includes no key after the end of that
+/// page. Otherwise the result could skip some of that shard's keys.
 fn merge_pages(pages: Vec<ListPage>, limit: usize) -> ListPage {
     let mut merged = ListPage {
         after: pages.iter().filter_map(|page| page.after.clone()).min(),

@@ -1,7 +1,8 @@
-//! Tests of the service layer alone. Stubs play the actors, and a fake transport plays the peers.
+//! Tests of the service layer alone. Stubs replace the actors, and a fake transport replaces the
+//! peers.
 //!
-//! The node under test is node 1 of six. Nodes 1, 3 and 5 own `s0`; nodes 2, 4 and 6 own `s1`. Time
-//! is virtual.
+//! The cluster has six nodes, and the tests run on node 1. Nodes 1, 3 and 5 own shard `s0`; nodes
+//! 2, 4 and 6 own shard `s1`. Time is virtual.
 
 mod admin;
 mod forwarding;
@@ -71,13 +72,15 @@ struct Actors {
     topology: SharedTopology,
     /// The reply to a status query. `None` drops the reply, as a stopped actor would.
     status: Option<ServingStatus>,
-    /// The outcomes of the next client requests. If none is left, a request waits without a reply.
+    /// The outcomes that the stub gives to the next client requests. Once the queue is empty,
+    /// requests get no reply.
     outcomes: VecDeque<ClientOutcome>,
     operations: Vec<Operation>,
     parked: Vec<ClientRequest>,
     map_outcomes: VecDeque<MapOutcome>,
     conditions: Vec<ClusterCondition>,
-    /// If set, the replies to `AwaitCondition` are kept here instead of being sent.
+    /// If this is `Some`, the stub stores the reply channel of each `AwaitCondition` here and does
+    /// not reply.
     held_conditions: Option<Vec<Reply<()>>>,
     copy_waiters: Vec<watch::Sender<usize>>,
 }
@@ -149,7 +152,8 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
 
 type CallResult = Result<ForwardResponse, CallError>;
 
-/// Answers forwarded requests from a script, in order. A call beyond the script never returns.
+/// A fake transport that answers forwarded requests with prepared responses, in order. Once the
+/// responses run out, a call never returns.
 #[derive(Default)]
 struct FakePeers {
     script: RefCell<VecDeque<CallResult>>,
@@ -247,8 +251,8 @@ impl Fixture {
         self.peers.script.borrow_mut().extend(results);
     }
 
-    /// Returns and clears the forwarded calls so far. Each is the receiver's node number and the
-    /// time that the receiver was allowed to wait.
+    /// Returns the recorded calls to other nodes, and clears the record. Each entry holds the
+    /// receiver's node number and the time that the receiver was allowed to wait.
     fn take_calls(&self) -> Vec<(u16, u64)> {
         let number = |to| (1..=6).find(|n| address(*n) == to).unwrap();
         let calls = self.peers.calls.take().into_iter();
@@ -280,7 +284,7 @@ fn first_map() -> ShardMap {
     ShardMap::initial((1..=6).map(member), 2).unwrap()
 }
 
-/// Returns the successor of [`first_map`] with this number of shards.
+/// Returns the shard map that results from resharding [`first_map`] to `shards` shards.
 fn next_map(shards: usize) -> ShardMap {
     let origin = MapOrigin {
         author: member(2),

@@ -1,4 +1,5 @@
-//! Sums up many simulation runs, and checks that they exercised the events that matter.
+//! Adds up the results of a batch of simulation runs, and checks that every required event and kind
+//! of fault occurred.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +9,8 @@ use super::plan::{FaultKind, Plan};
 use super::run::RunReport;
 use super::violation::Violation;
 
-/// Events that must occur at least once in every batch, as keys of [`RunReport::counts`]. If one
-/// never occurs, the absence of violations proves nothing about the code that handles it.
+/// Events that must occur at least once in every batch of runs. Each name is a key of
+/// [`RunReport::counts`]. If an event never occurs, the batch has not tested the code for it.
 const BASE_EVENTS: [&str; 14] = [
     "requests_refused reason=\"unmet\"",
     "requests_refused reason=\"starting\"",
@@ -27,8 +28,8 @@ const BASE_EVENTS: [&str; 14] = [
     "pushes result=\"unsteady\"",
 ];
 
-/// Events that must also occur if the batch has lifecycle faults (those that stress restarts,
-/// forgetting members and tombstone collection).
+/// Events that must also occur if the batch has lifecycle faults. Those faults test restarts, the
+/// forgetting of members, and tombstone collection.
 const LIFECYCLE_EVENTS: [&str; 6] = [
     "responses that reported lost writes",
     "tombstones_collected",
@@ -50,11 +51,11 @@ const SHARD_EVENTS: [&str; 5] = [
 /// Events that must also occur if the batch has reshards.
 const RESHARD_EVENTS: [&str; 1] = ["reshards completed"];
 
-/// Events that must also occur if the batch has disks.
+/// Events that must also occur if the batch has disk faults.
 const DISK_EVENTS: [&str; 1] = ["requests_refused reason=\"store_full\""];
 
-/// Events that must also occur if the batch has accidents (faults after which old data returns, and
-/// wrong clocks).
+/// Events that must also occur if the batch has accidents. An accident is a fault that brings back
+/// old data or makes a clock wrong.
 const ACCIDENT_EVENTS: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
 
 /// The totals of many runs.
@@ -66,7 +67,7 @@ pub struct BatchSummary {
     pub simulated_ms: u64,
     /// The number of occurrences of each event, by name.
     pub counts: BTreeMap<String, u64>,
-    /// For each kind of fault, the number of plans that contained it.
+    /// For each kind of fault, the number of runs whose plan included that kind.
     pub kinds: BTreeMap<String, u64>,
     /// The violations of each failed run, by seed.
     pub failures: BTreeMap<u64, Vec<Violation>>,
@@ -101,8 +102,9 @@ impl BatchSummary {
         self.failures.extend(other.failures);
     }
 
-    /// Returns the required events and fault kinds that never occurred in the batch. A group of
-    /// faults is required only if at least one of its kinds occurred.
+    /// Returns the names of the required events and fault kinds that never occurred in the batch.
+    /// The base faults are always required. Any other group of faults, with its events, is required
+    /// only if one of its faults occurred.
     pub fn coverage_gaps(&self) -> Vec<String> {
         let occurred = |kind: &FaultKind| self.kinds.contains_key(&format!("{kind:?}"));
         let mut kinds = FaultKind::BASE.to_vec();

@@ -18,7 +18,8 @@ use crate::service::ServiceError;
 /// An upper bound on the time to live of simulated values, in milliseconds.
 pub const TTL_MAX_MS: u64 = 1_000;
 
-/// Returns the time to live for the PUT with this ID. One in eight PUTs has one.
+/// Returns the time to live for the PUT with this ID, or `None` if its value never expires. One in
+/// eight PUTs has a time to live.
 fn ttl_ms(id: usize) -> Option<u64> {
     let ttl_ms = 100 + (id as u64 * 137) % (TTL_MAX_MS - 100);
     (id % 8 == 3).then_some(ttl_ms)
@@ -29,7 +30,8 @@ pub(super) fn expires(id: OperationId) -> bool {
     usize::try_from(id.0).is_ok_and(|id| ttl_ms(id).is_some())
 }
 
-/// True if the write with this ID is conditional on the client's last read. One in four is.
+/// True if the write with this ID requires its key to be unchanged since the client's last read.
+/// One in four writes is conditional in this way.
 fn is_conditional(id: usize) -> bool {
     id % 4 == 2
 }
@@ -39,7 +41,7 @@ pub fn key_name(number: u32) -> String {
     format!("k{number}")
 }
 
-/// A client's causal metadata, and the operations whose responses it came from.
+/// A client's causal metadata, and the operations whose responses supplied that metadata.
 #[derive(Debug, Clone, Default)]
 struct SessionState {
     metadata: Metadata,
@@ -57,10 +59,10 @@ impl SessionState {
     }
 }
 
-/// A request that has been recorded and has no response yet.
+/// A client request that is in the history of operations and has no response yet.
 #[derive(Debug)]
 pub struct PendingRequest {
-    /// The index of its operation in the history.
+    /// The index of this request in the history of operations.
     id: usize,
     client: usize,
     key: Key,
@@ -83,12 +85,12 @@ pub struct AcknowledgedWrite {
 pub struct Clients {
     /// The latest session state of each client.
     newest: Vec<SessionState>,
-    /// Every session state that any response produced, for replaying old metadata.
+    /// The session state after each response so far. Clients use these to send old metadata again.
     issued: Vec<SessionState>,
     operations: Vec<checker::Operation>,
     acknowledged: BTreeMap<OperationId, AcknowledgedWrite>,
-    /// The successful conditional writes, indexed by the version token that each one expected and
-    /// the writer (one run of a node) that made it.
+    /// The successful conditional writes. The map's key has two parts: the token of the version
+    /// that the write expected, and the writer (one run of a node) that made the write.
     conditional_writes: BTreeMap<(u64, Writer), OperationId>,
     counts: BTreeMap<&'static str, u64>,
     /// The description of the first violation of each kind.
@@ -160,7 +162,7 @@ impl Clients {
         }
     }
 
-    /// Records that a request had no effect because its node was not running.
+    /// Records that a request had no effect, because the node that it was sent to was not running.
     pub fn record_refusal(&mut self, sent: &PendingRequest) {
         self.operations[sent.id].outcome = Outcome::Refused;
     }
@@ -229,8 +231,9 @@ impl Clients {
         }
     }
 
-    /// Returns why a key is absent: the initial state if the history has no delete of the key, and
-    /// otherwise an unnamed cause, because responses do not identify deletes.
+    /// Returns the cause to record when a response says that `key` is absent. It is `Initial` if
+    /// the history has no delete of the key. Otherwise it is `Unnamed`, because a response does not
+    /// say which delete removed the key.
     fn absence(&self, key: &str) -> Absence {
         let deletes = |o: &checker::Operation| o.key == key && o.action == checker::Action::Delete;
         if self.operations.iter().any(deletes) {
@@ -240,8 +243,9 @@ impl Clients {
         }
     }
 
-    /// Checks that the returned metadata is unchanged by a JSON round trip and still includes the
-    /// dependencies sent, and that a write's timestamp is above all of its dependencies.
+    /// Checks three properties of a response's metadata. A JSON round trip must not change it. It
+    /// must still include the request's dependencies, unless they are reported as lost. After a
+    /// write, its timestamp must be later than the request's.
     fn check_metadata(&mut self, sent: &PendingRequest, response: &KvsResponse) {
         let (before, after) = (&sent.request.metadata, &response.metadata);
         let describe = || {
@@ -267,8 +271,8 @@ impl Clients {
         }
     }
 
-    /// Checks that one replica accepts at most one conditional write for each version that was
-    /// read.
+    /// Reports a violation if one replica has accepted two conditional writes that both expected
+    /// the same version.
     fn check_conditional_write(&mut self, sent: &PendingRequest, write: &AcknowledgedWrite) {
         self.count("conditional writes accepted");
         let absent = read_token(&write.key, None);
@@ -291,7 +295,8 @@ impl Clients {
         *self.counts.entry(event).or_default() += 1;
     }
 
-    /// Returns how often each kind of notable response occurred.
+    /// Returns the counts of events seen in responses, such as accepted conditional writes, by
+    /// name.
     pub fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts
     }
@@ -325,7 +330,8 @@ impl Clients {
         &self.operations[usize::try_from(id.0).unwrap_or(usize::MAX)]
     }
 
-    /// Returns the first violation of each kind that was found in a response.
+    /// Returns the violations that the clients found in responses. Only the first of each kind is
+    /// kept.
     pub fn violations(&self) -> impl Iterator<Item = Violation> + '_ {
         let violations = self.violations.iter();
         violations.map(|(kind, description)| Violation::new(kind, description.clone()))
@@ -361,8 +367,8 @@ fn has_ttl(operation: &KvsOperation) -> bool {
     )
 }
 
-/// Returns the history entry for the expiry of a PUT's value. The checker treats it as a delete
-/// with an unknown outcome, which directly follows the PUT in the history.
+/// Returns the history entry that represents the expiry of a PUT's value. The entry is a delete
+/// with an unknown outcome, and it directly follows the PUT in the history.
 fn expiry_of(put: &checker::Operation) -> checker::Operation {
     let delete = checker::Action::Delete;
     let mut expiry = checker::Operation::new(put.id.0 + 1, &put.key, delete, Outcome::Unknown);
@@ -371,8 +377,8 @@ fn expiry_of(put: &checker::Operation) -> checker::Operation {
     expiry
 }
 
-/// Returns the write that a request made, if any. Its ID is the entry with the highest timestamp in
-/// the returned metadata, because a write is later than all of its dependencies.
+/// Returns the write that a request made, if any. The write's ID is the latest entry in the
+/// response's metadata, because a write is later than all of its dependencies.
 fn acknowledged_write(sent: &PendingRequest, response: &KvsResponse) -> Option<AcknowledgedWrite> {
     if !response.outcome.is_write() {
         return None;

@@ -10,7 +10,8 @@ use crate::time::WallClock;
 /// Unix time in milliseconds at the start of every simulation, in January 2027.
 pub(super) const EPOCH_MS: i64 = 1_800_000_000_000;
 
-/// One node's wall clock. Clones share the offset, so that it can be set while the node runs.
+/// One node's wall clock. Clones share one offset from virtual time, so the simulator can change
+/// the clock while the node runs.
 #[derive(Debug, Clone)]
 pub struct SkewedClock {
     started: Instant,
@@ -18,7 +19,7 @@ pub struct SkewedClock {
 }
 
 impl SkewedClock {
-    /// Creates a clock that reads the simulation's epoch plus `offset_ms` at the instant `started`.
+    /// Creates a clock. At the instant `started`, it shows `EPOCH_MS` plus `offset_ms`.
     pub fn new(started: Instant, offset_ms: i64) -> Self {
         let offset_ms = Arc::new(AtomicI64::new(offset_ms));
         Self { started, offset_ms }

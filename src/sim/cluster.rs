@@ -1,4 +1,4 @@
-//! The nodes of a simulation, with their clocks and disks: starts, crashes and restores them.
+//! Starts, crashes and restores the nodes of a simulation, and holds their clocks and disks.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ pub struct Cluster {
     stopped: Vec<Rc<Node>>,
     clocks: Vec<SkewedClock>,
     machines: Vec<Machine>,
-    /// The original disks of the nodes that temporarily run on an empty one, by node index.
+    /// The original disk of each node that temporarily runs with an empty disk, by node index.
     unmounted: BTreeMap<usize, Machine>,
     snapshots: BTreeMap<usize, Machine>,
     config: ClusterConfig,
@@ -66,7 +66,8 @@ impl Cluster {
         }
     }
 
-    /// Starts a node from its disk, or empty if it has none. Does nothing if the node is running.
+    /// Starts a node with the data on its disk, or without data if it has no disk. Does nothing if
+    /// the node is already running.
     pub fn start(&mut self, index: usize) {
         if self.nodes[index].is_some() {
             return;
@@ -107,8 +108,8 @@ impl Cluster {
         std::mem::take(&mut self.stopped)
     }
 
-    /// Returns a running node. After a graceful [`Node::stop`], call [`Cluster::crash`] to remove
-    /// it.
+    /// Returns the node at `index`, or `None` if it is not running. A node that was shut down with
+    /// [`Node::stop`] still counts as running until you call [`Cluster::crash`].
     pub fn node(&self, index: usize) -> Option<Rc<Node>> {
         self.nodes[index].clone()
     }
@@ -129,8 +130,8 @@ impl Cluster {
         self.unmounted.entry(index).or_insert(own);
     }
 
-    /// Gives a stopped node its original disk back, if that was unmounted, and discards the
-    /// temporary one.
+    /// Undoes `unmount`: gives a stopped node its original disk back, and discards the temporary
+    /// disk. Does nothing if the node already has its original disk.
     pub fn remount(&mut self, index: usize) {
         if let Some(own) = self.unmounted.remove(&index) {
             self.machines[index] = own;
@@ -166,8 +167,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns the range states (sets of slots, each with its vector clock) that the node would
-    /// recover from its disk if it started now.
+    /// Returns the replication progress that the node would recover from its disk if it started
+    /// now. Each entry is a set of slots with its vector clock.
     pub(super) fn on_disk(&self, index: usize) -> Vec<RangeState> {
         self.machines[index].range_states()
     }
@@ -192,7 +193,7 @@ impl Cluster {
         map.shards().map(members).collect()
     }
 
-    /// Returns the number of node starts so far, over all nodes.
+    /// Returns the total number of times that any node has started.
     pub fn generations(&self) -> u64 {
         self.generations
     }
@@ -214,7 +215,7 @@ impl Cluster {
         self.handle(index)?.digest().await.ok()
     }
 
-    /// Returns the Prometheus text of every node process, including the crashed ones.
+    /// Returns the metrics of every node process, including crashed ones, as Prometheus text.
     pub fn metrics(&self) -> Vec<String> {
         let running = self.nodes.iter().flatten();
         let all = running.chain(&self.stopped);
@@ -232,8 +233,9 @@ mod tests {
     use crate::core::id::Key;
     use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
-    /// Sends two conditional creates of one key at once. Generated plans almost never put a second
-    /// write between a condition check and its write, so this case needs its own test.
+    /// Sends two simultaneous requests that each create the same key only if it is absent. Random
+    /// simulations almost never put one write between another's condition check and its execution,
+    /// so this case needs its own test.
     #[actix_rt::test]
     async fn of_two_simultaneous_conditional_creates_at_one_node_only_one_succeeds() {
         tokio::time::pause();

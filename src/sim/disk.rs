@@ -24,7 +24,8 @@ pub(super) struct Machine(Rc<RefCell<DiskImage>>);
 
 #[derive(Debug)]
 struct DiskImage {
-    /// The keys that were synced, or that survived the end of the last process.
+    /// The keys that are durable. They were synced, or they were still on disk when the last
+    /// process ended.
     store: Store,
     collected: Clock,
     checkpoint: Option<ReplicaCheckpoint>,
@@ -34,8 +35,8 @@ struct DiskImage {
     /// The save that is in progress or has failed.
     in_flight: Option<PersistBatch>,
     state: DiskState,
-    /// Increases whenever a process starts or ends, so that a save fails if its process has ended
-    /// in the meantime.
+    /// Increases whenever a process starts or ends on this machine. A save fails if this number has
+    /// changed since its process started.
     process_number: u64,
     rng: ChaCha8Rng,
 }
@@ -109,7 +110,8 @@ impl Machine {
         }
     }
 
-    /// Ends the process. A power cut also drops a random number of the newest unsynced saves.
+    /// Ends the process. With `power_cut`, the disk may also lose its most recent unsynced saves;
+    /// how many is random.
     pub(super) fn end_process(&self, power_cut: bool) {
         let mut image = self.0.borrow_mut();
         image.process_number += 1;
@@ -127,7 +129,7 @@ impl Machine {
         image.sync();
     }
 
-    /// Returns a machine with a crash-consistent copy of this one's disk.
+    /// Returns a new machine whose disk holds a copy of this machine's synced data.
     pub(super) fn snapshot(&self, seed: u64) -> Self {
         let (image, snapshot) = (self.0.borrow(), Self::new(seed));
         {
@@ -142,7 +144,8 @@ impl Machine {
         self.0.borrow_mut().state = state;
     }
 
-    /// Returns the range states (sets of slots, each with its vector clock) last synced to disk.
+    /// Returns the replication progress in the last synced checkpoint. Each entry is a set of slots
+    /// with its vector clock.
     pub(super) fn range_states(&self) -> Vec<RangeState> {
         let image = self.0.borrow();
         let checkpoint = image.checkpoint.as_ref();

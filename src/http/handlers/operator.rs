@@ -20,7 +20,7 @@ pub(in crate::http) async fn health(_: &Request<'_>) -> Result<HttpResponse, Api
     Ok(response::json(StatusCode::OK, &json!({ "status": "up" })))
 }
 
-/// `GET /ready`: succeeds while the node serves clients.
+/// `GET /ready`: succeeds if the node is currently serving clients.
 pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     admin::check_ready(request.handle()).await?;
     Ok(response::json(

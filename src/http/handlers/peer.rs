@@ -1,4 +1,4 @@
-//! `POST /internal/v1/<call>`: calls between nodes. The bodies are opaque to this layer.
+//! `POST /internal/v1/<call>`: calls between nodes. The HTTP layer does not decode their bodies.
 
 use actix_web::HttpResponse;
 
@@ -7,8 +7,8 @@ use crate::http::request::Request;
 use crate::service::{PeerError, peer};
 use crate::transport::Call;
 
-/// Passes the body to the service layer and returns its response. A message for another node or
-/// cluster gets a 421 whose body is the encoded rejection.
+/// Passes the request body to the service layer and returns that layer's response. If the message
+/// is addressed to another node or cluster, responds with status 421 and the encoded rejection.
 pub(in crate::http) async fn call(
     request: &Request<'_>,
     call: Call,

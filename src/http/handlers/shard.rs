@@ -1,4 +1,4 @@
-//! `/shard/*`: the shard map and its changes (contract §4).
+//! `/shard/*`: routes that read or change the assignment of nodes to shards (contract §4).
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -28,7 +28,7 @@ pub(in crate::http) async fn own_shard(request: &Request<'_>) -> Result<HttpResp
     Ok(response::json(StatusCode::OK, &body))
 }
 
-/// `GET /shard/members/<id>`: lists the shard's owners that are up.
+/// `GET /shard/members/<id>`: lists the nodes that own the shard and are up.
 pub(in crate::http) async fn members(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let members = request.handle().topology().members(shard_id(request)?);
     let members = response::strings(members.ok_or(ServiceError::NoSuchShard)?);
@@ -54,13 +54,15 @@ pub(in crate::http) async fn add_member(request: &Request<'_>) -> Result<HttpRes
     Ok(response::result(StatusCode::OK, "node added to shard"))
 }
 
-/// `PUT /shard/reshard`: changes the number of shards, and responds once the keys are copied.
+/// `PUT /shard/reshard`: changes the number of shards. Responds once the nodes have copied the keys
+/// of their new shards.
 pub(in crate::http) async fn reshard(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     admin::reshard(request.handle(), parse_shard_count(&request.body)?).await?;
     Ok(response::result(StatusCode::OK, "resharded"))
 }
 
-/// `GET /shard/status`: returns the active shard map and each member's progress in adopting it.
+/// `GET /shard/status`: returns the shard map in use, and each member's progress in switching to
+/// that map.
 pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let status = admin::reshard_status(request.handle()).await?;
     let node = |node: &MemberProgress| {

@@ -1,4 +1,5 @@
-//! `/view`: the nodes that are believed to be up (contract §3).
+//! `/view`: routes that read or change the view, which is the list of nodes that this node believes
+//! to be up (contract §3).
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
@@ -17,7 +18,7 @@ pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse,
     Ok(response::json(StatusCode::OK, &json!({ "view": view })))
 }
 
-/// `PUT /view`: adds the node named in the body to the nodes believed to be up.
+/// `PUT /view`: adds a node to the view (the list of live nodes). The body names the node.
 pub(in crate::http) async fn add(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let node = NodeBody::parse(&request.body)?.address;
     Ok(match admin::add_to_view(request.handle(), node).await? {
@@ -26,7 +27,7 @@ pub(in crate::http) async fn add(request: &Request<'_>) -> Result<HttpResponse, 
     })
 }
 
-/// `DELETE /view`: removes the node named in the body from the nodes believed to be up.
+/// `DELETE /view`: removes a node from the view (the list of live nodes). The body names the node.
 pub(in crate::http) async fn remove(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let body = NodeBody::parse(&request.body)?;
     // Guessing the meaning of `"true"` or `1` could forget a member that should be kept.
@@ -42,7 +43,7 @@ pub(in crate::http) async fn remove(request: &Request<'_>) -> Result<HttpRespons
     Ok(response::result(StatusCode::OK, result))
 }
 
-/// A request body that names a node by `"socket-address"`.
+/// A request body whose `"socket-address"` field names a node.
 pub(super) struct NodeBody<'a> {
     pub(super) address: Address,
     /// The unparsed `"forget"` field, which only `DELETE /view` checks.

@@ -1,12 +1,13 @@
 //! Explains why a body is not a JSON object, with a hint on how to correct it.
 
-/// The number of characters quoted from the position of a syntax error.
+/// The number of characters that an error message quotes, starting at the syntax error.
 const EXCERPT_CHARS: usize = 12;
 
 /// The first bytes of gzip data.
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 
-/// Returns the `"detail"` for a body whose parsing failed with `error`.
+/// Explains why parsing `body` failed with `error`. The text becomes the `"detail"` field of the
+/// error response.
 pub(super) fn explain(body: &[u8], error: &serde_json::Error) -> String {
     if let Some(encoding) = wide_encoding(body) {
         return format!("the body is {encoding}; send it as UTF-8");
@@ -24,8 +25,8 @@ pub(super) fn explain(body: &[u8], error: &serde_json::Error) -> String {
     }
 }
 
-/// Detects UTF-16 and UTF-32 from the first bytes. This works because a JSON object starts with an
-/// ASCII character or a byte order mark.
+/// Returns the name of the body's encoding if it is UTF-16 or UTF-32. The first bytes reveal this,
+/// because a JSON object starts with an ASCII character or a byte order mark.
 fn wide_encoding(body: &[u8]) -> Option<&'static str> {
     match body {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, _, _, ..] | [_, 0, 0, 0, ..] => Some("UTF-32"),
@@ -45,7 +46,8 @@ fn with_excerpt(text: &str, error: &serde_json::Error) -> String {
     format!("{error}, at {excerpt:?}{}", hint(before, rest))
 }
 
-/// Returns a hint if the syntax error between `before` and `rest` is a common mistake, or else "".
+/// Returns a hint for correcting a common syntax error, or an empty string if no hint applies.
+/// `before` is the text before the error, and `rest` is the remaining text.
 fn hint(before: &str, rest: &str) -> &'static str {
     let is_object = before.trim_start().starts_with('{');
     let at_token_start = before.trim_end().ends_with(['{', '[', ',', ':']);

@@ -1,5 +1,5 @@
-//! Sends a large response body in chunks. actix-web copies each chunk into its write buffer, so a
-//! value passed in one piece would be in memory once more for every client that is reading it.
+//! Sends a large response body in chunks, to save memory. actix-web copies each chunk into the
+//! connection's write buffer. Without chunks, every connection would hold a copy of the whole body.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -9,10 +9,10 @@ use std::task::{Context, Poll};
 use actix_web::body::{BodySize, MessageBody};
 use bytes::Bytes;
 
-/// The most bytes passed to actix-web at once.
+/// The maximum size of one chunk of a response body, in bytes.
 pub(in crate::http) const CHUNK_BYTES: usize = 32 << 10;
 
-/// A body of known length that refers to its parts instead of copying them.
+/// A response body of known length, made of shared byte buffers. It does not copy the buffers.
 #[derive(Debug)]
 pub(in crate::http) struct SharedBody(VecDeque<Bytes>);
 

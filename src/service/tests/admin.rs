@@ -1,4 +1,4 @@
-//! Changes of the shard map.
+//! Tests of the operator commands that change the shard map.
 
 use super::*;
 use crate::service::ServiceError;

@@ -1,4 +1,5 @@
-//! The choice of an owner for a request about another shard, and the retries on other owners.
+//! Tests of forwarding a request to another shard: which owner the node tries first, and when it
+//! tries the others.
 
 use tokio::time::Instant;
 

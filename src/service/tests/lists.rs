@@ -1,4 +1,4 @@
-//! Lists that query both the local shard and the remote one, and merge the results.
+//! Tests of list requests, which merge the keys of this node's shard with those of the other shard.
 
 use super::*;
 use crate::core::store::{ListQuery, ListResult};
@@ -11,7 +11,7 @@ fn keys(names: &[&str]) -> Vec<Key> {
     names.iter().filter_map(|name| Key::new(name)).collect()
 }
 
-/// Returns one value for each key: its name as a JSON string.
+/// Returns a test value for each key in `names`. The value is the key's name as a JSON string.
 fn values(names: &[&str]) -> Vec<Value> {
     names
         .iter()
