@@ -18,6 +18,16 @@ const VIRTUAL_TIME_MAX: Duration = Duration::from_secs(3 * 3_600);
 
 /// Runs `test` on an actix system whose clock advances only while every task is idle.
 pub(crate) fn in_virtual_time(test: impl Future<Output = ()>) {
+    // Heartbeats keep virtual time running, so a test that awaits a missing reply would never end.
+    without_time_limit(async {
+        let finished = tokio::time::timeout(VIRTUAL_TIME_MAX, test).await;
+        finished.expect("the test ends within its virtual time");
+    });
+}
+
+/// Like [`in_virtual_time`], for a test that waits for a real thread. Virtual time can jump to the
+/// next timer during such a wait, so a time limit would expire at once.
+pub(crate) fn without_time_limit(test: impl Future<Output = ()>) {
     let system = System::with_tokio_rt(|| {
         tokio::runtime::Builder::new_current_thread()
             .enable_time()
@@ -27,9 +37,7 @@ pub(crate) fn in_virtual_time(test: impl Future<Output = ()>) {
     });
     // Erasing the future's type keeps the runtime from being compiled again for every test.
     let test: Pin<&mut dyn Future<Output = ()>> = pin!(test);
-    // Heartbeats keep virtual time running, so a test that awaits a missing reply would never end.
-    let finished = system.block_on(async { tokio::time::timeout(VIRTUAL_TIME_MAX, test).await });
-    finished.expect("the test ends within its virtual time");
+    system.block_on(test);
 }
 
 /// Advances virtual time by `ms` milliseconds. If `ms` is at least 1, every message sent before the

@@ -1,7 +1,7 @@
 //! The parking lot: holds client requests until their missing dependencies arrive.
 //!
-//! The lot indexes each request by one write that the request waits for. When that write arrives,
-//! the lot finds the request without scanning all others. The caller then checks the request again,
+//! Each request is indexed by one write that the request waits for. When that write arrives,
+//! the request is found without scanning all others. The caller then checks the request again,
 //! and parks it again if another dependency is still missing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +47,7 @@ impl<T> ParkingLot<T> {
     /// Parks `request` until the awaited write arrives or `deadline` passes.
     ///
     /// # Errors
-    /// Returns the request if the lot is full.
+    /// Returns the request if too many are already waiting.
     pub fn park(&mut self, request: T, awaited: AwaitedWrite, deadline: Millis) -> Result<(), T> {
         if self.is_full() {
             return Err(request);
@@ -110,12 +110,12 @@ impl<T> ParkingLot<T> {
         }
     }
 
-    /// Returns the earliest deadline, or `None` if the lot is empty.
+    /// Returns the earliest deadline, or `None` if no request is waiting.
     pub fn next_deadline(&self) -> Option<Millis> {
         self.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 
-    /// True if the lot has reached its limit.
+    /// True if the number of waiting requests has reached its limit.
     pub fn is_full(&self) -> bool {
         self.parked.len() >= self.limit
     }

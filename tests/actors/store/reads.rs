@@ -12,7 +12,7 @@ use causet::messages::store::{ComputeDigest, ReadSnapshot, ReadSummary};
 use super::Outcome::{Absent, Found};
 use super::{Fixture, Setup, listed_keys, query, slots_of};
 use crate::builders::{at, delete, key, put, put_expiring, value, writer};
-use crate::support::{in_virtual_time, pass};
+use crate::support::{in_virtual_time, pass, without_time_limit};
 
 impl Fixture {
     async fn summary(&self, owned_slots: SlotSet, now_ms: u64) -> StoreSummary {
@@ -125,7 +125,7 @@ fn a_list_omits_the_keys_of_other_shards() {
 
 #[test]
 fn a_large_store_refuses_lists_but_serves_keys_while_it_builds_its_index() {
-    in_virtual_time(async {
+    without_time_limit(async {
         let mut versions = VersionStore::default();
         for ms in 1..=1_001 {
             versions.apply(put(&format!("k{ms}"), ms));
