@@ -1,6 +1,6 @@
 //! The HTTP client behind the operators' commands, such as `status`, `export` and `verify`.
 //!
-//! [`AdminClient`] has one typed method for each route that these commands call. It is built on
+//! `AdminClient` has one typed method for each route that these commands call. It is built on
 //! awc, so it reads chunked responses and works through a reverse proxy. It never retries and never
 //! follows redirects: each command has its own retry policy. It must be created and used inside a
 //! running `actix_rt::System`.
