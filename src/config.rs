@@ -19,8 +19,8 @@ pub use validate::{RawSetting, trim_value};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
-use crate::core::id::Address;
 use crate::core::id::writer::Member;
+use crate::core::id::{Address, Zone};
 use crate::core::replication::persistence::SyncPolicy;
 use crate::core::sharding::map::{ShardMap, TooFewNodes};
 
@@ -39,6 +39,8 @@ pub struct Settings {
     /// `SHARD_COUNT`: the number of shards among which the nodes in `view` are divided. If it is
     /// `None`, the node starts unsharded, and adopts the cluster's shard map if there is one.
     pub shard_count: Option<usize>,
+    /// The zone of this node. A reshard spreads each shard's owners over the zones.
+    pub zone: Option<Zone>,
     /// The settings that control how writes reach the other replicas.
     pub replication: ReplicationSettings,
     /// The settings of failure detection and membership.
@@ -71,6 +73,7 @@ impl Settings {
             },
             view,
             shard_count: None,
+            zone: None,
             replication: ReplicationSettings::default(),
             membership: MembershipSettings::default(),
             limits: Limits::default(),
@@ -104,6 +107,9 @@ pub struct ReplicationSettings {
     /// The time between heartbeats. A heartbeat tells a peer which writes this node has, and shows
     /// that the link works. This time must be at most half of `link_break_ms`.
     pub heartbeat_ms: u64,
+    /// In a cluster of more members than this, nodes that share no shard exchange only every fourth
+    /// heartbeat. No flag sets it.
+    pub small_cluster_max: usize,
     /// How long a peer may be silent before its link counts as broken.
     pub link_break_ms: u64,
     /// The length from which a link's outage counts as long. After a long outage, the link must
@@ -149,6 +155,7 @@ impl Default for ReplicationSettings {
     fn default() -> Self {
         Self {
             heartbeat_ms: 250,
+            small_cluster_max: 12,
             link_break_ms: 500,
             outage_long_ms: 1_000,
             settle_ms: 2_500,

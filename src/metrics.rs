@@ -120,6 +120,10 @@ families! {
     pushes: IntCounterVec("causet_pushes_total", &["peer", "result"]);
     /// State of the link to a peer: 0 broken, 1 settling, 2 steady.
     link_state: IntGaugeVec("causet_link_state", &["peer"]);
+    /// Smoothed round trip of the link to a peer, in seconds.
+    link_round_trip: GaugeVec("causet_link_round_trip_seconds", &["peer"]);
+    /// Seconds for which a peer has lacked a write that this replica accepted; 0 if it has all.
+    replication_lag: GaugeVec("causet_replication_lag_seconds", &["peer"]);
     /// Repairs that this replica requested from peers, by result.
     repairs: IntCounterVec("causet_repairs_total", &["result"]);
     /// Keys received through repairs.
@@ -258,6 +262,8 @@ impl Metrics {
         drop_series(&self.outbox_overflows, peer);
         drop_series(&self.pushes, peer);
         drop_series(&self.link_state, peer);
+        drop_series(&self.link_round_trip, peer);
+        drop_series(&self.replication_lag, peer);
         drop_series(&self.clock_ahead, peer);
         drop_series(&self.clock_ahead_ms, peer);
         drop_series(&self.replica_differs, peer);

@@ -9,6 +9,7 @@ mod initial_state;
 mod own_address;
 mod serve;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +48,7 @@ use crate::messages::view::{DatagramReceived, Leave};
 use crate::metrics::Metrics;
 use crate::service::{HandleParts, InboundDatagram, NodeHandle, Router};
 use crate::time::{Uptime, WallClock};
-use crate::transport::PeerTransport;
+use crate::transport::{LinkStream, PeerTransport};
 
 /// A node's network, clock, randomness and disk. The simulator replaces all four.
 #[derive(Debug)]
@@ -98,6 +99,7 @@ impl Node {
             map: initial.cluster.active_map().clone(),
             view: settings.view.clone(),
             unreachable: Vec::new(),
+            round_trips_ms: BTreeMap::new(),
         });
         // Create the contexts first, so that every actor can get edges to all the others.
         let causality = Context::<Causality>::new();
@@ -218,6 +220,12 @@ impl Node {
     /// Returns a new router for client requests, for use on the node's own thread.
     pub fn router(&self) -> Router {
         Router::new(self.handle.clone(), self.transport.clone())
+    }
+
+    /// Takes over a connection that a peer has opened for a link. No byte must have been read from
+    /// it. Call this on the node's own thread.
+    pub fn accept_link(&self, stream: Box<dyn LinkStream>) {
+        stream.reset();
     }
 
     /// Passes an inbound datagram to the `View` actor, or drops it if that actor is overloaded. If

@@ -33,7 +33,7 @@ use crate::core::wire::HeartbeatResponse;
 use crate::messages::causality::PeerReported;
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail, Reply};
-use crate::messages::peers::{HeartbeatReceived, LinksChanged};
+use crate::messages::peers::{HeartbeatReceived, LinkChanged, LinksChanged, LivenessReported};
 use crate::messages::view::{
     AddMember, BootstrapChanged, ChangeMap, ClusterReported, DatagramReceived, ForgetLongestDown,
     Leave, MapLearned, MapReady, ReachabilityChanged, ReadView, ReceiveHeartbeat, RemoveMember,
@@ -156,6 +156,7 @@ impl View {
             map: self.parts.membership.cluster().active_map().clone(),
             unreachable: unreachable.copied().collect(),
             view,
+            round_trips_ms: published.round_trips_ms.clone(),
         };
         if *published != current {
             self.parts.topology.set(current);
@@ -366,6 +367,26 @@ impl Handler<Mail<ReachabilityChanged>> for View {
         }
         self.publish_topology();
     }
+}
+
+impl Handler<Mail<LinkChanged>> for View {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<LinkChanged>, _: &mut Context<Self>) {
+        let LinkChanged { peer, status } = mail.open();
+        if status.is_none_or(|status| status.contact.is_heard()) {
+            self.unreachable.remove(&peer);
+        } else {
+            self.unreachable.insert(peer);
+        }
+        self.publish_topology();
+    }
+}
+
+impl Handler<Mail<LivenessReported>> for View {
+    type Result = ();
+
+    fn handle(&mut self, _: Mail<LivenessReported>, _: &mut Context<Self>) {}
 }
 
 impl Handler<Mail<MapLearned>> for View {

@@ -12,6 +12,7 @@ mod host;
 mod key;
 pub mod timestamp;
 pub mod writer;
+mod zone;
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::address::Address;
 pub use self::key::Key;
+pub use self::zone::Zone;
 
 /// The text is not a valid identifier of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

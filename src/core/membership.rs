@@ -12,5 +12,6 @@
 //! merge (ADR 3).
 
 pub mod cluster;
+pub mod liveness;
 pub mod swim;
 pub mod view;

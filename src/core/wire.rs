@@ -26,7 +26,7 @@ use crate::core::causality::vector_clock::{StableId, VectorClock};
 use crate::core::causality::write::Write;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Writer;
+use crate::core::id::writer::{WriteId, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::slots::SlotSet;
 pub use crate::core::store::{RepairPage, RepairPart};
@@ -199,6 +199,16 @@ impl WriteBatch {
             ))
         }
     }
+}
+
+/// A run of one writer's writes that are on their way over a link, but delayed: they wait in the
+/// sender's outbox, or behind a large write that is still being fetched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArrivingWrites {
+    /// The first write of the run. The writer's later writes follow it.
+    pub first: WriteId,
+    /// The timestamp of the writer's write before `first`; zero if there is none.
+    pub previous_timestamp: Timestamp,
 }
 
 /// The response to a [`WriteBatch`].

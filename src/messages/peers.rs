@@ -10,7 +10,8 @@ use super::mailbox::Reply;
 use crate::core::causality::buffer::PushedWrite;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
-use crate::core::wire::{PushResponse, RepairRequest, WriteBatch};
+use crate::core::membership::liveness::{LinkStatus, LivenessReport};
+use crate::core::wire::{ArrivingWrites, PushResponse, RepairRequest, WriteBatch};
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes
 /// that own the key.
@@ -66,6 +67,51 @@ pub struct ReceiveBatch {
 pub struct LinksChanged {
     /// One pair for each peer, sorted by address. The flag is true if an operator removed the peer.
     pub links: Vec<(Address, bool)>,
+}
+
+/// `View` → `Broadcaster`: the report that the links send with their next heartbeats. `View` sends
+/// it at startup and whenever it changes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AnnounceLiveness {
+    /// This node's zone, and the members that it hears or considers down.
+    pub report: Arc<LivenessReport>,
+}
+
+/// `View` → `Broadcaster`: dials a forgotten node once, in case it is running again. Does nothing
+/// if the address has a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ProbePeer {
+    /// The address to dial.
+    pub peer: Address,
+}
+
+/// `PeerLink` → `View` and `Causality`: the link's state has changed, or its round trip has changed
+/// noticeably. A node that is not a member has a link too, for as long as it stays connected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LinkChanged {
+    /// The peer's address.
+    pub peer: Address,
+    /// The link's new status; `None` if the link has stopped.
+    pub status: Option<LinkStatus>,
+}
+
+/// `PeerLink` → `View`: a peer's report on the other members has changed. A new connection delivers
+/// the report again, after its first heartbeat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LivenessReported {
+    /// The peer that reports.
+    pub peer: Address,
+    /// The peer's report.
+    pub report: Arc<LivenessReport>,
+}
+
+/// `PeerLink` → `Causality`: some of a peer's writes are delayed on the link, or no longer are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PushesDelayed {
+    /// The peer's address.
+    pub peer: Address,
+    /// The delayed writes; `None` once they have arrived or are lost.
+    pub arriving: Option<ArrivingWrites>,
 }
 
 /// `Broadcaster` → `PeerLink`: records whether an operator has removed the peer. A removed peer

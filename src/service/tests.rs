@@ -207,6 +207,7 @@ impl Fixture {
             map: first_map(),
             view: (1..=6).map(address).collect(),
             unreachable: Vec::new(),
+            round_trips_ms: std::collections::BTreeMap::new(),
         });
         let actors = Rc::new(RefCell::new(Actors {
             topology: topology.clone(),

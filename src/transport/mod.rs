@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
 use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
@@ -76,9 +78,21 @@ impl CallError {
     }
 }
 
+/// The first byte that either end sends on a link. No HTTP request or TLS record starts with it.
+pub const LINK_FIRST_BYTE: u8 = 0xC5;
+
+/// The connection that carries a link: an ordered, reliable stream of bytes in each direction.
+/// Dropping it closes the connection after the written bytes.
+pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
+    /// Closes the connection and discards the bytes that have not been delivered. A plain close
+    /// would deliver them once a partition heals.
+    fn reset(self: Box<Self>);
+}
+
 /// The gate to the network, used in one thread (so it need not be `Send`).
 pub trait PeerTransport: fmt::Debug {
-    /// Asks `to` and waits at most `timeout` for the answer.
+    /// Sends a request to `to` and returns the response. Fails once the call has made no progress
+    /// for `timeout`, however long it takes in total.
     fn call(
         &self,
         to: Address,
@@ -86,6 +100,28 @@ pub trait PeerTransport: fmt::Debug {
         body: Bytes,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>>;
+
+    /// Opens a connection for a link to `to`. The future has no deadline; drop it to give up.
+    fn connect(
+        &self,
+        to: Address,
+    ) -> LocalBoxFuture<'static, std::io::Result<Box<dyn LinkStream>>> {
+        let _ = to;
+        Box::pin(std::future::pending())
+    }
+
+    /// Returns when the last bytes of a response from `from` arrived on any call, if any did.
+    fn last_response_bytes(&self, from: Address) -> Option<Instant> {
+        let _ = from;
+        None
+    }
+
+    /// True if the HTTP server at `address` is a causet node. Tells a release that has no links
+    /// from an unrelated server.
+    fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool> {
+        let _ = address;
+        Box::pin(std::future::ready(false))
+    }
 
     /// Sends one datagram; loss is silent.
     fn datagram(&self, to: Address, bytes: Bytes);

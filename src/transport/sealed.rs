@@ -1,14 +1,16 @@
 //! A transport that puts every outgoing call and datagram into an envelope.
 
-use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt, TryFutureExt};
 
-use super::{Call, CallError, PeerTransport};
+use tokio::time::Instant;
+
+use super::{Call, CallError, LinkStream, PeerTransport};
 use crate::core::id::Address;
 use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
 
@@ -57,6 +59,18 @@ impl PeerTransport for SealedTransport {
             }
         };
         response.inspect_err(note).boxed_local()
+    }
+
+    fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>> {
+        self.inner.connect(to)
+    }
+
+    fn last_response_bytes(&self, from: Address) -> Option<Instant> {
+        self.inner.last_response_bytes(from)
+    }
+
+    fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool> {
+        self.inner.is_causet_node(address)
     }
 
     fn datagram(&self, to: Address, bytes: Bytes) {

@@ -113,6 +113,7 @@ impl Fixture {
             map: setup.map.clone(),
             view: Vec::new(),
             unreachable: Vec::new(),
+            round_trips_ms: std::collections::BTreeMap::new(),
         });
         let (links_changed, links) = probe();
         let (heartbeat_received, heartbeats) = probe();

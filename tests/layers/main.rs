@@ -15,7 +15,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("time", "core"),
     ("transport", "core"),
     ("disk", "core"),
-    ("messages", "core"),
+    ("messages", "core transport"),
     ("metrics", "core messages"),
     ("actors", "config core disk messages metrics time transport"),
     ("service", "config core messages metrics time transport"),

@@ -4,9 +4,11 @@ use actix::{Context, Handler};
 
 use super::Causality;
 use crate::core::causality::write::Write;
+use crate::core::id::writer::Member;
 use crate::core::wire::{PushRefusal, PushResponse, ServingStatus, WriteBatch};
 use crate::messages::causality::{DeliverBatch, PeerReported};
 use crate::messages::mailbox::{Mail, Reply};
+use crate::messages::peers::{LinkChanged, PushesDelayed};
 use crate::messages::store::{AcknowledgePush, ApplyWrites};
 use crate::metrics::as_gauge;
 
@@ -65,6 +67,24 @@ impl Handler<Mail<DeliverBatch>> for Causality {
             Some(refusal) => drop(reply.send(PushResponse::Refused(refusal))),
             None => self.deliver(batch, reply),
         }
+    }
+}
+
+impl Handler<Mail<LinkChanged>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<LinkChanged>, _: &mut Context<Self>) {
+        let LinkChanged { peer, status } = mail.open();
+        self.replica.set_link(Member::new(peer), status);
+    }
+}
+
+impl Handler<Mail<PushesDelayed>> for Causality {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<PushesDelayed>, _: &mut Context<Self>) {
+        let PushesDelayed { peer, arriving } = mail.open();
+        self.replica.set_arriving(Member::new(peer), arriving);
     }
 }
 

@@ -18,6 +18,7 @@ mod checkpoint;
 mod clients;
 mod copies;
 mod digests;
+mod links;
 mod maintenance;
 mod member_progress;
 mod merging;
@@ -42,10 +43,11 @@ use crate::core::causality::wall_time::ClockVote;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, ShardRange, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
+use crate::core::membership::liveness::LinkStatus;
 use crate::core::replication::stability::{PeerReports, StabilityTracker};
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::slot_counters::SlotCounters;
-use crate::core::wire::{Heartbeat, ProgressReport, ServingStatus};
+use crate::core::wire::{ArrivingWrites, Heartbeat, ProgressReport, ServingStatus};
 
 pub use self::checkpoint::ReplicaCheckpoint;
 pub use self::clients::{Admission, AdmitError, RequestScope};
@@ -87,6 +89,10 @@ pub struct Replica {
     cluster: Arc<ClusterState>,
     /// The members that the failure detector considers up.
     up: BTreeSet<Member>,
+    /// The latest status of the link to each peer.
+    links: BTreeMap<Member, LinkStatus>,
+    /// For each peer whose pushes are delayed on its link, the first delayed write.
+    arriving: BTreeMap<Member, ArrivingWrites>,
     /// The state of the slots that this node owns under the active or the pending shard map.
     range_states: RangeStates,
     /// The state of the slots that this node no longer owns. The node keeps these slots until their
@@ -159,6 +165,8 @@ impl Replica {
             own,
             generation,
             up: BTreeSet::new(),
+            links: BTreeMap::new(),
+            arriving: BTreeMap::new(),
             range_states: RangeStates::default(),
             handoff_copies: RangeStates::default(),
             stability: StabilityTracker::default(),

@@ -1,5 +1,7 @@
 //! Chooses which owners of a shard get a forwarded request, and in which order (ADR 12).
 
+use std::collections::BTreeMap;
+
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, ShardId};
 
@@ -18,6 +20,8 @@ pub struct Topology {
     pub view: Vec<Address>,
     /// The nodes in the view that currently do not respond, sorted. They get no requests.
     pub unreachable: Vec<Address>,
+    /// The round trip to each peer in milliseconds. A peer without an entry has not been measured.
+    pub round_trips_ms: BTreeMap<Address, u64>,
 }
 
 /// The order in which a node tries the owners of a shard when it forwards a request.
@@ -95,6 +99,7 @@ mod tests {
             map: ShardMap::initial((1..=7).map(member), 2).unwrap(),
             view: addresses(view),
             unreachable: addresses(unreachable),
+            round_trips_ms: BTreeMap::new(),
         }
     }
 

@@ -1,0 +1,60 @@
+//! The evidence from which a node decides whether a member is up: the status of its own link to the
+//! member, and the reports of its peers (protocol §8).
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::id::Zone;
+use crate::core::id::writer::Member;
+
+/// Whether this node hears a peer on its own link, and why not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Contact {
+    /// The link is new, and its first lookup, connection attempt or handshake has not ended. This
+    /// lasts at most 3 s.
+    #[default]
+    Pending,
+    /// The link is broken: the peer is silent, or refuses or has closed the connection.
+    Absent,
+    /// A node answers at the peer's address, but shares no protocol version with this node.
+    Incompatible,
+    /// The peer has announced that it is shutting down.
+    Left,
+    /// The peer is heard again after an outage, but the link carries no writes yet.
+    Settling,
+    /// The peer is heard, and the link carries writes.
+    Steady,
+}
+
+impl Contact {
+    /// True if bytes from the peer arrive in time.
+    pub fn is_heard(self) -> bool {
+        matches!(self, Self::Settling | Self::Steady)
+    }
+}
+
+/// The state and the timing of this node's link to one peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LinkStatus {
+    /// Whether the peer is heard.
+    pub contact: Contact,
+    /// The smoothed round trip in milliseconds, rounded down; 0 before the first measurement. It
+    /// includes the time that bytes spend in queues.
+    pub round_trip_ms: u64,
+    /// How long the peer may be silent before the link breaks, in milliseconds. It follows the
+    /// round trip and the interval of the peer's heartbeats. 0 until the peer is first heard.
+    pub silence_ms: u64,
+}
+
+/// A node's first-hand knowledge of the other members. The node sends it on each link whenever it
+/// has changed. It remains valid for as long as the sender is heard.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct LivenessReport {
+    /// The sender's zone, if it has one.
+    pub zone: Option<Zone>,
+    /// The nodes that the sender hears on its own links.
+    pub heard: BTreeSet<Member>,
+    /// The members that the sender has seen up and now considers down.
+    pub down: BTreeSet<Member>,
+}
