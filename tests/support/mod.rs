@@ -14,6 +14,7 @@ pub(crate) mod files;
 pub(crate) mod http;
 pub(crate) mod metadata;
 pub(crate) mod metrics;
+pub(crate) mod name_server;
 pub(crate) mod ports;
 pub(crate) mod process;
 pub(crate) mod proxy;
