@@ -15,8 +15,9 @@ pub(super) const NODE_VARIABLE: &str = "CAUSET_NODE";
 pub(super) const NODE_HINT: &str =
     "name a running replica with --node or CAUSET_NODE, or start some with causet cluster";
 
-/// The timeout of the health check that chooses among several nodes. A slower node is skipped.
-const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of the health check that chooses among several nodes. A slower node is skipped. The
+/// check takes a lookup and two round trips, each of which may take 600 ms.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The `--node` flag of the operators' commands.
 #[derive(Debug, Clone, clap::Args)]

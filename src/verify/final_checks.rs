@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use awc::http::Method;
 use futures::future::join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 
 use super::Run;
 use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};
@@ -16,6 +17,10 @@ const REREAD_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time limit for reading or deleting all keys at one node. Both normally take far less.
 const PASS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The number of concurrent requests to one node when all keys are read or deleted. One request at
+/// a time would exceed [`PASS_TIMEOUT`] after 100 keys at a round trip of 600 ms.
+const PASS_CONCURRENCY: usize = 32;
 
 /// The number of seconds for which a final read may wait for its dependencies.
 const FINAL_READ_WAIT_S: u64 = 5;
@@ -111,9 +116,14 @@ async fn read_node(run: &Run<'_>, node: &Endpoint) -> Option<Vec<FinalState>> {
             replica: node.to_string(),
             ..FinalState::default()
         };
-        for key in keys {
+        let reads = stream::iter(keys).map(async |key| {
             let request = KeyRequest::new(Method::GET, &key);
-            let response = run.client.send_key_request(node, &request).await.ok()?;
+            let response = run.client.send_key_request(node, &request).await;
+            (key, response)
+        });
+        let mut reads = reads.buffer_unordered(PASS_CONCURRENCY);
+        while let Some((key, response)) = reads.next().await {
+            let response = response.ok()?;
             let held = match response.http.status {
                 200 => Held::Value(response.value),
                 404 => Held::Absent(Absence::Unnamed),
@@ -165,16 +175,14 @@ pub(super) async fn delete_keys(run: &Run<'_>, unread: &[usize]) {
 }
 
 async fn delete_keys_at(run: &Run<'_>, node: &Endpoint) {
-    for key in run
-        .recorders
-        .iter()
-        .flat_map(|recorder| recorder.borrow().key_names())
-    {
+    let recorders = run.recorders.iter();
+    let keys = recorders.flat_map(|recorder| recorder.borrow().key_names());
+    let delete = |key: String| async move {
         let request = KeyRequest::new(Method::DELETE, &key);
-        if run.client.send_key_request(node, &request).await.is_err() {
-            return;
-        }
-    }
+        run.client.send_key_request(node, &request).await.map(drop)
+    };
+    let keys = stream::iter(keys).map(Ok);
+    let _ = keys.try_for_each_concurrent(PASS_CONCURRENCY, delete).await;
 }
 
 #[cfg(test)]

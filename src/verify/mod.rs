@@ -41,8 +41,9 @@ pub const HISTORY_OPERATIONS: u64 = 20_000;
 /// MB of memory.
 pub const OPERATIONS_MAX: u64 = 500_000;
 
-/// A node that does not accept a connection within this time is treated as down.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A node that does not accept a connection within this time is treated as down. At a round trip of
+/// 600 ms, the limit leaves room for a slow lookup or for one lost packet.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The run is abandoned if no node has responded within this time.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_RESPONSE_RETRY: Duration = Duration::from_millis(100);

@@ -11,8 +11,9 @@ use crate::admin_client::{
 };
 use crate::core::id::Address;
 
-/// A member that takes longer than this to respond is treated as not responding.
-const MEMBER_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// A member that takes longer than this to respond is treated as not responding. A query takes a
+/// lookup and two round trips, each of which may take 600 ms, and a lost packet adds a second.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that peers need to notice a failure. A link breaks after 500 ms without a heartbeat.
 const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
 /// The maximum number of extra queries while replicas disagree. The extra queries give writes in
