@@ -9,6 +9,7 @@
 //! because they need its sessions and its failover.
 
 mod cluster;
+mod connector;
 mod digest;
 mod endpoint;
 mod error;
@@ -71,6 +72,7 @@ impl AdminClient {
     /// of connections is not limited.
     pub(crate) fn pooled(connect_timeout: Duration) -> Self {
         let connector = Connector::new()
+            .connector(connector::Dialers::default())
             .limit(0)
             .timeout(connect_timeout)
             .conn_keep_alive(IDLE_TIMEOUT);

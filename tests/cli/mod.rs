@@ -3,6 +3,7 @@
 mod chunked;
 mod cluster;
 mod demo;
+mod dns;
 mod export;
 mod foreign_cluster;
 mod forget;

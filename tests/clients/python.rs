@@ -4,8 +4,9 @@
 use std::process::Command;
 use std::time::Duration;
 
+use crate::support::name_server::{BlackHole, Mode, NameServer};
 use crate::support::python::{RoamingClients, python};
-use crate::support::{Cluster, Process, Replica, slots};
+use crate::support::{Cluster, Process, Replica, run, slots};
 
 /// The deadline for a Python test suite or example to finish.
 const RUN_TIMEOUT: Duration = Duration::from_secs(240);
@@ -24,6 +25,48 @@ fn assert_passes(tests: Command) {
     let report = output.expect_code(0).stderr;
     let ran_tests = report.contains("\nRan ") && !report.contains("\nRan 0 tests");
     assert!(ran_tests, "{report}");
+}
+
+/// Returns a command that writes one key at `nodes`, within `deadline` seconds.
+fn put(mut python: Command, server: &NameServer, deadline: u32, nodes: &[String]) -> Command {
+    let program = format!("import causet; causet.Session({nodes:?}, {deadline}).put('k', 1)");
+    python.args(["-c", &program]);
+    server.attach_command(python)
+}
+
+#[test]
+fn a_call_fails_and_the_program_exits_although_the_lookup_never_returns() {
+    let Some((python, server)) = python().zip(NameServer::new(Mode::Silent)) else {
+        return;
+    };
+    let output = run(put(python, &server, 3, &["node.test:1".to_owned()])).expect_code(1);
+    let error = output.last_stderr_line();
+    assert!(error.contains("Unavailable"), "{output:?}");
+    assert!(error.contains("the name lookup timed out"), "{output:?}");
+    assert_eq!(server.lookups("node.test"), 1, "retries share a lookup");
+}
+
+#[test]
+fn a_call_goes_on_to_the_next_node_if_a_lookup_never_returns() {
+    let Some((python, server)) = python().zip(NameServer::new(Mode::Silent)) else {
+        return;
+    };
+    let replica = Replica::start();
+    let nodes = ["node.test:1".to_owned(), replica.url()];
+    run(put(python, &server, 10, &nodes)).expect_code(0);
+}
+
+#[test]
+fn a_call_tries_every_address_of_a_name() {
+    let Some((python, server)) = python().zip(NameServer::with_ipv6(Mode::Slow)) else {
+        return;
+    };
+    let replica = Replica::start();
+    let port = replica.address().port();
+    let _black_holes = ["::1", "127.0.0.4"].map(|ip| BlackHole::at(ip, port));
+    server.set_addresses("node.test", &["::1", "127.0.0.4", "127.0.0.5", "127.0.0.1"]);
+    // Two full connection timeouts would use up this deadline.
+    run(put(python, &server, 4, &[format!("node.test:{port}")])).expect_code(0);
 }
 
 #[test]

@@ -5,12 +5,14 @@ use std::time::Duration;
 use hyper::{Method, StatusCode};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::cluster::Limits;
 use crate::connection::FailureKind;
 use crate::request::{Operation, OperationKind};
 use crate::response::{Disposition, ResponseBody, classify};
 use crate::{Error, Fate, Session, Version};
 
-/// The initial timeout of one attempt. `attempt_timeout` raises it after repeated timeouts.
+/// The initial timeout for connecting, and again for the response. `attempt_timeout` raises it
+/// after repeated timeouts.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The most metadata tokens that one request carries. A node accepts at most 96 headers.
@@ -91,8 +93,9 @@ impl<'a> Attempts<'a> {
         // The node may be closing an idle connection right now, which would leave the outcome
         // unknown. A conditional write cannot be retried after that.
         let new_connection = self.operation.kind == OperationKind::ConditionalWrite;
-        let deadline = deadline.min(Instant::now() + attempt_timeout(self.timeouts, cluster.len()));
-        let response = match cluster.send(node, request, new_connection, deadline).await {
+        let step = attempt_timeout(self.timeouts, cluster.len());
+        let limits = Limits { step, deadline };
+        let response = match cluster.send(node, request, new_connection, limits).await {
             Ok(response) => response,
             Err(failure) => {
                 self.timeouts += usize::from(failure.kind == FailureKind::Timeout);

@@ -1,16 +1,34 @@
 //! The nodes of a cluster, with the connection pools and failure records that sessions share.
 
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::Error;
 use crate::connection::{Connection, Failure, FailureKind, Request};
+use crate::dialer::Dialer;
 use crate::nodes::{Address, NodeSelector};
 use crate::response::RawResponse;
 
 /// The most idle connections kept per node; further ones are closed.
 const IDLE_MAX: usize = 32;
+
+/// The time limits of one attempt.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    /// Connecting may take this long, and so may the exchange that follows. The limits are separate
+    /// so that a slow lookup or a distant node leaves a sent write the full time for its response.
+    pub(crate) step: Duration,
+    /// The deadline of the whole call.
+    pub(crate) deadline: Instant,
+}
+
+impl Limits {
+    fn step_deadline(self) -> Instant {
+        self.deadline.min(Instant::now() + self.step)
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -21,15 +39,19 @@ pub(crate) struct Cluster {
 #[derive(Debug)]
 struct Node {
     address: Address,
+    dialer: Dialer,
     idle: Mutex<Vec<Connection>>,
 }
 
 impl Cluster {
     pub(crate) fn new<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> Result<Self, Error> {
         let node = |text: N| {
-            let address = text.as_ref().parse()?;
-            let idle = Mutex::default();
-            Ok(Node { address, idle })
+            let address: Address = text.as_ref().parse()?;
+            Ok(Node {
+                dialer: Dialer::new(address.as_str()),
+                address,
+                idle: Mutex::default(),
+            })
         };
         let nodes: Vec<Node> = nodes.into_iter().map(node).collect::<Result<_, Error>>()?;
         if nodes.is_empty() {
@@ -62,16 +84,16 @@ impl Cluster {
         lock(&self.selector).failed(node, Instant::now());
     }
 
-    /// Sends a request to a node and waits for the response until `deadline`. Reuses an idle
+    /// Sends a request to a node and waits for the response within `limits`. Reuses an idle
     /// connection unless `new_connection` is set.
     pub(crate) async fn send(
         &self,
         node: usize,
         request: Request,
         new_connection: bool,
-        deadline: Instant,
+        limits: Limits,
     ) -> Result<RawResponse, Failure> {
-        let Node { address, idle } = &self.nodes[node];
+        let Node { dialer, idle, .. } = &self.nodes[node];
         let pooled = if new_connection {
             None
         } else {
@@ -80,9 +102,9 @@ impl Cluster {
         let was_pooled = pooled.is_some();
         let mut connection = match pooled {
             Some(pooled) => pooled,
-            None => Connection::open(address.as_str(), deadline).await?,
+            None => Connection::open(dialer, limits.step_deadline()).await?,
         };
-        let result = connection.send(request, deadline).await;
+        let result = connection.send(request, limits.step_deadline()).await;
         let mut idle = lock(idle);
         match result {
             Ok(_) if idle.len() < IDLE_MAX => idle.push(connection),

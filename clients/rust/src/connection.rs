@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Fate;
+use crate::dialer::Dialer;
 use crate::response::RawResponse;
 
 pub(crate) type Request = hyper::Request<Full<Bytes>>;
@@ -73,10 +74,10 @@ impl Failure {
 }
 
 impl Connection {
-    /// Connects to `to`. Fails if the connection is not open by `deadline`.
-    pub(crate) async fn open(to: &str, deadline: Instant) -> Result<Self, Failure> {
+    /// Opens a connection. Fails if it is not open by `deadline`.
+    pub(crate) async fn open(dialer: &Dialer, deadline: Instant) -> Result<Self, Failure> {
         let opened = async {
-            let stream = TcpStream::connect(to).await?;
+            let stream = dialer.connect().await?;
             stream.set_nodelay(true)?;
             // With zero linger, closing resets the connection, so the kernel does not send the rest
             // of an abandoned request.

@@ -53,11 +53,14 @@
 //! attempt is known to have had no effect.
 //!
 //! The client needs a tokio runtime of either flavor with I/O and time enabled. It spawns no tasks.
+//! It looks up host names on short-lived threads, which hold up neither a call's deadline nor the
+//! shutdown of the runtime.
 
 mod call;
 mod cluster;
 mod connection;
 mod context;
+mod dialer;
 mod entry;
 mod error;
 mod list;
@@ -67,6 +70,9 @@ mod response;
 mod session;
 mod write;
 
+// Shared with the `causet` command; not part of the supported API.
+#[doc(hidden)]
+pub use dialer::Dialer;
 pub use entry::{Entry, Version};
 pub use error::{Changed, Error, Fate};
 pub use list::{Entries, Keys};

@@ -12,6 +12,7 @@ import struct
 import time
 from typing import Any, Dict, List, NamedTuple
 
+from .dialer import Dialer
 from .errors import Happened
 
 SILENCE = 2.0  # So many seconds without a sign of life, and an attempt is given up.
@@ -54,6 +55,7 @@ class Node:
         self.host = parts["ipv6"] or parts["host"]
         self.port = int(parts["port"])
         self.name = f"http://[{self.host}]:{self.port}" if parts["ipv6"] else f"http://{self.host}:{self.port}"
+        self._dialer = Dialer(self.host, self.port)
         self.rests_until = 0.0  # After a failure, by `time.monotonic`.
 
     def __del__(self) -> None:
@@ -65,7 +67,7 @@ class Node:
         happened = Happened.NO
         try:
             if connection.sock is None:
-                connect(connection, ends)
+                connect(connection, self._dialer, ends)
             sock = connection.sock  # `connection` forgets it where the node wants no further request.
             happened = Happened.MAYBE
             send(connection, request, ends)
@@ -120,9 +122,9 @@ def is_open(sock: socket.socket) -> bool:
     return False
 
 
-def connect(connection: http.client.HTTPConnection, ends: float) -> None:
-    connection.timeout = patience(ends)
-    connection.connect()
+def connect(connection: http.client.HTTPConnection, dialer: Dialer, ends: float) -> None:
+    connection.sock = dialer.connect(patience(ends), ends)
+    connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     # To close it is to cut it off: nothing of a request that was given up arrives later.
     connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
