@@ -14,6 +14,7 @@ mod connections;
 mod crashes;
 mod dependencies;
 mod disk;
+mod dns;
 mod errors;
 mod expiry;
 mod forgetting;
