@@ -90,12 +90,15 @@ impl Cluster {
         self.nodes[index] = Some(node);
     }
 
-    /// Kills a node. With `power_cut`, its disk may also lose writes that were not synced. Returns
-    /// false if the node was not running.
+    /// Kills a node. With `power_cut`, its disk may also lose writes that were not synced, and its
+    /// connections stay half-open. Returns false if the node was not running.
     pub fn crash(&mut self, index: usize, power_cut: bool) -> bool {
         let Some(node) = self.nodes[index].take() else {
             return false;
         };
+        if power_cut {
+            self.network.cut_power(self.addresses[index]);
+        }
         self.network.detach(self.addresses[index]);
         node.halt();
         self.machines[index].end_process(power_cut);

@@ -1,7 +1,15 @@
-//! The simulated network. It uses a seeded random generator to delay, drop and duplicate messages,
-//! can block links, and hashes every transmission so that two runs can be compared.
+//! The simulated network. It carries links and calls over a model of TCP, and takes every delay and
+//! loss from a seeded random generator. It hashes every transmission, so that two runs can be
+//! compared.
 
+mod call;
+mod connection;
+mod flow;
+mod route;
+mod socket;
 mod state;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::cell::RefCell;
@@ -10,16 +18,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rand::RngExt;
 use serde::Serialize;
 use tokio::time::Instant;
 
+pub use self::route::Route;
+use self::socket::Socket;
 use self::state::NetworkState;
 use self::transport::SimTransport;
 use crate::core::id::Address;
 use crate::node::Node;
-use crate::service::{PeerError, Router, peer};
-use crate::transport::{Call, CallError, PeerTransport};
+use crate::service::Router;
+use crate::transport::PeerTransport;
 
 /// The delays and fault rates that apply to every message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -29,13 +38,14 @@ pub struct NetworkConditions {
     /// The longest normal one-way delay, in microseconds. Stragglers take longer; see
     /// `straggler_permille`.
     pub delay_max_us: u64,
-    /// How many messages in a thousand take up to 100 times the normal delay. Later messages
-    /// overtake them.
+    /// How many messages in a thousand take up to 100 times the normal delay. Only messages
+    /// on other connections overtake them.
     pub straggler_permille: u32,
-    /// How many messages in a thousand the network drops.
+    /// How many packets in a thousand must be retransmitted. The network also drops this share of
+    /// the requests and responses of calls for good.
     pub loss_permille: u32,
-    /// How many messages in a thousand arrive twice. The network never duplicates a forwarded
-    /// client request, because HTTP does not either.
+    /// How many calls in a thousand arrive twice. The network never duplicates a forwarded client
+    /// request, because HTTP does not either.
     pub duplicate_permille: u32,
 }
 
@@ -57,13 +67,21 @@ pub struct Network(Rc<RefCell<NetworkState>>);
 /// Counts of the messages and faults in one run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct NetworkStats {
-    /// Messages sent.
+    /// Segments sent, on links and calls.
     pub sent: u64,
-    /// Messages dropped at random.
+    /// The payload of those segments, in bytes.
+    pub bytes: u64,
+    /// Segments that were retransmitted, and messages that were dropped at random.
     pub lost: u64,
-    /// Messages dropped because their link was blocked.
+    /// Attempts to send on a blocked route.
     pub partitioned: u64,
-    /// Messages delivered twice.
+    /// Connections opened for links.
+    pub connections: u64,
+    /// Connections ended by [`Network::reset_connections`].
+    pub connections_reset: u64,
+    /// Connections silenced by [`Network::black_hole_connections`].
+    pub connections_black_holed: u64,
+    /// Calls delivered twice.
     pub duplicated: u64,
     /// How often a message had to wait for a paused node.
     pub held: u64,
@@ -97,15 +115,28 @@ impl Network {
     pub fn attach(&self, address: Address, node: Rc<Node>) {
         let mut state = self.0.borrow_mut();
         let router = Rc::new(node.router());
+        state.change_sockets(address, Socket::abort);
+        state.powered_off.remove(&address);
         state.routers.insert(address, router);
         state.nodes.insert(address, node);
     }
 
-    /// Makes `address` unreachable, and returns the node that was attached there.
+    /// Makes `address` unreachable and resets its connections, as the end of a process does.
+    /// Returns the node that was attached there.
     pub fn detach(&self, address: Address) -> Option<Rc<Node>> {
         let mut state = self.0.borrow_mut();
         state.node_stopped.notify_waiters();
+        state.change_sockets(address, Socket::abort);
+        state.response_bytes.retain(|(_, to), _| *to != address);
         state.nodes.remove(&address)
+    }
+
+    /// Makes the host at `address` forget its connections without telling its peers. A peer gets a
+    /// reset only if it sends after the next [`Network::attach`].
+    pub fn cut_power(&self, address: Address) {
+        let mut state = self.0.borrow_mut();
+        state.powered_off.insert(address);
+        state.change_sockets(address, Socket::discard);
     }
 
     /// Drops all nodes, to break a reference cycle: the network holds the nodes, and their
@@ -145,7 +176,35 @@ impl Network {
         self.0.borrow_mut().conditions = conditions;
     }
 
-    /// Drops all later messages from `from` to `to`. The opposite direction is not affected.
+    /// Sets both directions of the path between two nodes. [`Network::heal`] does not undo this.
+    pub fn set_route(&self, one: Address, other: Address, route: Route) {
+        let routes = &mut self.0.borrow_mut().routes;
+        routes.extend([((one, other), route), ((other, one), route)]);
+    }
+
+    /// Resets the link connections between two nodes at both ends, as a firewall can.
+    pub fn reset_connections(&self, one: Address, other: Address) {
+        let mut state = self.0.borrow_mut();
+        state.stats.connections_reset += state.change_connections((one, other), |pair| {
+            pair.sockets.iter_mut().for_each(Socket::discard);
+        });
+    }
+
+    /// Silently discards all further packets of the link connections between two nodes, as a NAT
+    /// does after it has lost its table. New connections work.
+    pub fn black_hole_connections(&self, one: Address, other: Address) {
+        let mut state = self.0.borrow_mut();
+        state.stats.connections_black_holed +=
+            state.change_connections((one, other), |pair| pair.is_black_holed = true);
+    }
+
+    /// Returns the number of link connections between two nodes that can still deliver bytes.
+    pub fn connections_between(&self, one: Address, other: Address) -> u64 {
+        self.0.borrow().change_connections((one, other), |_| ())
+    }
+
+    /// Holds all later bytes from `from` to `to` at the sender, and lets no connection between the
+    /// two be opened. Open connections still carry bytes in the opposite direction.
     pub fn block(&self, from: Address, to: Address) {
         self.0.borrow_mut().blocked.insert((from, to));
     }
@@ -205,101 +264,25 @@ impl Network {
     /// Waits while `node` is paused.
     pub async fn until_resumed(&self, node: Address) {
         loop {
-            let until = self.0.borrow().paused_until.get(&node).copied();
-            match until.filter(|until| *until > Instant::now()) {
-                None => return,
-                Some(until) => {
-                    self.0.borrow_mut().stats.held += 1;
-                    tokio::time::sleep_until(until).await;
-                }
-            }
+            let Some(resumes) = self.0.borrow_mut().hold_if_paused(node) else {
+                return;
+            };
+            tokio::time::sleep_until(resumes).await;
         }
-    }
-
-    /// Sleeps for one message's network delay. Never returns if the network drops the message.
-    async fn travel(&self, from: Address, to: Address, kind: &str, bytes: &[u8]) {
-        self.until_resumed(from).await;
-        let delay = self.0.borrow_mut().transmit(from, to, kind, bytes);
-        match delay {
-            Some(delay) => tokio::time::sleep(delay).await,
-            None => std::future::pending().await,
-        }
-        self.until_resumed(to).await;
-    }
-
-    fn roll_duplicate(&self) -> bool {
-        let mut state = self.0.borrow_mut();
-        let chance = state.conditions.duplicate_permille;
-        let twice = chance > 0 && state.rng.random_range(0..1_000) < chance;
-        state.stats.duplicated += u64::from(twice);
-        twice
-    }
-
-    /// Hands a call to the node at `to` and returns its response. `connected_to` is the process
-    /// that ran there when the call began. If that process has been replaced, the call fails.
-    async fn deliver(
-        &self,
-        (to, connected_to): (Address, Option<Rc<Node>>),
-        call: Call,
-        body: &[u8],
-    ) -> Result<Bytes, CallError> {
-        let refused = || CallError::Unreachable("connection refused".to_owned());
-        let is_same = |node: &Rc<Node>| {
-            connected_to
-                .as_ref()
-                .is_none_or(|connected_to| Rc::ptr_eq(connected_to, node))
-        };
-        let node = self.node(to).filter(is_same).ok_or_else(refused)?;
-        let response = peer::handle_call(node.handle(), call, body).await;
-        if call == Call::Forward && !self.is_current(to, &node) {
-            // The process has crashed, so the caller cannot learn whether it executed the request.
-            return Err(CallError::BrokenOff("connection reset".to_owned()));
-        }
-        response.map_err(|error| match error {
-            PeerError::Rejected(rejection) => CallError::Rejected(rejection),
-            PeerError::Malformed(_) | PeerError::Unavailable(_) => CallError::UNAVAILABLE,
-        })
-    }
-
-    async fn call(
-        self,
-        from: Address,
-        to: Address,
-        call: Call,
-        body: Bytes,
-    ) -> Result<Bytes, CallError> {
-        if call == Call::Heartbeat {
-            let mut state = self.0.borrow_mut();
-            state.heartbeats.insert(from, body.clone());
-        }
-        let connected_to = self.node(to);
-        if call != Call::Forward && self.roll_duplicate() {
-            let (network, body, connected_to) = (self.clone(), body.clone(), connected_to.clone());
-            actix_rt::spawn(async move {
-                network.travel(from, to, call.name(), &body).await;
-                // The caller only sees the response to the original.
-                let _ = network.deliver((to, connected_to), call, &body).await;
-            });
-        }
-        self.travel(from, to, call.name(), &body).await;
-        let response = self.deliver((to, connected_to), call, &body).await?;
-        if call == Call::Join {
-            self.0.borrow_mut().interrupt_repair_if_armed(from, to);
-        }
-        self.travel(to, from, call.name(), &response).await;
-        Ok(response)
     }
 
     async fn send(self, from: Address, to: Address, bytes: Bytes) {
-        self.travel(from, to, "datagram", &bytes).await;
+        if !self.send_packet(from, to, "datagram").await {
+            return;
+        }
         let Some(rejection) = self.node(to).and_then(|node| node.receive_datagram(&bytes)) else {
             return;
         };
-        self.travel(to, from, "datagram", &rejection).await;
-        let response = self
-            .node(from)
-            .and_then(|node| node.receive_datagram(&rejection));
-        assert!(response.is_none(), "a rejection is never answered");
+        if self.send_packet(to, from, "datagram").await {
+            let node = self.node(from);
+            let response = node.and_then(|node| node.receive_datagram(&rejection));
+            assert!(response.is_none(), "a rejection is never answered");
+        }
     }
 }
 

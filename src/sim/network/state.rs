@@ -1,6 +1,7 @@
-//! Holds the state of the simulated network, and decides whether to delay or drop each message.
+//! Holds the state of the simulated network, and decides the delay and loss of each transmission.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::hash::Hash;
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,10 +13,18 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::flow::{Schedule, Segment};
+use super::route::{PACKET_BYTES, Route};
+use super::socket::{Connection, Socket, SocketPair};
 use super::{NetworkConditions, NetworkStats};
 use crate::core::id::Address;
 use crate::node::Node;
 use crate::service::Router;
+
+/// The retransmission timeout exceeds the round trip by this much, as on Linux.
+const RETRANSMISSION_MARGIN: Duration = Duration::from_millis(200);
+/// A segment arrives after at most this many losses.
+const RETRANSMISSIONS_MAX: u32 = 4;
 
 pub(super) struct NetworkState {
     pub(super) rng: ChaCha8Rng,
@@ -24,7 +33,17 @@ pub(super) struct NetworkState {
     /// which owner of a shard gets the next forwarded request.
     pub(super) routers: BTreeMap<Address, Rc<Router>>,
     pub(super) conditions: NetworkConditions,
-    /// The (sender, receiver) pairs whose messages are dropped.
+    /// The routes that differ from the default, by (sender, receiver).
+    pub(super) routes: BTreeMap<(Address, Address), Route>,
+    /// The time until which each route of limited bandwidth is occupied.
+    busy_until: BTreeMap<(Address, Address), Instant>,
+    /// The connections that can still deliver bytes, by serial number.
+    pub(super) connections: BTreeMap<u64, Connection>,
+    /// When the last bytes of a call's response arrived, by (sender, receiver).
+    pub(super) response_bytes: BTreeMap<(Address, Address), Instant>,
+    /// The hosts that have lost power and have not started a process since.
+    pub(super) powered_off: BTreeSet<Address>,
+    /// The (sender, receiver) pairs between which nothing passes.
     pub(super) blocked: BTreeSet<(Address, Address)>,
     /// The time at which each paused node resumes.
     pub(super) paused_until: BTreeMap<Address, Instant>,
@@ -51,6 +70,11 @@ impl NetworkState {
             nodes: BTreeMap::new(),
             routers: BTreeMap::new(),
             conditions: NetworkConditions::RELIABLE,
+            routes: BTreeMap::new(),
+            busy_until: BTreeMap::new(),
+            connections: BTreeMap::new(),
+            response_bytes: BTreeMap::new(),
+            powered_off: BTreeSet::new(),
             blocked: BTreeSet::new(),
             paused_until: BTreeMap::new(),
             extra_delay: BTreeMap::new(),
@@ -65,46 +89,165 @@ impl NetworkState {
         }
     }
 
-    /// Records a message and returns its delay, or `None` if it is dropped.
+    pub(super) fn route(&self, from: Address, to: Address) -> Route {
+        self.routes.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    /// Returns the time at which `node` resumes, if it is paused.
+    pub(super) fn hold_if_paused(&mut self, node: Address) -> Option<Instant> {
+        let resumes = self.paused_until.get(&node).copied();
+        let resumes = resumes.filter(|resumes| *resumes > Instant::now());
+        self.stats.held += u64::from(resumes.is_some());
+        resumes
+    }
+
+    /// True if the route is blocked. Records the failed attempt to use it.
+    pub(super) fn hold_if_blocked(&mut self, from: Address, to: Address, kind: &str) -> bool {
+        let is_blocked = self.blocked.contains(&(from, to));
+        if is_blocked {
+            self.stats.partitioned += 1;
+            self.record((from, to, kind, "blocked"));
+        }
+        is_blocked
+    }
+
+    /// True if the network drops a whole request or response.
+    pub(super) fn roll_drop(&mut self, from: Address, to: Address, kind: &str) -> bool {
+        let is_dropped = self.roll(self.conditions.loss_permille);
+        if is_dropped {
+            self.stats.lost += 1;
+            self.record((from, to, kind, "dropped"));
+        }
+        is_dropped
+    }
+
+    pub(super) fn roll_duplicate(&mut self) -> bool {
+        let twice = self.roll(self.conditions.duplicate_permille);
+        self.stats.duplicated += u64::from(twice);
+        twice
+    }
+
+    pub(super) fn roll(&mut self, permille: u32) -> bool {
+        permille > 0 && self.rng.random_range(0..1_000) < permille
+    }
+
+    /// Sends a packet that is not retransmitted. Returns its delay, or `None` if it is dropped.
+    pub(super) fn transmit_packet(
+        &mut self,
+        from: Address,
+        to: Address,
+        kind: &str,
+    ) -> Option<Duration> {
+        if self.hold_if_blocked(from, to, kind) {
+            return None;
+        }
+        let is_lost = self.roll(self.loss_permille(from, to));
+        self.stats.sent += 1;
+        self.stats.lost += u64::from(is_lost);
+        self.record((from, to, kind, is_lost));
+        (!is_lost).then(|| self.delay(from, to))
+    }
+
+    /// Sends a segment after the earlier segments of all connections on its route.
     pub(super) fn transmit(
         &mut self,
         from: Address,
         to: Address,
         kind: &str,
-        bytes: &[u8],
-    ) -> Option<Duration> {
-        let is_blocked = self.blocked.contains(&(from, to));
-        let is_lost = self.rng.random_range(0..1_000) < self.conditions.loss_permille;
-        let delay = self.delay(from, to);
+        segment: &Segment,
+    ) -> Schedule {
+        let (route, mut departure) = (self.route(from, to), Instant::now());
+        if route.kbit_per_s.is_some() {
+            let busy_until = self.busy_until.entry((from, to)).or_insert(departure);
+            departure = departure.max(*busy_until) + route.transmission_time(segment.len());
+            *busy_until = departure;
+        }
+        let retransmissions = self.retransmission_delay(from, to, segment.len());
         self.stats.sent += 1;
-        self.stats.partitioned += u64::from(is_blocked);
-        self.stats.lost += u64::from(is_lost && !is_blocked);
-        let arrives = !is_blocked && !is_lost;
-        self.record(from, to, kind, bytes, arrives);
-        arrives.then_some(delay)
+        self.stats.bytes += segment.len() as u64;
+        self.record((from, to, kind, segment));
+        Schedule {
+            departure,
+            arrival: departure + retransmissions + self.delay(from, to),
+            is_retransmitted: !retransmissions.is_zero(),
+        }
+    }
+
+    /// Decides how often a segment is lost, and returns the resulting delay. The timeout doubles
+    /// with each loss.
+    fn retransmission_delay(&mut self, from: Address, to: Address, bytes: usize) -> Duration {
+        let permille = self.loss_permille(from, to);
+        let packets = u32::try_from(bytes / PACKET_BYTES + 1).unwrap_or(u32::MAX);
+        let (mut chance, mut losses) = (permille.saturating_mul(packets), 0);
+        while losses < RETRANSMISSIONS_MAX && self.roll(chance) {
+            (chance, losses) = (permille, losses + 1);
+        }
+        if losses == 0 {
+            return Duration::ZERO;
+        }
+        self.stats.lost += 1;
+        self.retransmission_timeout(from, to) * ((1 << losses) - 1)
+    }
+
+    pub(super) fn retransmission_timeout(&self, from: Address, to: Address) -> Duration {
+        RETRANSMISSION_MARGIN + self.fixed_delay(from, to) + self.fixed_delay(to, from)
+    }
+
+    fn loss_permille(&self, from: Address, to: Address) -> u32 {
+        self.conditions.loss_permille + self.route(from, to).loss_permille
+    }
+
+    fn fixed_delay(&self, from: Address, to: Address) -> Duration {
+        let extra_delay = |node| self.extra_delay.get(&node).copied().unwrap_or_default();
+        Duration::from_micros(self.route(from, to).delay_us) + extra_delay(from) + extra_delay(to)
     }
 
     fn delay(&mut self, from: Address, to: Address) -> Duration {
-        let NetworkConditions {
-            delay_min_us,
-            delay_max_us,
-            straggler_permille,
-            ..
-        } = self.conditions;
-        let mut delay = self.rng.random_range(delay_min_us..=delay_max_us);
-        if self.rng.random_range(0..1_000) < straggler_permille {
-            delay *= self.rng.random_range(2..100);
+        let (min_us, max_us) = (self.conditions.delay_min_us, self.conditions.delay_max_us);
+        let mut delay_us = self.rng.random_range(min_us..=max_us);
+        if self.roll(self.conditions.straggler_permille) {
+            delay_us *= self.rng.random_range(2..100);
         }
-        let extra_delay = |node| self.extra_delay.get(&node).copied().unwrap_or_default();
-        Duration::from_micros(delay) + extra_delay(from) + extra_delay(to)
+        let jitter_us = self.route(from, to).jitter_us;
+        delay_us += self.rng.random_range(0..=jitter_us);
+        Duration::from_micros(delay_us) + self.fixed_delay(from, to)
     }
 
-    fn record(&mut self, from: Address, to: Address, kind: &str, bytes: &[u8], arrives: bool) {
-        let at = self.started.elapsed().as_micros();
-        let event = (at, from, to, kind, arrives, bytes);
+    fn record(&mut self, event: impl Hash + fmt::Debug) {
+        let event = (self.started.elapsed().as_micros(), event);
         log::trace!("{event:?}");
         event.hash(&mut self.event_hash);
         self.event_count += 1;
+    }
+
+    /// Applies `change` to each socket of the host at `address`.
+    pub(super) fn change_sockets(&self, address: Address, change: fn(&mut Socket)) {
+        for connection in self.connections.values() {
+            let mut pair = connection.lock();
+            if let Some(socket) = pair.sockets.iter_mut().find(|it| it.address == address) {
+                change(socket);
+                pair.wake_carrier();
+            }
+        }
+    }
+
+    /// Applies `change` to each connection between two nodes. Returns the number of connections.
+    pub(super) fn change_connections(
+        &self,
+        (one, other): (Address, Address),
+        change: fn(&mut SocketPair),
+    ) -> u64 {
+        let mut count = 0;
+        for connection in self.connections.values() {
+            let mut pair = connection.lock();
+            let ends = (pair.sockets[0].address, pair.sockets[1].address);
+            if ends == (one, other) || ends == (other, one) {
+                change(&mut pair);
+                pair.wake_carrier();
+                count += 1;
+            }
+        }
+        count
     }
 
     pub(super) fn interrupt_repair_if_armed(&mut self, from: Address, to: Address) {

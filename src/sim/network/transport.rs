@@ -1,16 +1,19 @@
 //! The transport that connects one node process to the simulated network.
 
+use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
+use tokio::time::Instant;
 
 use super::Network;
+use super::call::Exchange;
 use crate::core::id::Address;
-use crate::transport::{Call, CallError, PeerTransport};
+use crate::transport::{Call, CallError, LinkStream, PeerTransport};
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct SimTransport {
     pub(super) own_address: Address,
     pub(super) generation: u64,
@@ -23,6 +26,12 @@ impl SimTransport {
         let state = self.network.0.borrow();
         state.generations.get(&self.own_address) != Some(&self.generation)
             || !state.nodes.contains_key(&self.own_address)
+    }
+
+    async fn hang_if_stopped(&self) {
+        if self.has_stopped() {
+            std::future::pending::<()>().await;
+        }
     }
 }
 
@@ -37,19 +46,39 @@ impl PeerTransport for SimTransport {
         if self.has_stopped() {
             return std::future::pending().boxed_local();
         }
-        let exchange = self.network.clone().call(self.own_address, to, call, body);
+        let exchange = Exchange {
+            network: self.network.clone(),
+            from: self.own_address,
+            to,
+            call,
+            body,
+            connected_to: self.network.node(to),
+        };
+        exchange.run(timeout).boxed_local()
+    }
+
+    fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>> {
+        let (transport, from) = (self.clone(), self.own_address);
         async move {
-            let result = tokio::time::timeout(timeout, exchange).await;
-            result.unwrap_or(Err(CallError::TimedOut(timeout)))
+            transport.hang_if_stopped().await;
+            let listener = transport.network.handshake(from, to).await?;
+            transport.hang_if_stopped().await;
+            let stream = transport.network.connect(from, to, listener);
+            Ok(Box::new(stream) as Box<dyn LinkStream>)
         }
         .boxed_local()
+    }
+
+    fn last_response_bytes(&self, from: Address) -> Option<Instant> {
+        let state = self.network.0.borrow();
+        state.response_bytes.get(&(from, self.own_address)).copied()
     }
 
     fn datagram(&self, to: Address, bytes: Bytes) {
         if self.has_stopped() {
             return;
         }
-        if self.network.roll_duplicate() {
+        if self.network.0.borrow_mut().roll_duplicate() {
             actix_rt::spawn(
                 self.network
                     .clone()

@@ -1,0 +1,134 @@
+//! Carries calls: a request, its execution at the peer, and the response.
+//!
+//! A call shares the bandwidth of its routes with the links. Unlike the bytes of a link, a whole
+//! request or response can be lost, and a request can be executed a second time, long after the
+//! first.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep_until};
+
+use super::Network;
+use super::flow::{Flow, Segment};
+use crate::core::id::Address;
+use crate::node::Node;
+use crate::service::{PeerError, peer};
+use crate::transport::{Call, CallError};
+
+#[derive(Debug, Clone)]
+pub(super) struct Exchange {
+    pub(super) network: Network,
+    pub(super) from: Address,
+    pub(super) to: Address,
+    pub(super) call: Call,
+    pub(super) body: Bytes,
+    /// The process that ran at `to` when the call began. The call fails if it has been replaced.
+    pub(super) connected_to: Option<Rc<Node>>,
+}
+
+impl Exchange {
+    /// Makes the call. Fails once no bytes have moved for `timeout`.
+    pub(super) async fn run(self, timeout: Duration) -> Result<Bytes, CallError> {
+        let progressed = Cell::new(Instant::now());
+        let stalled = async {
+            while progressed.get().elapsed() < timeout {
+                sleep_until(progressed.get() + timeout).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = self.complete(&progressed) => result,
+            () = stalled => Err(CallError::TimedOut(timeout)),
+        }
+    }
+
+    async fn complete(&self, progressed: &Cell<Instant>) -> Result<Bytes, CallError> {
+        let (from, to, state) = (self.from, self.to, &self.network.0);
+        if self.call == Call::Heartbeat {
+            let mut state = state.borrow_mut();
+            state.heartbeats.insert(from, self.body.clone());
+        }
+        if self.call != Call::Forward && state.borrow_mut().roll_duplicate() {
+            actix_rt::spawn(self.clone().duplicate());
+        }
+        // The caller cannot tell when the last piece of its request arrives.
+        let on_request_piece = |is_last: bool| {
+            if !is_last {
+                progressed.set(Instant::now());
+            }
+        };
+        self.travel((from, to), self.body.clone(), on_request_piece)
+            .await;
+        let response = self.execute().await?;
+        if self.call == Call::Join {
+            state.borrow_mut().interrupt_repair_if_armed(from, to);
+        }
+        let on_response_piece = |_| {
+            progressed.set(Instant::now());
+            let mut state = state.borrow_mut();
+            state.response_bytes.insert((to, from), Instant::now());
+        };
+        self.travel((to, from), response.clone(), on_response_piece)
+            .await;
+        Ok(response)
+    }
+
+    async fn duplicate(self) {
+        self.travel((self.from, self.to), self.body.clone(), |_| ())
+            .await;
+        // The caller only sees the response to the original.
+        let _ = self.execute().await;
+    }
+
+    /// Waits until a message has arrived, which is forever if the network drops it. Calls
+    /// `on_piece` when a piece arrives, with true for the last one.
+    async fn travel(
+        &self,
+        (from, to): (Address, Address),
+        message: Bytes,
+        on_piece: impl Fn(bool),
+    ) {
+        let (state, kind) = (&self.network.0, self.call.name());
+        if state.borrow_mut().roll_drop(from, to, kind) {
+            return std::future::pending().await;
+        }
+        let (mut flow, mut unsent) = (Flow::new(from, to, kind), Some(message));
+        while let Some(next) = flow.next_event(unsent.is_some()) {
+            if next > Instant::now() {
+                sleep_until(next).await;
+            }
+            while flow.receive(&mut state.borrow_mut()).is_some() {
+                on_piece(unsent.is_none() && flow.is_empty());
+            }
+            let state = &mut state.borrow_mut();
+            if let Some(mut rest) = unsent.take_if(|_| flow.is_clear(state)) {
+                let piece = rest.split_to(rest.len().min(state.route(from, to).turn_bytes()));
+                flow.send(state, Segment::Data(piece));
+                unsent = Some(rest).filter(|rest| !rest.is_empty());
+            }
+        }
+    }
+
+    /// Hands the request to the peer and returns its response.
+    async fn execute(&self) -> Result<Bytes, CallError> {
+        let refused = || CallError::Unreachable("connection refused".to_owned());
+        let is_same = |node: &Rc<Node>| {
+            let connected_to = self.connected_to.as_ref();
+            connected_to.is_none_or(|connected_to| Rc::ptr_eq(connected_to, node))
+        };
+        let node = self.network.node(self.to);
+        let node = node.filter(is_same).ok_or_else(refused)?;
+        let response = peer::handle_call(node.handle(), self.call, &self.body).await;
+        if self.call == Call::Forward && !self.network.is_current(self.to, &node) {
+            // The process has crashed, so the caller cannot learn whether it executed the request.
+            return Err(CallError::BrokenOff("connection reset".to_owned()));
+        }
+        response.map_err(|error| match error {
+            PeerError::Rejected(rejection) => CallError::Rejected(rejection),
+            PeerError::Malformed(_) | PeerError::Unavailable(_) => CallError::UNAVAILABLE,
+        })
+    }
+}
