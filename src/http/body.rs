@@ -9,6 +9,7 @@ use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap};
 use actix_web::web::Payload;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
+use tokio::time::{Instant, timeout_at};
 
 use super::budget::Reservation;
 use super::error::ApiError;
@@ -17,7 +18,16 @@ use super::error::ApiError;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct BodyLimits {
     pub(super) bytes: usize,
-    pub(super) timeout: Duration,
+    pub(super) timeout: BodyTimeout,
+}
+
+/// The limit on the time that a body may take to arrive.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum BodyTimeout {
+    /// The whole body must arrive within this time.
+    Total(Duration),
+    /// The body may take any time, but must not pause for longer than this.
+    Stall(Duration),
 }
 
 /// Reads a whole body, and adds its length to `reservation`. A body whose declared length is over
@@ -34,18 +44,26 @@ pub(super) async fn read(
     if declared.is_some_and(|length| length > limit_bytes as u64) {
         return Err(ApiError::BodyTooLarge { limit_bytes });
     }
-    let body = tokio::time::timeout(limits.timeout, collect(payload, limit_bytes, reservation));
-    body.await.unwrap_or(Err(ApiError::BodyTimeout))
+    collect(payload, limits, reservation).await
 }
 
 async fn collect(
     mut payload: Payload,
-    limit_bytes: usize,
+    limits: BodyLimits,
     reservation: &mut Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
+    let (limit_bytes, started) = (limits.bytes, Instant::now());
+    let mut next_chunk = async || {
+        let deadline = match limits.timeout {
+            BodyTimeout::Total(timeout) => started + timeout,
+            BodyTimeout::Stall(timeout) => Instant::now() + timeout,
+        };
+        let chunk = timeout_at(deadline, payload.next()).await;
+        chunk.map_err(|_| ApiError::BodyTimeout)
+    };
     let mut only_chunk = Bytes::new();
     let mut joined = BytesMut::new();
-    while let Some(chunk) = payload.next().await {
+    while let Some(chunk) = next_chunk().await? {
         let chunk = chunk.map_err(|error| ApiError::BodyIncomplete(error.to_string()))?;
         if only_chunk.len() + joined.len() + chunk.len() > limit_bytes {
             return Err(ApiError::BodyTooLarge { limit_bytes });

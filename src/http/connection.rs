@@ -15,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// The 408 response for a request whose headers do not arrive in time. It is written directly to
@@ -151,6 +152,8 @@ pub(super) struct Connection<S> {
     timer: Pin<Box<Sleep>>,
     /// True if the last write was incomplete, so the client is still receiving a response.
     is_write_blocked: bool,
+    /// The server's connection slot, which becomes free when this connection is dropped.
+    slot: Option<OwnedSemaphorePermit>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
@@ -161,7 +164,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             timeouts,
             timer: Box::pin(sleep(timeouts.request)),
             is_write_blocked: false,
+            slot: None,
         }
+    }
+
+    pub(super) fn holding(mut self, slot: OwnedSemaphorePermit) -> Self {
+        self.slot = Some(slot);
+        self
     }
 
     pub(super) fn state(&self) -> ConnectionState {

@@ -15,7 +15,7 @@ use actix_web::web::{self, Data, Payload};
 use actix_web::{HttpRequest, HttpResponse, Route};
 use tokio::time::Instant;
 
-use super::body::{self, BodyLimits};
+use super::body::{self, BodyLimits, BodyTimeout};
 use super::budget::BodyBudget;
 use super::connection::ConnectionState;
 use super::error::ApiError;
@@ -143,12 +143,16 @@ impl Endpoint {
     }
 
     fn body_limits(self, shared: &SharedState) -> BodyLimits {
-        BodyLimits {
-            bytes: match self.body {
-                BodyKind::Client | BodyKind::Ignored => shared.limits.body_max_bytes,
-                BodyKind::Peer | BodyKind::Forwarded => shared.peer_body_max,
+        let timeout = Duration::from_millis(shared.limits.client_timeout_ms);
+        match self.body {
+            BodyKind::Client | BodyKind::Ignored => BodyLimits {
+                bytes: shared.limits.body_max_bytes,
+                timeout: BodyTimeout::Total(timeout),
             },
-            timeout: Duration::from_millis(shared.limits.client_timeout_ms),
+            BodyKind::Peer | BodyKind::Forwarded => BodyLimits {
+                bytes: shared.peer_body_max,
+                timeout: BodyTimeout::Stall(timeout),
+            },
         }
     }
 

@@ -14,8 +14,10 @@
 //! | `endpoint` | the steps before and after every handler |
 //! | `handlers` | one function for each route and method |
 //! | `routes` | the route table |
+//! | `acceptor` | telling links, peers' calls and clients apart; their connection slots |
 //! | `connection`, `cors`, [`server`] | timeouts on each connection; the listener and its workers |
 
+mod acceptor;
 mod body;
 mod budget;
 mod connection;
@@ -30,5 +32,6 @@ mod routes;
 pub mod server;
 mod state;
 
+pub use self::acceptor::Acceptor;
 pub use self::routes::configure;
 pub use self::state::SharedState;

@@ -3,7 +3,6 @@
 //! The server is assembled from `actix-server` and `actix-http`, because actix-web's `HttpServer`
 //! cannot wrap the accepted socket in a `Connection`.
 
-use std::future::ready;
 use std::io;
 use std::net::TcpListener;
 use std::time::Duration;
@@ -16,15 +15,13 @@ use actix_web::dev::AppConfig;
 use actix_web::middleware::Condition;
 use tokio::net::TcpStream;
 
-use super::connection::{Connection, ConnectionState, Timeouts};
+use super::acceptor::Acceptor;
+use super::connection::{Connection, ConnectionState};
 use super::cors;
 use super::routes;
 use super::state::SharedState;
 use crate::config::Settings;
 use crate::service::Router;
-
-/// An idle connection is closed after this time.
-const KEEP_ALIVE: Duration = Duration::from_secs(75);
 
 /// Serves HTTP on `listener` with one worker thread per core. Each worker calls `new_router` once.
 ///
@@ -33,6 +30,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(75);
 pub fn serve(
     listener: TcpListener,
     settings: &Settings,
+    acceptor: Acceptor,
     shared: SharedState,
     new_router: impl Fn() -> Router + Clone + Send + 'static,
 ) -> io::Result<Server> {
@@ -40,15 +38,15 @@ pub fn serve(
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let server = Server::build()
         .workers(workers)
-        .max_concurrent_connections((limits.connections_max / workers).max(1))
+        .max_concurrent_connections(Acceptor::capacity(&limits).div_ceil(workers))
         .disable_signals();
     let stopping = server.graceful_shutdown_signal();
-    let timeouts = Timeouts {
-        request: Duration::from_millis(limits.client_timeout_ms),
-        idle: KEEP_ALIVE,
-    };
     let service = move || {
-        let stopping = stopping.clone();
+        let (acceptor, stopping) = (acceptor.clone(), stopping.clone());
+        let stopped = move || {
+            let stopping = stopping.clone();
+            async move { stopping.notified().await }
+        };
         let app = App::new()
             .wrap(Condition::new(
                 !origins.is_empty(),
@@ -67,15 +65,12 @@ pub fn serve(
             }
         });
         let http = HttpService::build()
-            .graceful_shutdown_signal(move || {
-                let stopping = stopping.clone();
-                async move { stopping.notified().await }
-            })
+            .graceful_shutdown_signal(stopped.clone())
             // `Connection` enforces the idle and head timeouts.
             .keep_alive(KeepAlive::Os)
             .client_request_timeout(Duration::ZERO)
             // A rejected client may keep writing for this long before it reads the response.
-            .client_disconnect_timeout(timeouts.request)
+            .client_disconnect_timeout(Duration::from_millis(limits.client_timeout_ms))
             // Cancel the request of a client that has disconnected, even if it is parked.
             .h1_allow_half_closed(false)
             .on_connect_ext(|connection: &Connection<TcpStream>, data| {
@@ -83,10 +78,19 @@ pub fn serve(
             })
             .h1(app);
         fn_service(move |stream: TcpStream| {
-            let peer = stream.peer_addr().ok();
-            ready(Ok((Connection::new(stream, timeouts), peer)))
+            let (acceptor, stopped) = (acceptor.clone(), stopped());
+            async move {
+                let mut peer = stream.peer_addr().map_err(drop)?;
+                // A dual-stack listener reports an IPv4 client with a mapped IPv6 address.
+                peer.set_ip(peer.ip().to_canonical());
+                tokio::select! {
+                    biased;
+                    admitted = acceptor.admit(stream) => Ok((admitted.ok_or(())?, Some(peer))),
+                    () = stopped => Err(()),
+                }
+            }
         })
-        .and_then(http)
+        .and_then(http.map_err(drop))
     };
     Ok(server.listen("http", listener, service)?.run())
 }

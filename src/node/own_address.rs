@@ -9,10 +9,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::core::id::Address;
+use crate::transport::dial::Dialer;
+use crate::transport::http_udp::HEALTH_BODY;
 
 /// How long to wait for another node to respond. After a timeout, this node assumes that no other
 /// node exists, because it cannot tell a silent node from a broken network.
@@ -26,10 +28,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// # Errors
 /// If the listener cannot be used.
 pub(super) async fn is_used_by_another(
+    dialer: &Dialer,
     listener: &TcpListener,
     address: Address,
 ) -> std::io::Result<bool> {
-    let looked_up = timeout(PROBE_TIMEOUT, lookup_host(address.to_string())).await;
+    let looked_up = timeout(PROBE_TIMEOUT, dialer.resolve(address)).await;
     if !matches!(looked_up, Ok(Ok(_))) {
         log::warn!(
             "cannot resolve {address} on this host; peers can reach this replica only if they can resolve it"
@@ -46,18 +49,18 @@ pub(super) async fn is_used_by_another(
         tokio::select! {
             biased;
             () = await_request(&listener, request.as_bytes()) => false,
-            responded = responds_as_node(address, request.as_bytes()) => responded,
+            responded = responds_as_node(dialer, address, request.as_bytes()) => responded,
         }
     };
     Ok(timeout(PROBE_TIMEOUT, is_used).await.unwrap_or(false))
 }
 
 /// True if a node responds at `address` and reports `directory` as the ID of its data directory.
-pub(super) async fn serves_directory(address: Address, directory: &str) -> bool {
+pub(super) async fn serves_directory(dialer: &Dialer, address: Address, directory: &str) -> bool {
     let request =
         format!("GET /internal/v1/digest HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     let exchange = async {
-        let mut stream = TcpStream::connect(address.to_string()).await?;
+        let mut stream = dialer.dial(address).await?;
         stream.write_all(request.as_bytes()).await?;
         let mut response = String::new();
         stream.read_to_string(&mut response).await?;
@@ -89,16 +92,16 @@ async fn read_prefix(mut stream: TcpStream, count: usize) -> Vec<u8> {
 
 /// Sends the health `request` to `address`, and returns true if a node responds. If the other side
 /// closes the connection, tries again: it may be a node that is running this same startup check.
-async fn responds_as_node(address: Address, request: &[u8]) -> bool {
+async fn responds_as_node(dialer: &Dialer, address: Address, request: &[u8]) -> bool {
     loop {
-        let Ok(mut stream) = TcpStream::connect(address.to_string()).await else {
+        let Ok(mut stream) = dialer.dial(address).await else {
             return false;
         };
         let mut response = Vec::new();
         if stream.write_all(request).await.is_ok() {
             let _ = stream.read_to_end(&mut response).await;
         }
-        if response.ends_with(br#"{"status":"up"}"#) {
+        if response.ends_with(HEALTH_BODY) {
             return true;
         }
         sleep(PROBE_TIMEOUT / 20).await;
@@ -122,7 +125,11 @@ mod tests {
         let (own, address) = listening();
         let mut other = TcpStream::connect(address.to_string()).await.unwrap();
         other.write_all(b"GET /").await.unwrap();
-        assert!(!is_used_by_another(&own, address).await.unwrap());
+        assert!(
+            !is_used_by_another(&Dialer::default(), &own, address)
+                .await
+                .unwrap()
+        );
     }
 
     #[tokio::test]
@@ -137,7 +144,11 @@ mod tests {
             let response = b"HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{\"status\":\"up\"}";
             stream.write_all(response).unwrap();
         });
-        assert!(is_used_by_another(&own, address).await.unwrap());
+        assert!(
+            is_used_by_another(&Dialer::default(), &own, address)
+                .await
+                .unwrap()
+        );
         responded.join().unwrap();
     }
 
@@ -146,6 +157,10 @@ mod tests {
         let (own, _) = listening();
         let (closed, address) = listening();
         drop(closed);
-        assert!(!is_used_by_another(&own, address).await.unwrap());
+        assert!(
+            !is_used_by_another(&Dialer::default(), &own, address)
+                .await
+                .unwrap()
+        );
     }
 }

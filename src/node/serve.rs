@@ -12,19 +12,20 @@ use actix_server::Server;
 use bytes::Bytes;
 use socket2::SockRef;
 use tokio::net::UdpSocket;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::actor_config::{connect_timeout_ms, peer_message_max};
 use super::{Environment, Node, own_address};
-use crate::config::Settings;
+use crate::config::{Limits, Settings};
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::membership::swim::DATAGRAM_MAX;
 use crate::core::wire::envelope::ENVELOPE_MAX_BYTES;
 use crate::disk::{self, DiskError, RecoveredState};
-use crate::http::{self, SharedState};
+use crate::http::{self, Acceptor, SharedState};
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
+use crate::transport::dial::Dialer;
 use crate::transport::http_udp::HttpUdp;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
@@ -32,6 +33,9 @@ const LAST_RESPONSES: Duration = Duration::from_millis(300);
 
 /// The number of connections that may wait to be accepted.
 const ACCEPT_BACKLOG: i32 = 2_048;
+
+/// The number of new links that may wait for the actors' thread. Further ones are closed.
+const NEW_LINKS_MAX: usize = 256;
 
 /// The number of file descriptors reserved for uses other than client requests.
 const OTHER_FILES: usize = 512;
@@ -88,23 +92,25 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     };
     let listener =
         bind_tcp(address, settings.limits.client_timeout_ms).map_err(cannot_listen("TCP"))?;
-    let is_used = own_address::is_used_by_another(&listener, settings.address).await;
+    let dialer = Dialer::default();
+    let is_used = own_address::is_used_by_another(&dialer, &listener, settings.address).await;
     if is_used.map_err(cannot_listen("TCP"))? {
         return Err(ServeError::AddressInUse(settings.address));
     }
     let (disk_failed, disk_failure) = oneshot::channel();
-    let recovered = open_disk(&settings, disk_failed).await?;
-    raise_open_files_limit(settings.limits.connections_max);
+    let recovered = open_disk(&settings, &dialer, disk_failed).await?;
+    raise_open_files_limit(&settings.limits);
     let (receiving, sending) = bind_udp(address).map_err(cannot_listen("UDP"))?;
     let environment = Environment {
-        transport: Rc::new(HttpUdp::new(sending, peer_message_max(&settings))),
+        transport: Rc::new(
+            HttpUdp::new(dialer.clone(), peer_message_max(&settings)).with_datagrams(sending),
+        ),
         wall_clock: Arc::new(SystemClock),
         seed: rand::random(),
         recovered,
     };
     let node = Rc::new(Node::start(&settings, environment));
-    let server =
-        start_http(listener, &settings, node.handle().clone()).map_err(cannot_listen("TCP"))?;
+    let server = start_http(listener, &settings, &node, dialer).map_err(cannot_listen("TCP"))?;
     log::info!("{} listens on {address}", settings.address);
     let server_handle = server.handle();
     let mut server = actix_rt::spawn(server);
@@ -128,22 +134,47 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
 fn start_http(
     listener: TcpListener,
     settings: &Settings,
-    handle: NodeHandle,
+    node: &Rc<Node>,
+    dialer: Dialer,
 ) -> io::Result<Server> {
-    let peer_max = peer_message_max(settings);
-    let connect_timeout = Duration::from_millis(connect_timeout_ms(&settings.replication));
+    let (handle, peer_max) = (node.handle().clone(), peer_message_max(settings));
+    let base_ms = connect_timeout_ms(&settings.replication);
     let new_router = move || {
         // Each worker thread has its own connections to the other nodes.
-        let transport = HttpUdp::without_datagrams(peer_max).connecting_within(connect_timeout);
+        let transport = HttpUdp::new(dialer.clone(), peer_max)
+            .with_connect_timeout(connect_timeout(handle.clone(), base_ms));
         Router::new(handle.clone(), handle.seal(Rc::new(transport)))
     };
     let shared = SharedState::new(settings.limits, peer_max);
-    http::server::serve(listener, settings, shared, new_router)
+    let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
+    actix_rt::spawn(accept_links(new_links, node.clone()));
+    let acceptor = Acceptor::new(&settings.limits, links);
+    http::server::serve(listener, settings, acceptor, shared, new_router)
+}
+
+/// Returns the time that a forwarded request has to connect to an owner. The forwarder waits for
+/// the same time to learn that a write was never sent.
+fn connect_timeout(handle: NodeHandle, base_ms: u64) -> impl Fn(Address) -> Duration {
+    move |owner| {
+        let round_trip_ms = handle.topology().round_trips_ms.get(&owner).copied();
+        Duration::from_millis(base_ms + 4 * round_trip_ms.unwrap_or(0))
+    }
+}
+
+/// Registers the connections of links with this thread's runtime, and passes them to the node.
+async fn accept_links(mut new_links: mpsc::Receiver<std::net::TcpStream>, node: Rc<Node>) {
+    while let Some(stream) = new_links.recv().await {
+        match tokio::net::TcpStream::from_std(stream) {
+            Ok(stream) => node.accept_link(Box::new(stream)),
+            Err(error) => log::debug!("cannot accept a link: {error}"),
+        }
+    }
 }
 
 /// Opens the data directory, if one is configured. A later write failure is sent to `failed`.
 async fn open_disk(
     settings: &Settings,
+    dialer: &Dialer,
     failed: oneshot::Sender<DiskError>,
 ) -> Result<Option<RecoveredState>, ServeError> {
     let Some(path) = &settings.storage.data_dir else {
@@ -153,7 +184,7 @@ async fn open_disk(
     let recovered = disk::open(path, cluster, SystemClock.now_ms(), rand::random(), failed)?;
     if let Some(previous) = recovered.checkpoint.as_ref().map(|it| it.member)
         && previous.address() != settings.address
-        && own_address::serves_directory(previous.address(), &recovered.directory_id).await
+        && own_address::serves_directory(dialer, previous.address(), &recovered.directory_id).await
     {
         return Err(ServeError::DirectoryCopied(previous, path.clone()));
     }
@@ -163,10 +194,10 @@ async fn open_disk(
 }
 
 /// Raises the soft limit on open files to the hard limit, because the soft limit is often only
-/// 1,024. Warns if the new limit is too low for `connections_max` connections.
-fn raise_open_files_limit(connections_max: usize) {
+/// 1,024. Warns if the new limit is too low for a full server.
+fn raise_open_files_limit(limits: &Limits) {
     // A forwarded request needs a second connection, to the key's owner.
-    let needed = (2 * connections_max + OTHER_FILES) as u64;
+    let needed = (Acceptor::capacity(limits) + limits.connections_max + OTHER_FILES) as u64;
     match rlimit::increase_nofile_limit(u64::MAX) {
         Ok(allowed) if allowed < needed => log::warn!(
             "the limit on open files is {allowed}, but connections-max needs {needed}; raise the hard limit (ulimit -Hn) or lower connections-max"

@@ -1,33 +1,48 @@
-//! The real network: calls are HTTP POSTs, datagrams go over UDP, both to the replica's one port.
+//! The real network: a call is an HTTP POST, and a link is a TCP connection, both to the peer's one
+//! port.
+//!
+//! Each thread has its own transport, with a pool of connections for each peer. The threads share
+//! one [`Dialer`], and through it the lookups and the signal to discard a pool.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::time::Duration;
+use std::{fmt, io};
 
+use actix_service::fn_service;
+use actix_tls::connect::{self, ConnectInfo};
 use awc::error::{ConnectError, SendRequestError};
-use bytes::Bytes;
-use futures::FutureExt;
+use awc::http::{StatusCode, Uri};
+use bytes::{Bytes, BytesMut};
 use futures::future::LocalBoxFuture;
+use futures::{FutureExt, StreamExt};
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::{Call, CallError, PeerTransport};
+use super::dial::{Dialer, SharedPeer};
+use super::progress::Progress;
+use super::redial::Redials;
+use super::{Call, CallError, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport};
 use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
 
-/// Idle connections are closed by this side before the peer's server would, or a request would now
-/// and then meet a connection that is just being closed.
-const IDLE: Duration = Duration::from_secs(15);
+/// A connection is not reused after this time. A pool uses its connections in turn, so it would
+/// otherwise never shrink after a burst.
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 
-/// Longest wait for a connection, unless it is said otherwise: calls end before.
-const CONNECTING: Duration = Duration::from_secs(5);
+/// The default limit on the time to connect for a call.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time that a server has to answer `GET /health`.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The body with which every release answers `GET /health`.
+pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 
 /// A host may have moved; a name is looked up again when so much time has passed.
 const LOOKED_UP_EVERY: Duration = Duration::from_secs(1);
-
-/// 421 Misdirected Request: the status of a response whose body is a [`Rejection`].
-const MISDIRECTED: u16 = 421;
 
 /// Where a host was found.
 #[derive(Debug, Clone, Copy)]
@@ -43,78 +58,155 @@ fn send(socket: &UdpSocket, bytes: &[u8], to: SocketAddr) {
     }
 }
 
-/// HTTP by awc and UDP by tokio.
-#[derive(Debug)]
+/// The transport of one thread.
 pub struct HttpUdp {
     socket: Option<Rc<UdpSocket>>,
-    /// Where hosts were found, and when that was last asked.
     found: Rc<RefCell<BTreeMap<Address, Found>>>,
-    clients: RefCell<BTreeMap<Address, Client>>,
-    answer_max_bytes: usize,
-    connecting: Duration,
+    dialer: Dialer,
+    redials: Redials<TcpStream>,
+    pools: RefCell<BTreeMap<Address, Pool>>,
+    response_max_bytes: usize,
+    connect_timeout: Rc<dyn Fn(Address) -> Duration>,
 }
 
-/// One client for each peer, so that what is open towards it can be closed.
-struct Client(awc::Client);
+/// This thread's connections for calls to one peer.
+#[derive(Clone)]
+struct Pool {
+    client: awc::Client,
+    peer: SharedPeer,
+    /// The peer's `pool_epoch` when the pool was created.
+    epoch: u64,
+}
 
-impl std::fmt::Debug for Client {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Client")
+impl fmt::Debug for HttpUdp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpUdp").finish_non_exhaustive()
     }
 }
 
 impl HttpUdp {
-    /// Sends datagrams from `socket`, which does not block; answers of more than `answer_max_bytes`
-    /// are errors.
-    pub fn new(socket: UdpSocket, answer_max_bytes: usize) -> Self {
-        Self {
-            socket: Some(Rc::new(socket)),
-            ..Self::without_datagrams(answer_max_bytes)
-        }
-    }
-
-    /// For calls alone; datagrams are lost.
-    pub fn without_datagrams(answer_max_bytes: usize) -> Self {
+    /// Returns a transport whose calls fail if a response exceeds `response_max_bytes`.
+    pub fn new(dialer: Dialer, response_max_bytes: usize) -> Self {
         Self {
             socket: None,
             found: Rc::default(),
-            clients: RefCell::default(),
-            answer_max_bytes,
-            connecting: CONNECTING,
+            dialer,
+            redials: Redials::new(),
+            pools: RefCell::default(),
+            response_max_bytes,
+            connect_timeout: Rc::new(|_| CONNECT_TIMEOUT),
         }
     }
 
-    /// Gives up a call as one to an unreachable peer if there is no connection for so long.
+    /// Sends datagrams from `socket`, which does not block.
     #[must_use]
-    pub fn connecting_within(self, connecting: Duration) -> Self {
-        Self { connecting, ..self }
+    pub fn with_datagrams(mut self, socket: UdpSocket) -> Self {
+        self.socket = Some(Rc::new(socket));
+        self
     }
 
-    fn client(&self, peer: Address) -> awc::Client {
-        let mut clients = self.clients.borrow_mut();
-        let client = clients
-            .entry(peer)
-            .or_insert_with(|| Client(new_client(self.connecting)));
-        client.0.clone()
+    /// Makes a call fail with [`CallError::Unreachable`] if connecting to the peer, including any
+    /// lookup, takes longer than `timeout` returns for that peer.
+    #[must_use]
+    pub fn with_connect_timeout(mut self, timeout: impl Fn(Address) -> Duration + 'static) -> Self {
+        self.connect_timeout = Rc::new(timeout);
+        self
+    }
+
+    fn pool(&self, to: Address) -> Pool {
+        let mut pools = self.pools.borrow_mut();
+        if let Some(pool) = pools.get(&to).filter(|pool| pool.is_valid()) {
+            return pool.clone();
+        }
+        pools.retain(|_, pool| pool.is_valid());
+        let (client, peer) = (self.new_client(to), self.dialer.peer(to));
+        let epoch = peer.lock().pool_epoch;
+        let pool = Pool {
+            client,
+            peer,
+            epoch,
+        };
+        pools.insert(to, pool.clone());
+        pool
+    }
+
+    fn new_client(&self, to: Address) -> awc::Client {
+        let (dialer, connect_timeout) = (self.dialer.clone(), self.connect_timeout.clone());
+        let dial = fn_service(move |info: ConnectInfo<Uri>| {
+            let (dialer, timeout) = (dialer.clone(), connect_timeout(to));
+            async move {
+                let stream = tokio::time::timeout(timeout, dialer.dial(to)).await;
+                let stream = stream.unwrap_or_else(|elapsed| Err(elapsed.into()));
+                let stream = stream.map_err(connect::ConnectError::Io)?;
+                Ok(connect::Connection::new(info.request().clone(), stream))
+            }
+        });
+        let connector = awc::Connector::new()
+            .connector(dial)
+            // `dial` enforces the timeout, which changes with the round trip.
+            .timeout(Duration::MAX)
+            .conn_keep_alive(POOL_IDLE_TIMEOUT)
+            .conn_lifetime(CONNECTION_LIFETIME)
+            // A call that had to wait for a free connection would take the peer for silent.
+            .limit(0);
+        awc::Client::builder()
+            .connector(connector)
+            // `Progress` enforces the timeout of a call.
+            .disable_timeout()
+            .disable_redirects()
+            .no_default_headers()
+            .finish()
     }
 }
 
-fn new_client(connecting: Duration) -> awc::Client {
-    // As many connections as there are calls: who has to wait for one would take the peer for silent.
-    let connector = awc::Connector::new()
-        .timeout(connecting)
-        .conn_keep_alive(IDLE)
-        .limit(0);
-    awc::Client::builder()
-        .connector(connector)
-        // The whole call has one limit, set around it.
-        .disable_timeout()
-        .disable_redirects()
-        .no_default_headers()
-        .finish()
+impl Pool {
+    fn is_valid(&self) -> bool {
+        self.epoch == self.peer.lock().pool_epoch
+    }
+
+    /// Posts `body` to `url`, and reads a response of at most `max_bytes`.
+    async fn post(
+        &self,
+        url: String,
+        body: Bytes,
+        max_bytes: usize,
+        progress: &Progress,
+    ) -> Result<Bytes, CallError> {
+        // The runtime polls the network first, so the pool skips connections that the peer closed.
+        tokio::task::yield_now().await;
+        let request = self.client.post(url);
+        let mut response = request.send_body(progress.upload(body)).await?;
+        progress.record_received();
+        let (status, mut bytes) = (response.status(), BytesMut::new());
+        while let Some(chunk) = response.next().await {
+            let chunk = chunk.map_err(|error| CallError::BrokenOff(error.to_string()))?;
+            if chunk.len() > max_bytes - bytes.len() {
+                let reason = format!("the response exceeds {max_bytes} bytes");
+                return Err(CallError::BrokenOff(reason));
+            }
+            bytes.extend_from_slice(&chunk);
+            let now = progress.record_received();
+            // Any other status may come from a server that is not the peer.
+            if status == StatusCode::OK {
+                self.peer.lock().last_response_bytes = Some(now);
+            }
+        }
+        interpret(status, bytes.freeze())
+    }
 }
 
-/// Where a call goes, below `/internal/`.
+fn interpret(status: StatusCode, body: Bytes) -> Result<Bytes, CallError> {
+    match status {
+        StatusCode::OK => Ok(body),
+        StatusCode::MISDIRECTED_REQUEST => Err(match Rejection::decode(&body) {
+            Ok(rejection) => CallError::Rejected(Box::new(rejection)),
+            Err(_) => CallError::Refused(status.as_u16()),
+        }),
+        _ => Err(CallError::Refused(status.as_u16())),
+    }
+}
+
+/// Returns the path of the route that serves `call`.
 pub fn path(call: Call) -> String {
     format!("/internal/v1/{}", call.name())
 }
@@ -127,32 +219,47 @@ impl PeerTransport for HttpUdp {
         body: Bytes,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
-        let request = self.client(to).post(format!("http://{to}{}", path(call)));
-        // A join brings at least one slot, however large that is.
-        let answer_max_bytes = match call {
+        let (pool, url) = (self.pool(to), format!("http://{to}{}", path(call)));
+        // A repair page holds at least one slot, however large that is.
+        let max_bytes = match call {
             Call::Join => usize::MAX,
-            Call::Heartbeat | Call::Push | Call::Forward => self.answer_max_bytes,
+            _ => self.response_max_bytes,
         };
+        Box::pin(async move {
+            let progress = Progress::starting();
+            let exchange = pool.post(url, body, max_bytes, &progress);
+            let result = progress.watch(timeout, exchange).await;
+            result.unwrap_or_else(|| {
+                // If the host has vanished, each pooled connection would cost another timeout.
+                pool.peer.lock().pool_epoch += 1;
+                Err(CallError::TimedOut(timeout))
+            })
+        })
+    }
+
+    fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>> {
+        let dialer = self.dialer.clone();
+        let connected = self
+            .redials
+            .connect(to, async move { dialer.dial(to).await });
+        Box::pin(async move { Ok(Box::new(connected.await?) as Box<dyn LinkStream>) })
+    }
+
+    fn last_response_bytes(&self, from: Address) -> Option<Instant> {
+        self.dialer.peer(from).lock().last_response_bytes
+    }
+
+    fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool> {
+        let request = self
+            .new_client(address)
+            .get(format!("http://{address}/health"));
         let exchange = async move {
-            // Lets the runtime look at the network first: a connection that the peer has closed meanwhile is not used then.
-            tokio::task::yield_now().await;
-            let mut answer = request.send_body(body).await.map_err(CallError::from)?;
-            let bytes = answer.body().limit(answer_max_bytes).await;
-            let bytes = bytes.map_err(|error| CallError::BrokenOff(error.to_string()))?;
-            match answer.status().as_u16() {
-                200 => Ok(bytes),
-                MISDIRECTED => Err(match Rejection::decode(&bytes) {
-                    Ok(rejection) => CallError::Rejected(Box::new(rejection)),
-                    Err(_) => CallError::Refused(MISDIRECTED),
-                }),
-                status => Err(CallError::Refused(status)),
-            }
+            let mut response = request.force_close().send().await.ok()?;
+            response.body().limit(HEALTH_BODY.len()).await.ok()
         };
-        let limited = async move {
-            let answer = tokio::time::timeout(timeout, exchange).await;
-            answer.unwrap_or(Err(CallError::TimedOut(timeout)))
-        };
-        limited.boxed_local()
+        tokio::time::timeout(HEALTH_TIMEOUT, exchange)
+            .map(|body| matches!(body, Ok(Some(body)) if body == HEALTH_BODY))
+            .boxed_local()
     }
 
     fn datagram(&self, to: Address, bytes: Bytes) {
@@ -188,7 +295,8 @@ impl PeerTransport for HttpUdp {
     }
 
     fn disconnect(&self, to: Address) {
-        self.clients.borrow_mut().remove(&to);
+        self.dialer.peer(to).lock().disconnect();
+        self.pools.borrow_mut().remove(&to);
     }
 }
 
@@ -225,7 +333,9 @@ mod tests {
             let to = Address::try_from(receiver.local_addr().unwrap()).unwrap();
             let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
             sender.set_nonblocking(true).unwrap();
-            HttpUdp::new(sender, 1).datagram(to, Bytes::from_static(b"hello"));
+            HttpUdp::new(Dialer::default(), 1)
+                .with_datagrams(sender)
+                .datagram(to, Bytes::from_static(b"hello"));
             let mut buffer = [0; 16];
             let length = receiver.recv(&mut buffer).unwrap();
             assert_eq!(&buffer[..length], b"hello");
@@ -244,7 +354,7 @@ mod tests {
                 stream.write_all(ANSWER).unwrap();
                 (peer, stream)
             };
-            let transport = HttpUdp::without_datagrams(10);
+            let transport = HttpUdp::new(Dialer::default(), 10);
             let call = || transport.call(to, Call::Push, Bytes::new(), Duration::from_secs(30));
             let first = std::thread::spawn(answers_once);
             assert_eq!(call().await.unwrap(), "ok");
@@ -276,7 +386,8 @@ mod tests {
             while let Ok(connected) = timeout(patience, TcpStream::connect(to)).await {
                 queue.push(connected.unwrap());
             }
-            let transport = HttpUdp::without_datagrams(1).connecting_within(patience);
+            let transport =
+                HttpUdp::new(Dialer::default(), 1).with_connect_timeout(move |_| patience);
             let (to, limit) = (Address::try_from(to).unwrap(), Duration::from_secs(30));
             let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit);
             let error = call.await.unwrap_err();
@@ -295,7 +406,7 @@ mod tests {
                 let mut request = [0; 1_024];
                 assert!(stream.read(&mut request).await.unwrap() > 0);
             };
-            let transport = HttpUdp::without_datagrams(1);
+            let transport = HttpUdp::new(Dialer::default(), 1);
             let limit = Duration::from_secs(30);
             let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit);
             let (answer, ()) = futures::join!(call, hangs_up);

@@ -3,8 +3,13 @@
 //! [`PeerTransport`] is the only gate to the network, so that whole clusters of the real actors can
 //! run over a simulated one. The node's own implementation is HTTP for calls and UDP for datagrams.
 
+pub mod dial;
 pub mod http_udp;
+mod lookup;
+mod progress;
+mod redial;
 pub mod sealed;
+pub mod tcp;
 
 use std::fmt;
 use std::time::Duration;
@@ -77,6 +82,10 @@ impl CallError {
         }
     }
 }
+
+/// A pooled connection for calls is not reused after it has been idle for this long. Firewalls and
+/// NAT gateways commonly drop an idle connection after four minutes.
+pub const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The first byte that either end sends on a link. No HTTP request or TLS record starts with it.
 pub const LINK_FIRST_BYTE: u8 = 0xC5;

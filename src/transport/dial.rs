@@ -1,0 +1,200 @@
+//! Opens TCP connections to peers, and holds the state of each peer that all threads share.
+//!
+//! A host name can have several addresses, of which only some may work. A dial starts with the
+//! address that worked last, and adds the others one by one without cancelling the earlier attempts
+//! ("Happy Eyeballs", RFC 8305). The first connection wins.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep};
+
+use super::lookup::Resolver;
+use super::tcp;
+use crate::core::id::Address;
+
+/// The head start of one address over the next. An attempt that fails ends its head start early.
+const STAGGER: Duration = Duration::from_millis(100);
+
+/// Beyond this many peers, the dialer drops the state of those that no transport is using.
+const PEERS_MAX: usize = 4_096;
+
+/// Opens connections to peers. A process has one dialer; its clones share all state.
+#[derive(Debug, Clone, Default)]
+pub struct Dialer {
+    resolver: Resolver,
+    peers: Arc<Mutex<BTreeMap<Address, SharedPeer>>>,
+}
+
+/// The state of one peer. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SharedPeer(Arc<Mutex<PeerState>>);
+
+#[derive(Debug, Default)]
+pub(super) struct PeerState {
+    /// The socket address of the latest connection.
+    last_connected: Option<SocketAddr>,
+    /// True if `last_connected` may lead to the wrong node. The next dial then tries it last.
+    is_suspect: bool,
+    /// Increases whenever all threads must discard their pooled connections to the peer.
+    pub(super) pool_epoch: u64,
+    /// The time at which bytes of a successful response last arrived.
+    pub(super) last_response_bytes: Option<Instant>,
+}
+
+impl SharedPeer {
+    pub(super) fn lock(&self) -> MutexGuard<'_, PeerState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PeerState {
+    /// Invalidates the pooled connections, and makes the next dial prefer another address.
+    pub(super) fn disconnect(&mut self) {
+        self.pool_epoch += 1;
+        self.is_suspect = true;
+    }
+
+    /// Puts `sockets` into the order in which a dial tries them.
+    fn order(&self, sockets: &mut [SocketAddr]) {
+        let Some(last) = self.last_connected else {
+            return;
+        };
+        // Name servers shuffle their answers. A fixed cycle gives every address its turn.
+        sockets.sort_unstable();
+        if let Ok(index) = sockets.binary_search(&last) {
+            sockets.rotate_left(index + usize::from(self.is_suspect));
+        }
+    }
+}
+
+impl Dialer {
+    /// Returns the socket addresses of `address`. Waits only if its name has never resolved.
+    ///
+    /// # Errors
+    /// If no lookup of the name has succeeded.
+    pub async fn resolve(&self, address: Address) -> io::Result<Vec<SocketAddr>> {
+        self.resolver.resolve(address).await
+    }
+
+    /// Connects to `to`. The future has no deadline.
+    ///
+    /// # Errors
+    /// If the name has no address, or if the attempts at all of its addresses fail.
+    pub async fn dial(&self, to: Address) -> io::Result<TcpStream> {
+        let mut sockets = self.resolve(to).await?;
+        let peer = self.peer(to);
+        peer.lock().order(&mut sockets);
+        let (socket, stream) = race(&sockets, TcpStream::connect).await?;
+        tcp::configure(&stream, None)?;
+        let mut state = peer.lock();
+        (state.last_connected, state.is_suspect) = (Some(socket), false);
+        Ok(stream)
+    }
+
+    pub(super) fn peer(&self, address: Address) -> SharedPeer {
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        if peers.len() >= PEERS_MAX {
+            peers.retain(|_, peer| Arc::strong_count(&peer.0) > 1);
+        }
+        peers.entry(address).or_default().clone()
+    }
+}
+
+/// Starts `connect` for each of `sockets` in turn, and returns the first success or the last error.
+async fn race<S, F: Future<Output = io::Result<S>>>(
+    sockets: &[SocketAddr],
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<(SocketAddr, S)> {
+    let mut untried = sockets.iter().copied();
+    let mut attempts = FuturesUnordered::new();
+    let mut last_error = io::ErrorKind::AddrNotAvailable.into();
+    loop {
+        if let Some(socket) = untried.next() {
+            let attempt = connect(socket);
+            attempts.push(async move { attempt.await.map(|stream| (socket, stream)) });
+        }
+        tokio::select! {
+            biased;
+            finished = attempts.next() => match finished {
+                Some(Ok(connected)) => return Ok(connected),
+                Some(Err(error)) => last_error = error,
+                None => return Err(last_error),
+            },
+            () = sleep(STAGGER), if untried.len() > 0 => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    fn sockets<const N: usize>(ports: [u16; N]) -> [SocketAddr; N] {
+        ports.map(|port| ([127, 0, 0, 1], port).into())
+    }
+
+    const SILENT: u16 = 1;
+    const REFUSING: u16 = 2;
+    const DISTANT: u16 = 3;
+    const ROUND_TRIP: Duration = Duration::from_millis(600);
+
+    async fn fake_connect(socket: SocketAddr) -> io::Result<()> {
+        match socket.port() {
+            SILENT => std::future::pending().await,
+            REFUSING => return Err(io::ErrorKind::ConnectionRefused.into()),
+            _ => sleep(ROUND_TRIP).await,
+        }
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_distant_address_wins_among_silent_and_refusing_ones() {
+        let start = Instant::now();
+        let sockets = sockets([SILENT, REFUSING, DISTANT, SILENT, REFUSING]);
+        let (winner, ()) = race(&sockets, fake_connect).await.unwrap();
+        assert_eq!(winner.port(), DISTANT);
+        assert_eq!(start.elapsed(), STAGGER + ROUND_TRIP);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dial_fails_once_every_address_has_refused() {
+        let error = race(&sockets([REFUSING; 3]), fake_connect).await;
+        assert_eq!(error.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[test]
+    fn the_address_that_worked_comes_first_until_a_disconnect() {
+        let mut peer = PeerState {
+            last_connected: Some(sockets([2])[0]),
+            ..PeerState::default()
+        };
+        let mut order = sockets([3, 2, 1]);
+        peer.order(&mut order);
+        assert_eq!(order, sockets([2, 3, 1]));
+        peer.disconnect();
+        peer.order(&mut order);
+        assert_eq!(order, sockets([3, 1, 2]));
+    }
+
+    #[tokio::test]
+    async fn a_name_is_reached_at_its_second_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = listener.local_addr().unwrap();
+        let dialer = Dialer {
+            resolver: Resolver::new(move |_| Ok(vec!["[::1]:0".parse().unwrap(), socket])),
+            ..Dialer::default()
+        };
+        let address = format!("db:{}", socket.port()).parse().unwrap();
+        let stream = dialer.dial(address).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), socket);
+    }
+}

@@ -1,0 +1,158 @@
+//! The deadline of a call, which moves whenever the call sends or receives bytes.
+//!
+//! A received byte is certain progress. A sent byte has only reached the kernel, and may still wait
+//! in a queue in front of a slow link. No portable interface reports when it arrives. An upload
+//! therefore also gets the time that the slowest supported link needs to drain such a queue.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use awc::body::{BodySize, MessageBody};
+use bytes::Bytes;
+use tokio::time::{Instant, timeout_at};
+
+/// An upload reports progress after each piece of this size.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// The most bytes that are assumed to be queued between two nodes.
+const QUEUED_MAX_BYTES: usize = 2 << 20;
+
+/// The time that one byte takes on the slowest supported link, which has 2 Mbit/s.
+const BYTE_TIME: Duration = Duration::from_micros(4);
+
+/// The time from which a call counts as stalled. Clones share it.
+#[derive(Debug, Clone)]
+pub(super) struct Progress(Rc<Cell<Instant>>);
+
+impl Progress {
+    pub(super) fn starting() -> Self {
+        Self(Rc::new(Cell::new(Instant::now())))
+    }
+
+    /// Records that bytes of the response have arrived, and returns the current time.
+    pub(super) fn record_received(&self) -> Instant {
+        self.0.set(Instant::now());
+        self.0.get()
+    }
+
+    fn record_sent(&self, total_bytes: usize) {
+        let queued = u32::try_from(total_bytes.min(QUEUED_MAX_BYTES)).unwrap_or(u32::MAX);
+        self.0.set(Instant::now() + BYTE_TIME * queued);
+    }
+
+    /// Returns a request body that records its progress here.
+    pub(super) fn upload(&self, body: Bytes) -> Upload {
+        Upload {
+            total_bytes: body.len(),
+            remaining: body,
+            progress: self.clone(),
+        }
+    }
+
+    /// Runs `work`. Returns `None` once it has made no progress for `timeout`.
+    pub(super) async fn watch<T>(
+        &self,
+        timeout: Duration,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut work = pin!(work);
+        loop {
+            // The start of the response can move the deadline backwards, hence the minimum.
+            let check = self.0.get().min(Instant::now()) + timeout;
+            match timeout_at(check, &mut work).await {
+                Ok(output) => return Some(output),
+                Err(_) if self.0.get() + timeout <= Instant::now() => return None,
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+/// A request body. The HTTP client takes a piece when the socket has accepted the previous one.
+#[derive(Debug)]
+pub(super) struct Upload {
+    total_bytes: usize,
+    remaining: Bytes,
+    progress: Progress,
+}
+
+impl MessageBody for Upload {
+    type Error = Infallible;
+
+    fn size(&self) -> BodySize {
+        BodySize::Sized(self.total_bytes as u64)
+    }
+
+    fn poll_next(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Bytes, Infallible>>> {
+        let length = self.remaining.len().min(PIECE_BYTES);
+        let piece = self.remaining.split_to(length);
+        self.progress
+            .record_sent(self.total_bytes - self.remaining.len());
+        Poll::Ready((length > 0).then_some(Ok(piece)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, poll_fn};
+
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    /// Takes the whole body at once, as a large send buffer would.
+    async fn send(progress: &Progress, bytes: usize) {
+        let mut upload = pin!(progress.upload(vec![0; bytes].into()));
+        while poll_fn(|it| upload.as_mut().poll_next(it)).await.is_some() {}
+    }
+
+    /// Runs `work`, stalls, and returns the time until the call is given up.
+    async fn given_up_after(work: impl AsyncFnOnce(&Progress)) -> Duration {
+        let (start, progress) = (Instant::now(), Progress::starting());
+        let stalling = async {
+            work(&progress).await;
+            pending::<()>().await;
+        };
+        assert_eq!(progress.watch(TIMEOUT, stalling).await, None);
+        start.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timeout_counts_from_the_last_received_bytes() {
+        assert_eq!(given_up_after(async |_| {}).await, TIMEOUT);
+        let download = async |progress: &Progress| {
+            for _ in 0..28 {
+                sleep(Duration::from_secs(1)).await;
+                progress.record_received();
+            }
+        };
+        let expected = Duration::from_secs(28) + TIMEOUT;
+        assert_eq!(given_up_after(download).await, expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_buffered_upload_gets_time_to_cross_a_slow_link() {
+        let elapsed = given_up_after(async |progress| send(progress, 1_000_000).await);
+        assert_eq!(elapsed.await, Duration::from_secs(4) + TIMEOUT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_start_of_the_response_ends_the_extra_time_of_the_upload() {
+        let exchange = async |progress: &Progress| {
+            send(progress, 7_000_000).await;
+            sleep(Duration::from_secs(3)).await;
+            progress.record_received();
+        };
+        let expected = Duration::from_secs(3) + TIMEOUT;
+        assert_eq!(given_up_after(exchange).await, expected);
+    }
+}
