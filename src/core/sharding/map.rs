@@ -5,16 +5,20 @@
 //! with the largest [`MapId`]. All nodes therefore converge on one map, in whatever order they
 //! receive maps.
 
-use std::collections::BTreeSet;
+mod assignment;
+mod flow;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
+use self::assignment::Candidate;
 use super::placement;
 use crate::core::id::writer::{Member, ShardRange};
-use crate::core::id::{Address, Key, ShardId};
+use crate::core::id::{Address, Key, ShardId, Zone};
 use crate::core::sharding::slots::SlotSet;
 
 /// The minimum number of owners of a shard, so that the shard survives the loss of one node.
@@ -141,8 +145,8 @@ impl ShardMap {
         Ok(Self::new(initial_id(&assignment), assignment))
     }
 
-    /// Returns a successor map that spreads `nodes` evenly over `shards` shards and moves as few
-    /// nodes as possible to another shard. The assignment is deterministic.
+    /// Returns the result of [`resharded_over_zones`](Self::resharded_over_zones) for nodes that
+    /// have no zones.
     ///
     /// # Errors
     /// [`TooFewNodes`] as for [`initial`](Self::initial).
@@ -152,34 +156,34 @@ impl ShardMap {
         shards: usize,
         origin: MapOrigin,
     ) -> Result<Self, TooFewNodes> {
-        let nodes = require_enough_nodes(nodes, shards)?;
-        let mut assignment: Vec<Vec<Member>> = vec![Vec::new(); shards];
-        let mut unassigned = Vec::new();
-        for node in &nodes {
-            let current = self.range_of(*node).map(|range| range.shard().0 as usize);
-            let current = current.filter(|_| self.is_sharded());
-            match current.and_then(|shard| assignment.get_mut(shard)) {
-                Some(members) => members.push(*node),
-                None => unassigned.push(*node),
-            }
+        self.resharded_over_zones(nodes.into_iter().map(|node| (node, None)), shards, origin)
+    }
+
+    /// Returns a successor map that divides `nodes` evenly among `shards` shards, spreads each
+    /// shard over as many zones as possible, and moves no node that these two goals do not move.
+    /// The nodes without a zone count as one more zone. The assignment is deterministic.
+    ///
+    /// # Errors
+    /// [`TooFewNodes`] as for [`initial`](Self::initial).
+    pub fn resharded_over_zones<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = (Member, Option<&'a Zone>)>,
+        shards: usize,
+        origin: MapOrigin,
+    ) -> Result<Self, TooFewNodes> {
+        let nodes: BTreeMap<Member, Option<&Zone>> = nodes.into_iter().collect();
+        require_enough_nodes(nodes.keys().copied(), shards)?;
+        let mut zones: BTreeMap<Option<&Zone>, Vec<Candidate>> = BTreeMap::new();
+        for (member, zone) in nodes {
+            let mut kept_shards = self.shards.iter().take(shards);
+            let shard = kept_shards.position(|owners| owners.binary_search(&member).is_ok());
+            zones
+                .entry(zone)
+                .or_default()
+                .push(Candidate { member, shard });
         }
-        // The spare nodes go to the shards that already have the most owners, to minimize moves.
-        let mut order: Vec<usize> = (0..shards).collect();
-        order.sort_by_key(|shard| (std::cmp::Reverse(assignment[*shard].len()), *shard));
-        let mut sizes = vec![nodes.len() / shards; shards];
-        for shard in order.into_iter().take(nodes.len() % shards) {
-            sizes[shard] += 1;
-        }
-        for (members, size) in assignment.iter_mut().zip(&sizes) {
-            unassigned.extend(members.drain(members.len().min(*size)..));
-        }
-        unassigned.sort_unstable();
-        let mut unassigned = unassigned.into_iter();
-        for (members, size) in assignment.iter_mut().zip(sizes) {
-            let missing = size - members.len();
-            members.extend(unassigned.by_ref().take(missing));
-            members.sort_unstable();
-        }
+        let zones: Vec<Vec<Candidate>> = zones.into_values().collect();
+        let assignment = assignment::assign(&zones, shards);
         let id = MapId {
             epoch: self.id.epoch.max(MapId::FIRST_EPOCH) + 1,
             timestamp: origin.wall_ms,
