@@ -32,7 +32,7 @@ pub const ANY_ORIGIN: &str = "*";
 pub struct Settings {
     /// `SOCKET_ADDRESS`: the address at which peers reach this node.
     pub address: Address,
-    /// The interface to listen on, for TCP and UDP. The port is that of `address`.
+    /// The interface to listen on. The port is that of `address`.
     pub listen: IpAddr,
     /// `VIEW`: the sorted addresses of the initial members, including this node.
     pub view: Vec<Address>,
@@ -110,7 +110,8 @@ pub struct ReplicationSettings {
     /// In a cluster of more members than this, nodes that share no shard exchange only every fourth
     /// heartbeat. No flag sets it.
     pub small_cluster_max: usize,
-    /// How long a peer may be silent before its link counts as broken.
+    /// How long a peer on a fast network may be silent before its link counts as broken. The time
+    /// grows with the link's round trip.
     pub link_break_ms: u64,
     /// The length from which a link's outage counts as long. After a long outage, the link must
     /// work for `settle_ms` before it carries data again. After a shorter outage, it must work for
@@ -124,7 +125,8 @@ pub struct ReplicationSettings {
     /// How long a starting replica looks for a live peer. If it finds none in this time, it starts
     /// serving clients alone (contract §3).
     pub bootstrap_ms: u64,
-    /// The longest wait for the response to a push, a repair request or a forwarded request.
+    /// How long a call to a peer on a fast network may make no progress. The time grows with the
+    /// link's round trip.
     pub call_timeout_ms: u64,
     /// The maximum number of writes queued for one peer. If the queue overflows, the node discards
     /// it. The peer later fetches the missing writes in a repair.
@@ -143,10 +145,6 @@ pub struct ReplicationSettings {
     /// The maximum total size of the writes from peers that wait for their dependencies. The node
     /// drops further writes, and fetches them later in a repair.
     pub buffer_max_bytes: usize,
-    /// Ignored; accepted so that existing configurations still start.
-    pub join_sessions_max: usize,
-    /// Ignored; accepted so that existing configurations still start.
-    pub join_session_ms: u64,
     /// How long a stopping replica waits for its peers to receive its last writes.
     pub flush_ms: u64,
 }
@@ -168,8 +166,6 @@ impl Default for ReplicationSettings {
             batch_max_bytes: 1 << 20,
             buffer_max_writes: 10_000,
             buffer_max_bytes: 64 << 20,
-            join_sessions_max: 4,
-            join_session_ms: 3_000,
             flush_ms: 1_000,
         }
     }
@@ -184,7 +180,7 @@ pub struct MembershipSettings {
     /// How long a node waits for the response to a probe. It then asks other members to probe the
     /// same target. This time must be less than `probe_period_ms`.
     pub probe_rtt_ms: u64,
-    /// How long a suspected member has to respond before it counts as down.
+    /// How long a member stays in the view while neither this node nor any peer hears it.
     pub suspicion_ms: u64,
     /// How long a member from `VIEW` counts as up after the start, if it has not yet responded
     /// (contract §3).

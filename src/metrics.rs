@@ -73,6 +73,8 @@ macro_rules! families {
 families! {
     /// Always 1; the label holds the program's version.
     build: IntGaugeVec("causet_build_info", &["version"]);
+    /// 1 for the zone of this node; absent if it has none.
+    zone: IntGaugeVec("causet_zone", &["zone"]);
     /// HTTP responses sent, by route, method and status.
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
     /// Seconds from a request's head to its response, including time spent parked, by route.

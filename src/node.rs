@@ -89,6 +89,9 @@ impl Node {
     )]
     pub fn start(settings: &Settings, environment: Environment) -> Self {
         let metrics = Metrics::with_directory(settings.storage.data_dir.as_deref());
+        if let Some(zone) = &settings.zone {
+            metrics.zone.with_label_values(&[zone.to_string()]).set(1);
+        }
         let uptime = Uptime::starting();
         let mut rng = ChaCha8Rng::seed_from_u64(environment.seed);
         let own = Member::new(settings.address);

@@ -72,9 +72,6 @@ impl ReplicaArgs {
     }
 }
 
-/// Settings that are still accepted, but have no effect.
-const OBSOLETE_SETTINGS: [&str; 2] = ["join-sessions-max", "join-session-ms"];
-
 /// Settings that only have an effect with a data directory.
 const DISK_SETTINGS: [&str; 2] = ["sync", "sync-interval-ms"];
 
@@ -91,10 +88,7 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
     if settings.view.len() == 1 && settings.storage.data_dir.is_none() {
         info!("running alone: for a cluster, set SOCKET_ADDRESS and VIEW at each replica");
     }
-    for raw in raw
-        .iter()
-        .filter(|raw| OBSOLETE_SETTINGS.contains(&raw.flag))
-    {
+    for raw in raw.iter().filter(|raw| raw.is_obsolete()) {
         warn!("{} has no effect any more", raw.source);
     }
     if settings.storage.data_dir.is_none() {

@@ -100,9 +100,9 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::Origins => "ORIGIN,…",
         SettingKind::Log => "FILTER",
         SettingKind::Directory => "DIR",
-        SettingKind::ClusterName => "NAME",
+        SettingKind::Zone | SettingKind::ClusterName => "NAME",
         SettingKind::Sync => "always|interval|never",
         SettingKind::ShardCount => "SHARDS",
-        SettingKind::Number(_) => "NUMBER",
+        SettingKind::Number(_) | SettingKind::Obsolete(..) => "NUMBER",
     }
 }

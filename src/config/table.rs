@@ -28,6 +28,8 @@ pub enum SettingKind {
     View,
     /// The number of shards.
     ShardCount,
+    /// The name of a zone. A blank value means no zone.
+    Zone,
     /// The interface to listen on.
     Listen,
     /// The web origins allowed by CORS, comma-separated.
@@ -42,6 +44,9 @@ pub enum SettingKind {
     Sync,
     /// A whole number.
     Number(NumberSetting),
+    /// A whole number, with its unit and bounds, that has no effect. A node checks the value,
+    /// discards it, and logs a warning when it starts.
+    Obsolete(Unit, RangeInclusive<u64>),
 }
 
 /// A setting whose value is a whole number within bounds.
@@ -110,6 +115,11 @@ impl NumberSetting {
 }
 
 impl Setting {
+    /// True if the setting is accepted, but has no effect.
+    pub fn is_obsolete(&self) -> bool {
+        matches!(self.kind, SettingKind::Obsolete(..))
+    }
+
     /// Returns the setting's default value, formatted for `--help`.
     pub fn default_text(&self) -> String {
         match &self.kind {
@@ -117,7 +127,10 @@ impl Setting {
             SettingKind::View => "this replica alone".to_owned(),
             SettingKind::ShardCount => "not sharded".to_owned(),
             SettingKind::Listen => "0.0.0.0, or :: if any address is IPv6".to_owned(),
-            SettingKind::Origins | SettingKind::ClusterName => "none".to_owned(),
+            SettingKind::Zone
+            | SettingKind::Origins
+            | SettingKind::ClusterName
+            | SettingKind::Obsolete(..) => "none".to_owned(),
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
             SettingKind::Sync => "interval".to_owned(),
             SettingKind::Log => format!("RUST_LOG if set, else {}", defaults().log),
@@ -165,6 +178,17 @@ macro_rules! number {
     };
 }
 
+macro_rules! obsolete {
+    ($flag:literal, $variable:literal, $unit:expr, $range:expr) => {
+        Setting {
+            flag: $flag,
+            variable: concat!("CAUSET_", $variable),
+            help: "Ignored; accepted so that existing configurations still start",
+            kind: SettingKind::Obsolete($unit, $range),
+        }
+    };
+}
+
 use Unit::{Bytes, Count, Millis};
 
 /// All settings of a replica, in the order in which `--help` lists them.
@@ -173,7 +197,8 @@ pub static SETTINGS: &[Setting] = &[
     text!("socket-address", "SOCKET_ADDRESS", Address, "IP:PORT or HOST:PORT at which peers reach this replica; it listens on that port"),
     text!("view", "VIEW", View, "Addresses of all initial members, comma-separated; this replica is added if missing"),
     text!("shard-count", "SHARD_COUNT", ShardCount, "Number of shards of a new cluster, each with at least two nodes of VIEW; leave unset on nodes that join an existing cluster"),
-    text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for TCP and UDP"),
+    text!("zone", "CAUSET_ZONE", Zone, "Region, data centre or rack of this node, such as eu-west-1a; a reshard spreads each shard's replicas over the zones"),
+    text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),
     text!("data-dir", "CAUSET_DATA_DIR", Directory, "Directory in which this replica persists its data; created if missing"),
@@ -182,25 +207,21 @@ pub static SETTINGS: &[Setting] = &[
     number!("sync-interval-ms", "SYNC_INTERVAL_MS", Millis, 1..=DAY_MS, U64 storage.sync_interval_ms, "Time between syncs with sync = interval; a power failure may lose the writes of this period"),
 
     number!("heartbeat-ms", "HEARTBEAT_MS", Millis, 10..=DAY_MS, U64 replication.heartbeat_ms, "Time between heartbeats, which report progress to peers and test the links"),
-    number!("link-break-ms", "LINK_BREAK_MS", Millis, 20..=DAY_MS, U64 replication.link_break_ms, "How long a peer may be silent before its link counts as broken; at least two heartbeats"),
+    number!("link-break-ms", "LINK_BREAK_MS", Millis, 20..=DAY_MS, U64 replication.link_break_ms, "How long a peer on a fast network may be silent before its link counts as broken; the time grows with the round trip. At least two heartbeats"),
     number!("outage-long-ms", "OUTAGE_LONG_MS", Millis, 1..=DAY_MS, U64 replication.outage_long_ms, "After an outage of this length a link settles for the whole settle time; after a shorter one, for twice the outage's length"),
     number!("settle-ms", "SETTLE_MS", Millis, 0..=DAY_MS, U64 replication.settle_ms, "How long a link must work after a long outage before it carries data again"),
     number!("settle-at-most-ms", "SETTLE_AT_MOST_MS", Millis, 0..=DAY_MS, U64 replication.settle_at_most_ms, "A link that keeps flapping is used for repairs anyway, this long after its first response"),
     number!("bootstrap-ms", "BOOTSTRAP_MS", Millis, 0..=DAY_MS, U64 replication.bootstrap_ms, "How long a starting replica waits for a live peer before it serves without one"),
-    number!("call-timeout-ms", "CALL_TIMEOUT_MS", Millis, 10..=DAY_MS, U64 replication.call_timeout_ms, "Longest wait for a peer's response to a push, a repair request or a forwarded request"),
+    number!("call-timeout-ms", "CALL_TIMEOUT_MS", Millis, 10..=DAY_MS, U64 replication.call_timeout_ms, "How long a repair request, a forwarded request or the transfer of a large write may make no progress on a fast network; the time grows with the round trip"),
     number!("outbox-max-writes", "OUTBOX_MAX_WRITES", Count("writes"), 1..=1_000 * MILLION, Usize replication.outbox_max_writes, "Most writes queued for one peer; beyond this the queue is dropped and the peer catches up by a repair"),
     number!("outbox-max-bytes", "OUTBOX_MAX_BYTES", Bytes, 1..=TEBIBYTE, Usize replication.outbox_max_bytes, "Most bytes queued for one peer; beyond this the queue is dropped and the peer catches up by a repair"),
     number!("batch-max-writes", "BATCH_MAX_WRITES", Count("writes"), 1..=MILLION, Usize replication.batch_max_writes, "Most writes in one pushed batch"),
     number!("batch-max-bytes", "BATCH_MAX_BYTES", Bytes, 1..=1 << 30, Usize replication.batch_max_bytes, "Most bytes in one pushed batch; a repair page holds a quarter of this. A larger write is sent alone"),
     number!("buffer-max-writes", "BUFFER_MAX_WRITES", Count("writes"), 1..=1_000 * MILLION, Usize replication.buffer_max_writes, "Most pushed writes that wait for their dependencies; further writes are dropped and fetched by a repair"),
     number!("buffer-max-bytes", "BUFFER_MAX_BYTES", Bytes, 1..=TEBIBYTE, Usize replication.buffer_max_bytes, "Most bytes of pushed writes that wait for their dependencies; further writes are dropped and fetched by a repair"),
-    number!("join-sessions-max", "JOIN_SESSIONS_MAX", Count("peers"), 1..=10_000, Usize replication.join_sessions_max, "Ignored; accepted so that existing configurations still start"),
-    number!("join-session-ms", "JOIN_SESSION_MS", Millis, 10..=DAY_MS, U64 replication.join_session_ms, "Ignored; accepted so that existing configurations still start"),
     number!("flush-ms", "FLUSH_MS", Millis, 0..=DAY_MS, U64 replication.flush_ms, "How long a stopping replica waits for its peers to receive its last writes"),
 
-    number!("probe-period-ms", "PROBE_PERIOD_MS", Millis, 10..=DAY_MS, U64 membership.probe_period_ms, "Time between failure-detection probes, each of one member"),
-    number!("probe-rtt-ms", "PROBE_RTT_MS", Millis, 1..=DAY_MS, U64 membership.probe_rtt_ms, "Wait for a probe's response before other members are asked to probe; less than the probe period"),
-    number!("suspicion-ms", "SUSPICION_MS", Millis, 10..=DAY_MS, U64 membership.suspicion_ms, "How long a suspected member has to respond before it counts as down"),
+    number!("suspicion-ms", "SUSPICION_MS", Millis, 10..=DAY_MS, U64 membership.suspicion_ms, "How long a member stays in the view while neither this node nor any peer hears it"),
     number!("startup-grace-ms", "STARTUP_GRACE_MS", Millis, 0..=DAY_MS, U64 membership.startup_grace_ms, "How long a configured member that has never been seen stays in the view"),
     number!("forget-after-ms", "FORGET_AFTER_MS", Millis, 0..=1_000 * DAY_MS, U64 membership.forget_after_ms, "How long a member may be down before it is forgotten, provided that more than half of the members are up; 0 means never"),
     number!("members-max", "MEMBERS_MAX", Count("members"), 1..=10_000, Usize membership.members_max, "Most members and removal marks that are kept; a request to add one more is refused"),
@@ -217,4 +238,9 @@ pub static SETTINGS: &[Setting] = &[
     number!("wait-default-ms", "WAIT_DEFAULT_MS", Millis, 0..=DAY_MS, U64 limits.wait_default_ms, "How long a request without `Prefer: wait=` waits for its dependencies"),
     number!("max-drift-ms", "MAX_DRIFT_MS", Millis, 1..=DAY_MS, U64 limits.max_drift_ms, "How far a client's timestamp may be ahead of this node's clock before its write gets 503, unless this replica has already reached that timestamp"),
     number!("mailbox-max", "MAILBOX_MAX", Count("messages"), 1..=100 * MILLION, Usize limits.mailbox_max, "Most messages that wait for one actor; beyond this requests get 503"),
+
+    obsolete!("join-sessions-max", "JOIN_SESSIONS_MAX", Count("peers"), 1..=10_000),
+    obsolete!("join-session-ms", "JOIN_SESSION_MS", Millis, 10..=DAY_MS),
+    obsolete!("probe-period-ms", "PROBE_PERIOD_MS", Millis, 10..=DAY_MS),
+    obsolete!("probe-rtt-ms", "PROBE_RTT_MS", Millis, 1..=DAY_MS),
 ];

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use super::*;
 
 mod limits;
+mod obsolete;
+mod zone;
 
 const ADDRESS: (&str, &str) = ("SOCKET_ADDRESS", "10.10.0.2:8090");
 
@@ -330,14 +332,6 @@ fn a_conflict_is_reported_with_the_names_of_both_settings() {
             "--store-max-bytes: \"8388607\" conflicts with --body-max-bytes",
         ),
         (
-            &[("--probe-rtt-ms", "250")],
-            "--probe-rtt-ms: \"250\" conflicts with --probe-period-ms = 250",
-        ),
-        (
-            &[("--suspicion-ms", "249")],
-            "--suspicion-ms: \"249\" conflicts with --probe-period-ms",
-        ),
-        (
             &[("CAUSET_WAIT_DEFAULT_MS", "20001")],
             "CAUSET_WAIT_DEFAULT_MS: \"20001\" conflicts with --wait-max-ms",
         ),
@@ -406,14 +400,16 @@ fn every_field_has_a_row_in_the_table_and_every_row_sets_its_own_field() {
         "limits",
         "storage",
     ];
+    let without_flag = ["small-cluster-max", "probe-period-ms", "probe-rtt-ms"];
     let fields = printed
         .lines()
         .filter_map(|line| line.trim().split_once(": "));
     let fields = fields.map(|(name, _)| name.replace('_', "-"));
     let fields: BTreeSet<String> = fields
-        .filter(|name| !groups.contains(&name.as_str()))
+        .filter(|name| !groups.contains(&name.as_str()) && !without_flag.contains(&name.as_str()))
         .collect();
-    let flags = SETTINGS.iter().map(|setting| setting.flag.to_owned());
+    let effective = SETTINGS.iter().filter(|setting| !setting.is_obsolete());
+    let flags = effective.map(|setting| setting.flag.to_owned());
     let texts = ["socket-address", "view"];
     let flags: BTreeSet<String> = flags
         .filter(|flag| !texts.contains(&flag.as_str()))

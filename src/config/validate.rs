@@ -9,8 +9,8 @@ use super::{
     ANY_ORIGIN, NumberSetting, SETTINGS, Setting, SettingKind, SettingSource, Settings,
     SettingsError, SyncMode, Unit, is_ipv6,
 };
-use crate::core::id::Address;
 use crate::core::id::writer::Member;
+use crate::core::id::{Address, Zone};
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
 /// The unparsed value that an operator gave for one setting.
@@ -35,6 +35,12 @@ impl RawSetting {
     pub fn new(flag: &'static str, source: SettingSource, text: &str) -> Self {
         let text = trim_value(text).to_owned();
         Self { flag, source, text }
+    }
+
+    /// True if the setting is accepted, but has no effect.
+    pub fn is_obsolete(&self) -> bool {
+        let mut settings = SETTINGS.iter();
+        settings.any(|setting| setting.flag == self.flag && setting.is_obsolete())
     }
 
     /// Parses the value as a whole number.
@@ -146,6 +152,7 @@ fn apply(
     match &setting.kind {
         SettingKind::Address | SettingKind::View => {}
         SettingKind::ShardCount => settings.shard_count = Some(shard_count(given, settings)?),
+        SettingKind::Zone => settings.zone = zone(given)?,
         SettingKind::Listen => settings.listen = listen(given, settings)?,
         SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
         SettingKind::Log => settings.log = parse_log(given)?,
@@ -154,6 +161,9 @@ fn apply(
         SettingKind::Sync => settings.storage.sync = sync_mode(given)?,
         SettingKind::Number(number) => {
             number.set(settings, given.number(number.unit, &number.range)?);
+        }
+        SettingKind::Obsolete(unit, range) => {
+            given.number(*unit, range)?;
         }
     }
     Ok(())
@@ -224,6 +234,15 @@ fn cluster_name(given: &RawSetting) -> Result<String, SettingsError> {
         return Err(given.invalid(text, "is not a name", "one line of text, such as staging"));
     }
     Ok(text.to_lowercase())
+}
+
+/// Parses the name of a zone. A blank value means no zone, so that one template such as
+/// `--zone "$ZONE"` also serves machines that have none.
+fn zone(given: &RawSetting) -> Result<Option<Zone>, SettingsError> {
+    const EXPECTED: &str = "up to 63 ASCII letters, digits, '-', '_' or '.', such as eu-west-1a";
+    let text = &given.text;
+    let zone = (!text.is_empty()).then(|| text.parse()).transpose();
+    zone.map_err(|_| given.invalid(text, "is not a zone name", EXPECTED))
 }
 
 fn sync_mode(given: &RawSetting) -> Result<SyncMode, SettingsError> {
@@ -333,8 +352,6 @@ static RULES: &[Rule] = &[
     rule("buffer-max-bytes", "body-max-bytes", |buffer, body| body <= buffer, "a buffer that holds the largest write"),
     rule("body-max-bytes", "bodies-max-bytes", at_most, "a budget that holds the largest body"),
     rule("body-max-bytes", "store-max-bytes", at_most, "a store that holds the largest write"),
-    rule("probe-period-ms", "probe-rtt-ms", |period, rtt| rtt < period, "--probe-rtt-ms below --probe-period-ms, to leave time for indirect probes"),
-    rule("probe-period-ms", "suspicion-ms", at_most, "--suspicion-ms of at least one --probe-period-ms"),
     rule("wait-max-ms", "wait-default-ms", |max, default| default <= max, "--wait-default-ms of at most --wait-max-ms"),
 ];
 

@@ -1,6 +1,6 @@
 //! An invalid setting makes the process exit at once, with a one-line error (contract §1).
 
-use crate::support::{causet, run};
+use crate::support::{Replica, causet, run};
 
 type Variables = &'static [(&'static str, &'static str)];
 
@@ -125,8 +125,13 @@ fn an_invalid_setting_is_reported_with_its_name_its_value_and_what_is_expected()
         ),
         (
             &[],
-            &[GOOD, ("CAUSET_PROBE_RTT_MS", "300")],
-            "causet: CAUSET_PROBE_RTT_MS: \"300\" conflicts with --probe-period-ms = 250; expected ",
+            &[GOOD, ("CAUSET_HEARTBEAT_MS", "300")],
+            "causet: CAUSET_HEARTBEAT_MS: \"300\" conflicts with --link-break-ms = 500; expected ",
+        ),
+        (
+            &[],
+            &[GOOD, ("CAUSET_ZONE", "eu west")],
+            "causet: CAUSET_ZONE: \"eu west\" is not a zone name; expected ",
         ),
         (
             &[],
@@ -191,6 +196,25 @@ fn an_invalid_setting_is_reported_with_its_name_its_value_and_what_is_expected()
             "{line}should start with\n{expected}"
         );
     }
+}
+
+#[test]
+fn a_node_warns_once_of_each_obsolete_setting_that_it_was_given() {
+    let flags = [("probe-rtt-ms", "300"), ("join-session-ms", "100")];
+    let variables = [
+        ("CAUSET_PROBE_RTT_MS", "400"),
+        ("CAUSET_PROBE_PERIOD_MS", "5000"),
+    ];
+    let builder = Replica::builder().settings(&flags).variables(&variables);
+    let log = builder.start().log();
+    for name in [
+        "--probe-rtt-ms",
+        "--join-session-ms",
+        "CAUSET_PROBE_PERIOD_MS",
+    ] {
+        assert!(log.contains(&format!("{name} has no effect")), "{log}");
+    }
+    assert_eq!(log.matches("has no effect").count(), 3, "{log}");
 }
 
 #[test]
