@@ -297,7 +297,8 @@ pub struct Limits {
     /// The longest wait that a client can request with `Prefer: wait=`; longer ones are shortened.
     pub wait_max_ms: u64,
     /// How long a request without `Prefer: wait=` may wait for its dependencies. 0 means no wait.
-    pub wait_default_ms: u64,
+    /// With `None`, the request waits briefly, and only for writes that are on their way.
+    pub wait_default_ms: Option<u64>,
     /// The tolerated difference between clocks. A write gets 503 if a timestamp in its client's
     /// metadata is further ahead of the wall clock than this. Two members' wall clocks count as
     /// agreeing if they differ by at most this much.
@@ -318,7 +319,7 @@ impl Default for Limits {
             replicas: 1,
             parked_max: 10_000,
             wait_max_ms: 20_000,
-            wait_default_ms: 0,
+            wait_default_ms: None,
             max_drift_ms: 60_000,
             mailbox_max: 10_000,
         }

@@ -66,8 +66,8 @@ pub struct CausalityConfig {
     /// milliseconds.
     pub wait_max_ms: u64,
     /// How long a request may wait for its dependencies if it specifies no wait, in milliseconds.
-    /// With 0, a missing dependency causes an immediate refusal.
-    pub wait_default_ms: u64,
+    /// With 0, a missing dependency causes an immediate refusal. `None` selects the short wait.
+    pub wait_default_ms: Option<u64>,
     /// The time between heartbeats, in milliseconds. It is halved while the replica is starting.
     pub heartbeat_ms: u64,
 }

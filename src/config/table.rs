@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::Settings;
+use crate::core::wire::forward::SHORT_WAIT_MAX_MS;
 
 /// The description of one setting. The name of its environment variable is `CAUSET_` followed by
 /// the flag in capitals, with underscores for dashes. `SOCKET_ADDRESS`, `VIEW` and `SHARD_COUNT`
@@ -88,15 +89,17 @@ impl Unit {
 pub(super) enum FieldAccessor {
     U64(fn(&mut Settings) -> &mut u64),
     Usize(fn(&mut Settings) -> &mut usize),
+    OptionalU64(fn(&mut Settings) -> &mut Option<u64>),
 }
 
 impl NumberSetting {
-    /// Returns this setting's value in `settings`.
+    /// Returns this setting's value in `settings`; 0 for an optional setting that is not set.
     pub fn get(&self, settings: &Settings) -> u64 {
         // The accessors need a mutable reference. Cloning saves a second accessor for each field.
         let settings = &mut settings.clone();
         match self.field {
             FieldAccessor::U64(field) => *field(settings),
+            FieldAccessor::OptionalU64(field) => field(settings).unwrap_or(0),
             FieldAccessor::Usize(field) => u64::try_from(*field(settings)).unwrap_or(u64::MAX),
         }
     }
@@ -106,6 +109,7 @@ impl NumberSetting {
         debug_assert!(self.range.contains(&value), "{value} is out of range");
         match self.field {
             FieldAccessor::U64(field) => *field(settings) = value,
+            FieldAccessor::OptionalU64(field) => *field(settings) = Some(value),
             // No range exceeds 2^40, so this saturates only on 32-bit machines.
             FieldAccessor::Usize(field) => {
                 *field(settings) = usize::try_from(value).unwrap_or(usize::MAX);
@@ -134,6 +138,9 @@ impl Setting {
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
             SettingKind::Sync => "interval".to_owned(),
             SettingKind::Log => format!("RUST_LOG if set, else {}", defaults().log),
+            SettingKind::Number(_) if self.flag == "wait-default-ms" => {
+                format!("only for writes on their way, at most {SHORT_WAIT_MAX_MS}")
+            }
             SettingKind::Number(number) => number.get(&defaults()).to_string(),
         }
     }
@@ -235,7 +242,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("replicas", "REPLICAS", Count("replicas"), 1..=1_000, Usize limits.replicas, "Replicas that must have a write before the response is sent, unless the request has `Prefer: replicas=`"),
     number!("parked-max", "PARKED_MAX", Count("requests"), 0..=1_000 * MILLION, Usize limits.parked_max, "Most requests that wait for their dependencies; further requests get 503 at once"),
     number!("wait-max-ms", "WAIT_MAX_MS", Millis, 0..=DAY_MS, U64 limits.wait_max_ms, "Longest wait that a client can request with `Prefer: wait=`"),
-    number!("wait-default-ms", "WAIT_DEFAULT_MS", Millis, 0..=DAY_MS, U64 limits.wait_default_ms, "How long a request without `Prefer: wait=` waits for its dependencies"),
+    number!("wait-default-ms", "WAIT_DEFAULT_MS", Millis, 0..=DAY_MS, OptionalU64 limits.wait_default_ms, "How long a request without `Prefer: wait=` waits for any missing dependency; 0 refuses it at once"),
     number!("max-drift-ms", "MAX_DRIFT_MS", Millis, 1..=DAY_MS, U64 limits.max_drift_ms, "How far a client's timestamp may be ahead of this node's clock before its write gets 503, unless this replica has already reached that timestamp"),
     number!("mailbox-max", "MAILBOX_MAX", Count("messages"), 1..=100 * MILLION, Usize limits.mailbox_max, "Most messages that wait for one actor; beyond this requests get 503"),
 

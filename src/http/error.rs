@@ -220,7 +220,7 @@ impl ErrorBody {
                 | InvalidRequest::MalformedTtl(detail)
                 | InvalidRequest::MalformedCondition(detail),
             ) => self.detail = Some(detail),
-            ServiceError::UnmetDependencies { missing } => {
+            ServiceError::UnmetDependencies { missing, .. } => {
                 self.missing = RawValue::from_string(deps_to_json(&missing)).ok();
             }
             ServiceError::ClockSkew { ahead_ms } => self.ahead_ms = Some(ahead_ms),

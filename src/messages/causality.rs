@@ -15,6 +15,7 @@ use crate::core::replication::replica::{Admission, AdmitError, MemberProgress, R
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{ListQuery, ListResult, StoreSnapshot, StoreSummary};
+use crate::core::wire::forward::Wait;
 use crate::core::wire::{
     Digest, Heartbeat, ProgressReport, PushResponse, RepairRequest, RepairResponse, ServingStatus,
     WriteBatch,
@@ -28,9 +29,8 @@ pub struct ClientRequest {
     pub operation: Operation,
     /// The client's causal metadata: the writes that the request depends on.
     pub metadata: Metadata,
-    /// How long the request may wait for missing dependencies, in milliseconds. `None` selects the
-    /// server's default. With 0, a missing dependency causes an immediate refusal.
-    pub wait_ms: Option<u64>,
+    /// The wait for missing dependencies. `None` selects the server's default.
+    pub wait: Option<Wait>,
     /// Receives the response.
     pub reply: ClientReply,
 }
@@ -230,6 +230,8 @@ pub enum ClientRefusal {
     UnmetDependencies {
         /// The dependencies that are missing.
         missing: Dependencies,
+        /// True if all of them are on their way over steady links.
+        on_their_way: bool,
     },
     /// The replica has not finished its initial copy of the data. A list request also gets this
     /// refusal during a repair, or while the store builds its first key index.
@@ -262,7 +264,10 @@ impl From<AdmitError> for ClientRefusal {
     fn from(error: AdmitError) -> Self {
         match error {
             AdmitError::NotOwner => Self::Moved,
-            AdmitError::Unmet(missing) => Self::UnmetDependencies { missing },
+            AdmitError::Unmet(missing) => Self::UnmetDependencies {
+                missing,
+                on_their_way: false,
+            },
         }
     }
 }

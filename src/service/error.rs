@@ -20,6 +20,8 @@ pub enum ServiceError {
     UnmetDependencies {
         /// The dependencies that the replica lacks.
         missing: Dependencies,
+        /// True if all of them are on their way to the replica over steady links.
+        on_their_way: bool,
     },
     /// The replica has not finished its bootstrap (the initial copying of data from its peers).
     #[error("the replica is starting")]
@@ -102,7 +104,13 @@ impl From<MailboxError> for ServiceError {
 impl From<ClientRefusal> for ServiceError {
     fn from(refusal: ClientRefusal) -> Self {
         match refusal {
-            ClientRefusal::UnmetDependencies { missing } => Self::UnmetDependencies { missing },
+            ClientRefusal::UnmetDependencies {
+                missing,
+                on_their_way,
+            } => Self::UnmetDependencies {
+                missing,
+                on_their_way,
+            },
             ClientRefusal::Starting => Self::Starting,
             ClientRefusal::Removed => Self::Removed,
             ClientRefusal::Stopping => Self::Stopping,
@@ -119,7 +127,13 @@ impl From<OwnerError> for ServiceError {
     fn from(error: OwnerError) -> Self {
         match error {
             OwnerError::Invalid(error) => Self::Invalid(error),
-            OwnerError::UnmetDependencies { missing } => Self::UnmetDependencies { missing },
+            OwnerError::UnmetDependencies {
+                missing,
+                on_their_way,
+            } => Self::UnmetDependencies {
+                missing,
+                on_their_way,
+            },
             OwnerError::Paused => Self::Paused,
             OwnerError::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
             OwnerError::StoreFull => Self::StoreFull,

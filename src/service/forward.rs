@@ -5,6 +5,9 @@
 //! - This node retries a write only if it knows that the previous attempt had no effect.
 //! - This node skips an owner that has stopped responding to heartbeats, until it responds again.
 //!   Otherwise every request would wait for the same dead node.
+//! - Failover comes before waiting: an owner may park a request only after all owners have refused
+//!   it. A link that has just failed still looks steady, so a wait may be in vain.
+//! - Every time limit grows with the round trip to the owner.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -18,9 +21,9 @@ use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::id::Address;
 use crate::core::sharding::map::ShardMap;
-use crate::core::sharding::routing::{OwnerChoice, Topology};
+use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
 use crate::core::wire;
-use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation};
+use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, Wait};
 use crate::transport::{Call, CallError, PeerTransport};
 
 /// How often one request may be routed again because the shard map changed. After that it fails.
@@ -32,16 +35,50 @@ const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
 /// The time at which a request stops waiting for its causal dependencies. All attempts of one
 /// request share this deadline, so retries do not extend the wait.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Deadline(Instant);
+pub(super) struct Deadline {
+    started_at: Instant,
+    wait: Wait,
+}
 
 impl Deadline {
-    pub(super) fn after_ms(wait_ms: u64) -> Self {
-        Self(Instant::now() + Duration::from_millis(wait_ms))
+    pub(super) fn after(wait: Wait) -> Self {
+        let started_at = Instant::now();
+        Self { started_at, wait }
     }
 
-    pub(super) fn remaining_ms(self) -> u64 {
-        let remaining = self.0.saturating_duration_since(Instant::now());
-        u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX)
+    /// Returns the part of the wait that is left.
+    pub(super) fn remaining(self) -> Wait {
+        let limit = Duration::from_millis(self.wait.limit_ms());
+        let remaining = limit.saturating_sub(self.started_at.elapsed());
+        self.wait
+            .with_limit(u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX))
+    }
+}
+
+/// One pass over the owners of a shard.
+struct Round {
+    choice: OwnerChoice,
+    /// The owners that this round has tried, or must skip.
+    tried: BTreeSet<Address>,
+    /// The owners that have refused the request only for lack of writes that are on their way.
+    expecting: BTreeSet<Address>,
+}
+
+impl Round {
+    fn new(choice: OwnerChoice) -> Self {
+        Self {
+            choice,
+            tried: BTreeSet::new(),
+            expecting: BTreeSet::new(),
+        }
+    }
+
+    /// Returns a round over the owners that expect the missing writes, if there are any.
+    fn among_expecting(&self) -> Option<Self> {
+        (!self.expecting.is_empty()).then(|| Self {
+            tried: &self.tried - &self.expecting,
+            ..Self::new(self.choice)
+        })
     }
 }
 
@@ -80,17 +117,34 @@ impl Forwarder {
     ///
     /// First looks for an owner that can execute the operation at once. If all owners refuse, sends
     /// it to one owner again, and lets that owner wait for missing dependencies until `deadline`.
+    /// The short wait goes to the nearest owner that expects the missing writes.
     pub(super) async fn to_any_owner(
         &self,
         operation: &ForwardedOperation,
         deadline: Deadline,
     ) -> Result<ForwardResponse, ServiceError> {
-        let response = self.to_any_owner_now(operation).await?;
-        if response.is_transient_refusal() && deadline.remaining_ms() > 0 {
-            let wait_ms = || deadline.remaining_ms();
-            return self.run_round(operation, self.rotate(), wait_ms).await;
+        let mut first = Round::new(self.rotate());
+        let response = self
+            .run_round(operation, &mut first, || Wait::NEVER)
+            .await?;
+        let second = match deadline.remaining() {
+            _ if !response.is_transient_refusal() => None,
+            Wait::NEVER => None,
+            Wait::Stated(_) => Some(Round::new(self.rotate())),
+            // Even if failover has used up the time, the writes have probably arrived meanwhile.
+            Wait::Short(_) => first.among_expecting(),
+        };
+        let Some(mut second) = second else {
+            return Ok(response);
+        };
+        match self
+            .run_round(operation, &mut second, || deadline.remaining())
+            .await
+        {
+            // Owners have answered, so their refusal describes the failure better.
+            Err(ServiceError::NoOwnerAvailable) => Ok(response),
+            result => result,
         }
-        Ok(response)
     }
 
     /// Forwards an operation to any owner that can execute it without waiting.
@@ -98,7 +152,8 @@ impl Forwarder {
         &self,
         operation: &ForwardedOperation,
     ) -> Result<ForwardResponse, ServiceError> {
-        self.run_round(operation, self.rotate(), || 0).await
+        let mut round = Round::new(self.rotate());
+        self.run_round(operation, &mut round, || Wait::NEVER).await
     }
 
     /// Forwards a conditional write to the available owner with the lowest address, so that one
@@ -107,9 +162,10 @@ impl Forwarder {
     pub(super) async fn to_first_owner(
         &self,
         operation: &ForwardedOperation,
-        wait_ms: impl Fn() -> u64,
+        wait: impl Fn() -> Wait,
     ) -> Result<ForwardResponse, ServiceError> {
-        self.run_round(operation, OwnerChoice::First, wait_ms).await
+        let mut round = Round::new(OwnerChoice::First);
+        self.run_round(operation, &mut round, wait).await
     }
 
     fn rotate(&self) -> OwnerChoice {
@@ -122,8 +178,8 @@ impl Forwarder {
     async fn run_round(
         &self,
         operation: &ForwardedOperation,
-        choice: OwnerChoice,
-        wait_ms: impl Fn() -> u64,
+        round: &mut Round,
+        wait: impl Fn() -> Wait,
     ) -> Result<ForwardResponse, ServiceError> {
         if self.handle.is_stopping() {
             return Err(ServiceError::Stopping);
@@ -134,7 +190,7 @@ impl Forwarder {
         };
         tokio::select! {
             biased;
-            result = self.try_owners(operation, choice, wait_ms) => result,
+            result = self.try_owners(operation, round, wait) => result,
             () = grace_ended => Err(if operation.is_repeatable() {
                 ServiceError::Stopping
             } else {
@@ -144,32 +200,35 @@ impl Forwarder {
     }
 
     /// Tries the owners in turn until one returns a result. If they all refuse, returns the first
-    /// refusal. Before each attempt, it calls `wait_ms` to learn how long that owner may wait for
+    /// refusal. Before each attempt, it calls `wait` to learn how long that owner may wait for
     /// missing dependencies.
     async fn try_owners(
         &self,
         operation: &ForwardedOperation,
-        choice: OwnerChoice,
-        wait_ms: impl Fn() -> u64,
+        round: &mut Round,
+        wait: impl Fn() -> Wait,
     ) -> Result<ForwardResponse, ServiceError> {
-        let mut tried = BTreeSet::new();
+        let choice = round.choice;
         let mut first_refusal = None;
         let mut map_mismatches = 0;
         loop {
             let topology = self.handle.topology();
-            let Some(owner) = next_owner(operation, &topology, choice, &tried)? else {
+            let Some(owner) = next_owner(operation, &topology, choice, &round.tried)? else {
                 break;
             };
-            tried.insert(owner);
-            let wait_ms = wait_ms();
+            round.tried.insert(owner);
+            let wait = wait();
             match self
-                .attempt(owner, operation.with_wait(wait_ms), &topology)
+                .attempt(owner, operation.with_wait(wait), &topology)
                 .await
             {
                 Attempt::Responded(response) if response.is_transient_refusal() => {
+                    if response.expects_missing_writes() {
+                        round.expecting.insert(owner);
+                    }
                     first_refusal.get_or_insert(response);
                     // An owner that was allowed to wait has used up the client's time.
-                    if wait_ms > 0 || !choice.fails_over_on_refusal() {
+                    if wait != Wait::NEVER || !choice.fails_over_on_refusal() {
                         break;
                     }
                 }
@@ -179,8 +238,8 @@ impl Forwarder {
                         break;
                     }
                     if map.id() > topology.map.id() {
-                        self.adopt_map(map).await;
-                        tried.clear();
+                        self.adopt_map(map, topology.distance_to(owner)).await;
+                        *round = Round::new(choice);
                     }
                 }
                 Attempt::Overloaded if !choice.fails_over_on_refusal() => {
@@ -198,9 +257,9 @@ impl Forwarder {
     }
 
     /// Passes a newer shard map to the `View` actor, and waits until that map is active. Waits no
-    /// longer than the timeout for forwarded requests.
-    async fn adopt_map(&self, map: ShardMap) {
-        let (id, timeout_ms) = (map.id(), self.handle.forward_timeout_ms());
+    /// longer than the timeout for a forwarded request at the `distance` of the map's sender.
+    async fn adopt_map(&self, map: ShardMap, distance: Distance) {
+        let (id, timeout_ms) = (map.id(), self.handle.forward_timeout_ms(distance));
         self.handle.learn_map(map);
         let is_active = |topology: &Topology| topology.map.id() >= id;
         self.handle
@@ -216,9 +275,10 @@ impl Forwarder {
         operation: ForwardedOperation,
         topology: &Topology,
     ) -> Attempt {
-        let timeout_ms = self.handle.forward_timeout_ms() + owner_wait_ms(&operation);
-        let timeout = Duration::from_millis(timeout_ms);
-        let unreachable = self.await_unreachable(owner, operation.is_repeatable());
+        let distance = topology.distance_to(owner);
+        let timeout_ms = self.handle.forward_timeout_ms(distance);
+        let timeout = Duration::from_millis(timeout_ms.saturating_add(owner_wait_ms(&operation)));
+        let unreachable = self.await_unreachable(owner, distance, operation.is_repeatable());
         let body = wire::encode(&ForwardRequest {
             from: topology.own_address,
             map: topology.map.id(),
@@ -238,13 +298,14 @@ impl Forwarder {
         attempt
     }
 
-    async fn await_unreachable(&self, owner: Address, is_repeatable: bool) {
+    async fn await_unreachable(&self, owner: Address, distance: Distance, is_repeatable: bool) {
         let is_unreachable = |topology: &Topology| !topology.is_reachable(owner);
         self.handle.await_topology(is_unreachable).await;
         if !is_repeatable {
             // Let a pending connection attempt fail first. That proves that the write was never
             // sent, so the next owner can be tried.
-            sleep(Duration::from_millis(self.handle.connect_timeout_ms())).await;
+            let timeout_ms = self.handle.connect_timeout_ms(distance);
+            sleep(Duration::from_millis(timeout_ms)).await;
         }
     }
 

@@ -15,10 +15,10 @@ use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
 use crate::core::replication::replica::MemberProgress;
 use crate::core::sharding::map::{MapId, ShardMap};
-use crate::core::sharding::routing::Topology;
+use crate::core::sharding::routing::{Distance, Topology};
 use crate::core::store::StoreSnapshot;
 use crate::core::wire::envelope::EnvelopeIdentity;
-use crate::core::wire::forward::WriteConcern;
+use crate::core::wire::forward::{Wait, WriteConcern};
 use crate::core::wire::{
     Heartbeat, HeartbeatResponse, PushResponse, RepairRequest, RepairResponse, ServingStatus,
     WriteBatch,
@@ -76,9 +76,9 @@ pub(crate) struct HandleParts {
     pub(crate) directory_id: Option<Arc<str>>,
     pub(crate) limits: Limits,
     /// The timeout of a forwarded request in milliseconds, not counting the time that the owner may
-    /// wait for dependencies or replicas.
+    /// wait for dependencies or replicas, nor the allowance for distance.
     pub(crate) forward_timeout_ms: u64,
-    /// The timeout for connecting to another node, in milliseconds.
+    /// The timeout for connecting to a node on a fast network, in milliseconds.
     pub(crate) connect_timeout_ms: u64,
     pub(crate) metrics: Metrics,
     pub(crate) uptime: Uptime,
@@ -102,18 +102,18 @@ pub struct NodeHandle {
     reason = "all methods fail in the same two ways, which the type's comment lists"
 )]
 impl NodeHandle {
-    /// Executes a client's operation on this node, waiting up to `wait_ms` for its dependencies.
+    /// Executes a client's operation on this node, waiting for its dependencies as `wait` allows.
     /// `None` selects the default wait.
     pub async fn execute(
         &self,
         operation: Operation,
         metadata: Metadata,
-        wait_ms: Option<u64>,
+        wait: Option<Wait>,
     ) -> Result<ClientResponse, ServiceError> {
         let message = |reply| ClientRequest {
             operation,
             metadata,
-            wait_ms,
+            wait,
             reply: ClientReply::new(reply),
         };
         self.ask(&self.parts.edges.client_request, message).await
@@ -304,11 +304,11 @@ impl NodeHandle {
     }
 
     /// Waits until a shard map newer than `id` is active on this node. Waits no longer than the
-    /// timeout for forwarded requests.
+    /// timeout for a request that is forwarded to the farthest peer.
     pub(super) async fn await_map_after(&self, id: MapId) {
+        let timeout_ms = self.forward_timeout_ms(self.topology().longest_distance());
         let is_newer = |topology: &Topology| topology.map.id() > id;
-        self.await_topology_within(self.forward_timeout_ms(), is_newer)
-            .await;
+        self.await_topology_within(timeout_ms, is_newer).await;
     }
 
     /// Marks the node as stopping. It forwards no more requests, and clients that are waiting for a
@@ -367,11 +367,13 @@ impl NodeHandle {
         &self.parts.limits
     }
 
-    pub(super) fn forward_timeout_ms(&self) -> u64 {
-        self.parts.forward_timeout_ms
+    /// Returns how long a forwarded request may make no progress. The distance counts twice: once
+    /// for a new connection, and once for the request and its response.
+    pub(super) fn forward_timeout_ms(&self, distance: Distance) -> u64 {
+        distance.extend(distance.extend(self.parts.forward_timeout_ms))
     }
 
-    pub(super) fn connect_timeout_ms(&self) -> u64 {
-        self.parts.connect_timeout_ms
+    pub(super) fn connect_timeout_ms(&self, distance: Distance) -> u64 {
+        distance.extend(self.parts.connect_timeout_ms)
     }
 }

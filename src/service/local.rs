@@ -31,7 +31,7 @@ pub(super) async fn submit(
     request: &KvsRequest,
 ) -> Result<ClientResponse, ServiceError> {
     let (operation, metadata) = (actor_operation(request)?, request.metadata.clone());
-    let response = handle.execute(operation, metadata, request.wait_ms).await?;
+    let response = handle.execute(operation, metadata, request.wait).await?;
     match (response.outcome, &request.operation) {
         (ClientOutcome::Refused(refusal), _) => Err(refusal.into()),
         (_, KvsOperation::Invalid { error, .. }) => Err(ServiceError::Invalid(error.clone())),
@@ -150,7 +150,7 @@ pub(super) async fn list(
     };
     let sent = request.metadata;
     let response = handle
-        .execute(operation, sent.clone(), request.wait_ms)
+        .execute(operation, sent.clone(), request.wait)
         .await?;
     let lost = loss_report(&response.admitted, &sent);
     let metadata = response.updated_metadata(sent);

@@ -21,7 +21,7 @@ use crate::transport::Call;
 
 /// The longest time, in milliseconds, that a forwarded request waits for this node to get the
 /// sender's shard map or to see the sender as reachable. The wait can be short, because all nodes
-/// get a new map at about the same time.
+/// get a new map at about the same time. It grows with the round trip to the sender.
 const CATCH_UP_MS: u64 = 500;
 
 /// Handles one call from a peer and returns the encoded response. `packet` is the whole message,
@@ -108,7 +108,10 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
 async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<ForwardResponse> {
     let operation = &request.operation;
     // The sender's timeout is already running, so each wait uses at most half of it.
-    let timeout_ms = CATCH_UP_MS.min(handle.forward_timeout_ms() / 2);
+    let distance = handle.topology().distance_to(request.from);
+    let timeout_ms = distance
+        .extend(CATCH_UP_MS)
+        .min(handle.forward_timeout_ms(distance) / 2);
     let has_map = |topology: &Topology| topology.map.id() >= request.map;
     handle.await_topology_within(timeout_ms, has_map).await;
     // A write from an unreachable sender may have been held up by a partition. Its client may have
@@ -163,7 +166,13 @@ async fn execute_for(
 async fn error_response(handle: &NodeHandle, error: ServiceError, map: MapId) -> ForwardResponse {
     let error = match error {
         ServiceError::Invalid(error) => OwnerError::Invalid(error),
-        ServiceError::UnmetDependencies { missing } => OwnerError::UnmetDependencies { missing },
+        ServiceError::UnmetDependencies {
+            missing,
+            on_their_way,
+        } => OwnerError::UnmetDependencies {
+            missing,
+            on_their_way,
+        },
         ServiceError::Paused => OwnerError::Paused,
         ServiceError::ClockSkew { ahead_ms } => OwnerError::ClockSkew { ahead_ms },
         ServiceError::StoreFull => OwnerError::StoreFull,

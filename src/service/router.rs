@@ -16,16 +16,17 @@ use crate::core::store::ListQuery;
 use crate::core::wire::ServingStatus;
 use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, ListPage, ListRequest,
-    WriteConcern,
+    SHORT_WAIT_MAX_MS, Wait, WriteConcern,
 };
 use crate::transport::PeerTransport;
 
-/// How long a forwarded conditional write waits for missing dependencies, if the client set no wait
-/// time. Only one particular owner may execute such a write, and the client's earlier writes may
-/// still be on their way to that owner.
+/// The least wait of a forwarded conditional write on a fast network, if `wait-default-ms` has
+/// replaced the short wait and the client set no wait time. Such a write cannot fail over, and the
+/// client's earlier writes may still be on their way to its one owner.
 const CONDITIONAL_WAIT_MS: u64 = 100;
 
-/// How long a write waits for other replicas to confirm it, if the client set no wait time.
+/// How long a write waits for other replicas to confirm it on a fast network, if the client set no
+/// wait time.
 const WRITE_CONCERN_TIMEOUT_MS: u64 = 1_000;
 
 /// The pause before a list request tries a shard again, if none of the shard's owners was serving.
@@ -56,9 +57,15 @@ impl Router {
     /// are the client's preferences. This node fills in its defaults and caps the wait.
     pub fn write_concern(&self, replicas: Option<usize>, wait_ms: Option<u64>) -> WriteConcern {
         let limits = self.handle.limits();
-        let timeout_ms = wait_ms.unwrap_or(WRITE_CONCERN_TIMEOUT_MS);
+        let replicas = replicas.unwrap_or(limits.replicas);
+        if replicas <= WriteConcern::LOCAL.replicas {
+            return WriteConcern::LOCAL;
+        }
+        // Two owners are at most twice as far from each other as the farther one is from this node.
+        let distance = self.handle.topology().longest_distance();
+        let timeout_ms = wait_ms.unwrap_or(distance.extend(WRITE_CONCERN_TIMEOUT_MS));
         WriteConcern {
-            replicas: replicas.unwrap_or(limits.replicas),
+            replicas,
             timeout_ms: timeout_ms.min(limits.wait_max_ms),
         }
     }
@@ -68,8 +75,8 @@ impl Router {
     /// # Errors
     /// The owner's refusal, or the reason why no owner returned a result.
     pub async fn kvs(&self, mut request: KvsRequest) -> Result<KvsResponse, ServiceError> {
-        let deadline = self.deadline(request.wait_ms);
-        let has_stated_wait = request.wait_ms.is_some();
+        let deadline = self.deadline(request.wait);
+        let has_stated_wait = request.wait.is_some();
         let mut is_bootstrapping = false;
         for _ in 0..MAP_CHANGES_MAX {
             let topology = self.handle.topology();
@@ -86,7 +93,7 @@ impl Router {
                 Err(error) if shard.is_none() => return Err(error),
                 Err(ServiceError::Moved) => {
                     self.handle.await_map_after(topology.map.id()).await;
-                    request.wait_ms = Some(deadline.remaining_ms());
+                    request.wait = Some(deadline.remaining());
                 }
                 // Another owner may already have the data that this node is still copying.
                 Err(ServiceError::Starting) if topology.map.is_sharded() => {
@@ -115,13 +122,13 @@ impl Router {
         }
         let operation = ForwardedOperation::Kvs(request);
         let response = if operation.is_conditional() {
-            let wait_min_ms = if has_stated_wait {
-                0
-            } else {
-                CONDITIONAL_WAIT_MS.min(self.handle.limits().wait_max_ms)
+            let wait = || match deadline.remaining() {
+                Wait::Stated(default_ms) if !has_stated_wait => {
+                    Wait::Stated(default_ms.max(self.conditional_wait_ms()))
+                }
+                wait => wait,
             };
-            let wait_ms = || deadline.remaining_ms().max(wait_min_ms);
-            self.forwarder.to_first_owner(&operation, wait_ms).await?
+            self.forwarder.to_first_owner(&operation, wait).await?
         } else {
             self.forwarder.to_any_owner(&operation, deadline).await?
         };
@@ -129,6 +136,12 @@ impl Router {
             ForwardResponse::Kvs(response) => Ok(response),
             other => Err(into_error(other)),
         }
+    }
+
+    fn conditional_wait_ms(&self) -> u64 {
+        let distance = self.handle.topology().longest_distance();
+        let limit_ms = SHORT_WAIT_MAX_MS.min(self.handle.limits().wait_max_ms);
+        distance.extend(CONDITIONAL_WAIT_MS).min(limit_ms)
     }
 
     /// Returns the number of existing keys in a shard, counted by one of its serving owners.
@@ -165,7 +178,7 @@ impl Router {
         metadata: &Metadata,
         wait_ms: Option<u64>,
     ) -> Result<ListPage, ServiceError> {
-        let deadline = self.deadline(wait_ms);
+        let deadline = self.deadline(wait_ms.map(Wait::Stated));
         for _ in 0..MAP_CHANGES_MAX {
             let topology = self.handle.topology();
             let map = &topology.map;
@@ -176,7 +189,7 @@ impl Router {
                 shard_range,
                 query: query.clone(),
                 metadata: metadata.clone(),
-                wait_ms: None,
+                wait: None,
             });
             match try_join_all(requests.map(|request| self.list_shard(request, deadline))).await {
                 Ok(pages) => return Ok(merge_pages(pages, query.limit)),
@@ -188,7 +201,7 @@ impl Router {
     }
 
     /// Lists one page of the keys in one shard. If none of the shard's owners is serving, retries
-    /// until `deadline`.
+    /// until `deadline`, unless the request has only the short wait.
     async fn list_shard(
         &self,
         request: ListRequest,
@@ -199,7 +212,7 @@ impl Router {
             let is_owner = topology.owns(request.shard_range.shard());
             if is_owner {
                 let request = ListRequest {
-                    wait_ms: Some(deadline.remaining_ms()),
+                    wait: Some(deadline.remaining()),
                     ..request.clone()
                 };
                 match local::list(&self.handle, request).await {
@@ -216,7 +229,7 @@ impl Router {
                     Err(error) => return Err(error),
                 }
             }
-            if deadline.remaining_ms() < LIST_RETRY_MS {
+            if !matches!(deadline.remaining(), Wait::Stated(LIST_RETRY_MS..)) {
                 return Err(if is_owner {
                     ServiceError::Starting
                 } else {
@@ -227,10 +240,13 @@ impl Router {
         }
     }
 
-    fn deadline(&self, wait_ms: Option<u64>) -> Deadline {
+    fn deadline(&self, requested: Option<Wait>) -> Deadline {
         let limits = self.handle.limits();
-        let wait_ms = wait_ms.unwrap_or(limits.wait_default_ms);
-        Deadline::after_ms(wait_ms.min(limits.wait_max_ms))
+        Deadline::after(Wait::granted(
+            requested,
+            limits.wait_default_ms,
+            limits.wait_max_ms,
+        ))
     }
 }
 

@@ -5,12 +5,14 @@
 //! 2, 4 and 6 own shard `s1`. Time is virtual.
 
 mod admin;
+mod distance;
 mod forwarding;
 mod inbound;
 mod lists;
 mod local;
+mod short_wait;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::fmt;
 use std::rc::Rc;
@@ -23,7 +25,7 @@ use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
 use super::{HandleEdges, HandleParts, NodeHandle, Router};
-use crate::config::Settings;
+use crate::config::Limits;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::{Dependencies, Value};
 use crate::core::id::{Address, Key, ShardId};
@@ -33,7 +35,7 @@ use crate::core::testing::member;
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::forward::{
     ForwardRequest, ForwardResponse, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, LossReport,
-    OwnerError,
+    OwnerError, Wait,
 };
 use crate::core::wire::{self, ServingStatus};
 use crate::messages::causality::{
@@ -89,6 +91,15 @@ impl Actors {
     fn set_map(&self, map: ShardMap) {
         let topology = Topology::clone(&self.topology.get());
         self.topology.set(Topology { map, ..topology });
+    }
+
+    fn set_round_trips(&self, round_trips_ms: &[(u16, u64)]) {
+        let entries = round_trips_ms.iter().map(|(n, ms)| (address(*n), *ms));
+        let topology = Topology::clone(&self.topology.get());
+        self.topology.set(Topology {
+            round_trips_ms: entries.collect(),
+            ..topology
+        });
     }
 
     fn set_unreachable(&self, nodes: &[u16]) {
@@ -158,6 +169,10 @@ type CallResult = Result<ForwardResponse, CallError>;
 struct FakePeers {
     script: RefCell<VecDeque<CallResult>>,
     calls: RefCell<Vec<(Address, ForwardRequest)>>,
+    /// The timeout of the latest call.
+    timeout: Cell<Duration>,
+    /// The time that each response takes.
+    delay: Cell<Duration>,
 }
 
 impl fmt::Debug for FakePeers {
@@ -172,16 +187,20 @@ impl PeerTransport for FakePeers {
         to: Address,
         call: Call,
         body: Bytes,
-        _: Duration,
+        timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         assert_eq!(call, Call::Forward);
+        self.timeout.set(timeout);
         self.calls
             .borrow_mut()
             .push((to, wire::decode(&body).unwrap()));
         match self.script.borrow_mut().pop_front() {
             Some(result) => {
                 let result = result.map(|response| wire::encode(&response).into());
-                std::future::ready(result).boxed_local()
+                match self.delay.get() {
+                    Duration::ZERO => std::future::ready(result).boxed_local(),
+                    delay => tokio::time::sleep(delay).map(|()| result).boxed_local(),
+                }
             }
             None => std::future::pending().boxed_local(),
         }
@@ -201,6 +220,10 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
+        Self::with_limits(Limits::default())
+    }
+
+    fn with_limits(limits: Limits) -> Self {
         tokio::time::pause();
         let topology = SharedValue::new(Topology {
             own_address: address(1),
@@ -225,7 +248,7 @@ impl Fixture {
             identity: EnvelopeIdentity::new(None, address(1)),
             topology,
             directory_id: None,
-            limits: Settings::new(address(1), Vec::new()).limits,
+            limits,
             forward_timeout_ms: FORWARD_TIMEOUT_MS,
             connect_timeout_ms: CONNECT_TIMEOUT_MS,
             metrics: Metrics::new(),
@@ -317,6 +340,12 @@ fn put(shard: ShardId) -> KvsRequest {
     KvsRequest::new(operation, Metadata::default())
 }
 
+fn conditional_put() -> KvsRequest {
+    let mut request = put(REMOTE);
+    request.require_unchanged(&Metadata::default());
+    request
+}
+
 fn kvs_response(outcome: KvsOutcome) -> KvsResponse {
     KvsResponse {
         outcome,
@@ -332,6 +361,16 @@ fn executed(outcome: KvsOutcome) -> ForwardResponse {
 }
 
 fn unmet() -> ForwardResponse {
-    let missing = Dependencies::default();
-    ForwardResponse::Failed(OwnerError::UnmetDependencies { missing })
+    ForwardResponse::Failed(OwnerError::UnmetDependencies {
+        missing: Dependencies::default(),
+        on_their_way: false,
+    })
+}
+
+/// Returns the refusal of an owner that lacks only writes that are on their way.
+fn expecting() -> ForwardResponse {
+    ForwardResponse::Failed(OwnerError::UnmetDependencies {
+        missing: Dependencies::default(),
+        on_their_way: true,
+    })
 }

@@ -12,7 +12,7 @@ use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse};
+use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse, Wait};
 use crate::service::ServiceError;
 
 /// An upper bound on the time to live of simulated values, in milliseconds.
@@ -135,7 +135,7 @@ impl Clients {
         self.operations.push(record);
         self.operations.extend(expiry);
         let mut request = KvsRequest::new(operation, session.metadata.clone());
-        request.wait_ms = planned.wait_s.map(|seconds| seconds * 1_000);
+        request.wait = planned.wait_s.map(|seconds| Wait::Stated(seconds * 1_000));
         if is_conditional(id) && request.operation.is_write() {
             request.require_unchanged(&session.metadata);
         }

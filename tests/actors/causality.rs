@@ -25,5 +25,6 @@ mod persistence;
 mod pushes;
 mod repair;
 mod sharding;
+mod short_wait;
 mod waiting;
 mod wall_time;

@@ -11,6 +11,7 @@ use crate::core::causality::write::Content;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::ShardRange;
 use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
+use crate::core::wire::forward::Wait;
 use crate::messages::causality::{
     ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientWrite, Operation, ReadStatus,
     StoreLimitCrossed,
@@ -29,10 +30,10 @@ impl Causality {
             return self.refuse(request.reply, refusal);
         }
         let is_write = matches!(request.operation, Operation::Write(_));
-        if request
-            .wait_ms
-            .is_some_and(|wait| is_write && self.pauses.was_paused(wait, self.now()))
-        {
+        // A request that is forwarded or was parked always has a wait. Without one, the client's
+        // patience is unknown.
+        let has_expired = |wait: Wait| self.pauses.was_paused(wait.limit_ms(), self.now());
+        if is_write && request.wait.is_some_and(has_expired) {
             return self.refuse(request.reply, ClientRefusal::Paused);
         }
         let wall = self.wall_time();

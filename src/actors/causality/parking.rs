@@ -9,16 +9,17 @@ use crate::core::Millis;
 use crate::core::causality::parking::AwaitedWrite;
 use crate::core::causality::wall_time::WallTime;
 use crate::core::causality::write::Dependencies;
+use crate::core::wire::forward::Wait;
 use crate::messages::causality::{ClientRefusal, ClientRequest};
 use crate::metrics::as_gauge;
 
 impl Causality {
-    /// Holds a request until its missing dependencies arrive. Refuses the request instead if its
-    /// allowed wait is zero, if too many requests are already waiting, or if a dependency's
+    /// Holds a request until its missing dependencies arrive. Refuses the request instead if it may
+    /// not wait for these dependencies, if too many requests are already waiting, or if a dependency's
     /// timestamp is too far in the future.
     pub(super) fn park_or_refuse(
         &mut self,
-        request: ClientRequest,
+        mut request: ClientRequest,
         missing: Dependencies,
         wall: WallTime,
     ) {
@@ -27,10 +28,18 @@ impl Causality {
         if ahead_ms > config.replica.max_drift_ms {
             return self.refuse(request.reply, ClientRefusal::ClockSkew { ahead_ms });
         }
-        let wait = request.wait_ms.unwrap_or(config.wait_default_ms);
-        let wait = wait.min(config.wait_max_ms);
-        if wait == 0 {
-            return self.refuse(request.reply, ClientRefusal::UnmetDependencies { missing });
+        let wait = Wait::granted(request.wait, config.wait_default_ms, config.wait_max_ms);
+        let short_wait_ms = self.replica.short_wait_ms(&missing);
+        let wait_ms = match wait {
+            Wait::Stated(limit_ms) => limit_ms,
+            Wait::Short(limit_ms) => limit_ms.min(short_wait_ms.unwrap_or(0)),
+        };
+        let unmet = |missing| ClientRefusal::UnmetDependencies {
+            missing,
+            on_their_way: short_wait_ms.is_some(),
+        };
+        if wait_ms == 0 {
+            return self.refuse(request.reply, unmet(missing));
         }
         if self.parking.is_full() {
             // Requests of disconnected clients make room.
@@ -42,7 +51,8 @@ impl Causality {
             Some((writer, timestamp)) => (Some(writer), timestamp),
             None => (None, missing.base),
         };
-        let deadline = self.now() + wait;
+        let deadline = self.now() + wait_ms;
+        request.wait = Some(wait);
         match self.parking.park((request, deadline), awaited, deadline) {
             Ok(()) => {
                 self.parts.metrics.requests_parked.inc();
@@ -50,7 +60,7 @@ impl Causality {
             }
             Err((request, _)) => {
                 self.parts.metrics.parked_overflows.inc();
-                self.refuse(request.reply, ClientRefusal::UnmetDependencies { missing });
+                self.refuse(request.reply, unmet(missing));
             }
         }
     }
@@ -80,7 +90,8 @@ impl Causality {
         for (mut request, deadline) in requests {
             // A client that has disconnected may have written again since.
             if !request.reply.is_closed() {
-                request.wait_ms = Some(deadline.saturating_sub(now));
+                let remaining_ms = deadline.saturating_sub(now);
+                request.wait = request.wait.map(|wait| wait.with_limit(remaining_ms));
                 self.handle_request(request);
             }
         }

@@ -111,6 +111,11 @@ impl CausalBuffer {
         before - self.writes
     }
 
+    /// Returns the oldest buffered write of `writer`, if there is one.
+    pub fn first_of(&self, writer: Writer) -> Option<&PushedWrite> {
+        self.queues.get(&writer)?.front()
+    }
+
     /// Returns the number of buffered writes.
     pub fn writes(&self) -> usize {
         self.writes

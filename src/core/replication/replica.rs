@@ -24,6 +24,7 @@ mod member_progress;
 mod merging;
 mod pushes;
 mod repair;
+mod short_wait;
 mod stable_clocks;
 #[cfg(test)]
 mod tests;

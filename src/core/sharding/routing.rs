@@ -24,11 +24,37 @@ pub struct Topology {
     pub round_trips_ms: BTreeMap<Address, u64>,
 }
 
+/// The distance to a peer, measured as a round trip.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Distance {
+    round_trip_ms: u64,
+}
+
+impl Distance {
+    /// The round trips that one exchange with a peer may take, including jitter and retransmissions.
+    const ROUND_TRIPS_PER_EXCHANGE: u64 = 4;
+
+    /// Round trips on a loaded local network differ by up to this much from noise alone.
+    const NOISE_MS: u64 = 10;
+
+    /// Extends a time limit for one exchange on a fast network, so that it suits this distance.
+    pub fn extend(self, limit_ms: u64) -> u64 {
+        let allowance_ms = Self::ROUND_TRIPS_PER_EXCHANGE.saturating_mul(self.round_trip_ms);
+        limit_ms.saturating_add(allowance_ms)
+    }
+
+    /// True if this distance exceeds `nearest` by no more than noise and a quarter for jitter.
+    fn is_about(self, nearest: Self) -> bool {
+        let excess_ms = self.round_trip_ms.saturating_sub(nearest.round_trip_ms);
+        excess_ms <= Self::NOISE_MS + nearest.round_trip_ms / 4
+    }
+}
+
 /// The order in which a node tries the owners of a shard when it forwards a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnerChoice {
-    /// Any owner is acceptable. The number selects the owner to try first, so varying it spreads
-    /// the load.
+    /// Any owner is acceptable, and nearer owners come first. The number selects the first among
+    /// those that are about as near as the nearest, so varying it spreads the load.
     Rotating(usize),
     /// The first reachable owner in address order. An owner checks a conditional write only against
     /// its own store, so racing conditional writes must all reach the same owner. Otherwise more
@@ -68,13 +94,29 @@ impl Topology {
         let members = self.members(shard).unwrap_or_default().into_iter();
         let others = members.filter(|node| *node != self.own_address && self.is_reachable(*node));
         let mut candidates: Vec<Address> = others.collect();
-        if let OwnerChoice::Rotating(counter) = choice
-            && !candidates.is_empty()
-        {
-            let first = counter % candidates.len();
-            candidates.rotate_left(first);
+        let distances = candidates.iter().map(|node| self.distance_to(*node));
+        if let (OwnerChoice::Rotating(counter), Some(nearest)) = (choice, distances.min()) {
+            let is_near = |node: &Address| self.distance_to(*node).is_about(nearest);
+            // Near owners stay in address order, so that noise does not disturb the rotation.
+            candidates.sort_by_key(|node| (!is_near(node)).then(|| self.distance_to(*node)));
+            let near = candidates.partition_point(is_near);
+            candidates[..near].rotate_left(counter % near);
         }
         candidates
+    }
+
+    /// Returns the distance to `node`. It counts as zero until the round trip has been measured.
+    pub fn distance_to(&self, node: Address) -> Distance {
+        let round_trip_ms = self.round_trips_ms.get(&node).copied().unwrap_or(0);
+        Distance { round_trip_ms }
+    }
+
+    /// Returns the distance to the farthest reachable peer.
+    pub fn longest_distance(&self) -> Distance {
+        let peers = self.round_trips_ms.keys().copied();
+        let reachable = peers.filter(|peer| self.is_reachable(*peer));
+        let distances = reachable.map(|peer| self.distance_to(peer));
+        distances.max().unwrap_or_default()
     }
 
     /// True if `node` is in the view and currently responds.
@@ -130,6 +172,46 @@ mod tests {
             topology.is_reachable(member(2).address())
                 && !topology.is_reachable(member(4).address())
         );
+    }
+
+    /// Returns node 1's topology with these round trips to nodes 2, 4 and 6.
+    fn measured(round_trips_ms: [u64; 3], unreachable: &[u16]) -> Topology {
+        let owners = addresses(&[2, 4, 6]).into_iter();
+        Topology {
+            round_trips_ms: owners.zip(round_trips_ms).collect(),
+            ..topology(&[1, 2, 3, 4, 5, 6, 7], unreachable)
+        }
+    }
+
+    #[test]
+    fn equally_near_owners_take_turns_and_farther_ones_follow_by_distance() {
+        for (round_trips_ms, first_turn, second_turn) in [
+            ([9, 0, 4], [2, 4, 6], [4, 6, 2]),
+            ([20, 3, 0], [4, 6, 2], [6, 4, 2]),
+            ([250, 150, 80], [6, 4, 2], [6, 4, 2]),
+            ([330, 600, 300], [2, 6, 4], [6, 2, 4]),
+        ] {
+            let topology = measured(round_trips_ms, &[]);
+            let candidates = |counter| topology.candidates(S1, OwnerChoice::Rotating(counter));
+            assert_eq!(candidates(0), addresses(&first_turn), "{round_trips_ms:?}");
+            assert_eq!(candidates(1), addresses(&second_turn), "{round_trips_ms:?}");
+            let in_address_order = topology.candidates(S1, OwnerChoice::First);
+            assert_eq!(in_address_order, addresses(&[2, 4, 6]));
+        }
+    }
+
+    #[test]
+    fn the_next_nearest_owners_share_the_load_of_an_unreachable_one() {
+        let topology = measured([0, 85, 80], &[2]);
+        let candidates = |counter| topology.candidates(S1, OwnerChoice::Rotating(counter));
+        assert_eq!(candidates(0), addresses(&[4, 6]));
+        assert_eq!(candidates(1), addresses(&[6, 4]));
+    }
+
+    #[test]
+    fn the_longest_distance_ignores_unreachable_peers() {
+        let topology = measured([600, 20, 0], &[2]);
+        assert_eq!(topology.longest_distance().extend(1_000), 1_080);
     }
 
     #[test]

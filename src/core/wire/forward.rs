@@ -5,6 +5,7 @@
 //! depends on HTTP.
 
 mod kvs;
+mod wait;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ pub use self::kvs::{
     InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, StoredValue,
     WriteConcern,
 };
+pub use self::wait::{SHORT_WAIT_MAX_MS, Wait};
 use crate::core::causality::losses::LostWrites;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::{Dependencies, Value};
@@ -73,20 +75,20 @@ impl ForwardedOperation {
     /// Returns the longest time that the owner may wait for dependencies, in milliseconds.
     pub fn wait_ms(&self) -> u64 {
         match self {
-            Self::Kvs(KvsRequest { wait_ms, .. }) | Self::List(ListRequest { wait_ms, .. }) => {
-                wait_ms.unwrap_or(0)
+            Self::Kvs(KvsRequest { wait, .. }) | Self::List(ListRequest { wait, .. }) => {
+                wait.map_or(0, Wait::limit_ms)
             }
             Self::KeyCount(_) => 0,
         }
     }
 
-    /// Returns a copy that lets the owner wait up to `limit_ms` for dependencies.
+    /// Returns a copy that lets the owner wait for dependencies as `allowed` says.
     #[must_use]
-    pub fn with_wait(&self, limit_ms: u64) -> Self {
+    pub fn with_wait(&self, allowed: Wait) -> Self {
         let mut copy = self.clone();
         match &mut copy {
-            Self::Kvs(KvsRequest { wait_ms, .. }) | Self::List(ListRequest { wait_ms, .. }) => {
-                *wait_ms = Some(limit_ms);
+            Self::Kvs(KvsRequest { wait, .. }) | Self::List(ListRequest { wait, .. }) => {
+                *wait = Some(allowed);
             }
             Self::KeyCount(_) => {}
         }
@@ -104,8 +106,8 @@ pub struct ListRequest {
     /// The client's causal metadata.
     #[serde(with = "MetadataFields")]
     pub metadata: Metadata,
-    /// The longest wait for dependencies, in milliseconds. `None` selects the owner's default.
-    pub wait_ms: Option<u64>,
+    /// The wait for missing dependencies. `None` selects the owner's default.
+    pub wait: Option<Wait>,
 }
 
 /// One page of keys, from one shard or merged from all shards.
@@ -175,6 +177,11 @@ impl ForwardResponse {
     pub fn is_transient_refusal(&self) -> bool {
         matches!(self, Self::Failed(error) if error.is_transient())
     }
+
+    /// True if the owner refused the request only for lack of writes that are on their way to it.
+    pub fn expects_missing_writes(&self) -> bool {
+        matches!(self, Self::Failed(OwnerError::UnmetDependencies { on_their_way, .. }) if *on_their_way)
+    }
 }
 
 /// The reason why a running owner of the shard rejected a forwarded request. Nothing was applied.
@@ -186,6 +193,8 @@ pub enum OwnerError {
     UnmetDependencies {
         /// The dependencies that the owner lacks.
         missing: Dependencies,
+        /// True if all of them are on their way to the owner, so that a short wait should suffice.
+        on_their_way: bool,
     },
     /// The owner's process was suspended for so long that the client may have given up.
     Paused,

@@ -14,7 +14,7 @@ use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::wire::forward::{
-    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse,
+    InvalidRequest, KvsMethod, KvsOperation, KvsOutcome, KvsRequest, KvsResponse, Wait,
 };
 use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, Request};
@@ -72,7 +72,7 @@ fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
         Err(detail) => KvsRequest::new(invalid(unreadable(method, detail)), Metadata::default()),
     };
     let (replicas, wait_ms) = (request.preferred_replicas(), request.preferred_wait_ms());
-    parsed.wait_ms = wait_ms;
+    parsed.wait = wait_ms.map(Wait::Stated);
     parsed.write_concern = request.router().write_concern(replicas, wait_ms);
     parsed
 }

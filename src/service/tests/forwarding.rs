@@ -15,12 +15,6 @@ fn reset() -> CallError {
     CallError::BrokenOff("connection reset".to_owned())
 }
 
-fn conditional_put() -> KvsRequest {
-    let mut request = put(REMOTE);
-    request.require_unchanged(&Metadata::default());
-    request
-}
-
 #[actix_rt::test]
 async fn successive_requests_rotate_among_the_reachable_owners() {
     let node = Fixture::new();
@@ -103,7 +97,7 @@ async fn only_one_owner_may_wait_and_only_after_all_have_refused() {
     let node = Fixture::new();
     node.peers_will(vec![Ok(unmet()); 4]);
     let request = KvsRequest {
-        wait_ms: Some(3_000),
+        wait: Some(Wait::Stated(3_000)),
         ..get(REMOTE)
     };
     let result = node.router.kvs(request).await;
@@ -127,7 +121,10 @@ async fn conditional_writes_always_go_to_the_first_available_owner() {
     for _ in 0..3 {
         node.router.kvs(conditional_put()).await.unwrap();
     }
-    assert_eq!(node.take_calls(), [(2, 100), (2, 100), (2, 100), (4, 100)]);
+    assert_eq!(
+        node.take_calls(),
+        [(2, 1_000), (2, 1_000), (2, 1_000), (4, 1_000)]
+    );
 }
 
 #[actix_rt::test]
@@ -136,7 +133,7 @@ async fn the_first_owners_refusal_of_a_conditional_write_is_final() {
     for refusal in [Ok(unmet()), Err(CallError::UNAVAILABLE)] {
         node.peers_will([refusal]);
         let request = KvsRequest {
-            wait_ms: Some(0),
+            wait: Some(Wait::NEVER),
             ..conditional_put()
         };
         assert!(node.router.kvs(request).await.is_err());

@@ -5,7 +5,7 @@ use crate::core::wire::forward::ForwardedOperation;
 use crate::messages::causality::ClientRefusal;
 use crate::service::{PeerError, peer};
 
-async fn receive(node: &Fixture, request: KvsRequest) -> ForwardResponse {
+pub(super) async fn receive(node: &Fixture, request: KvsRequest) -> ForwardResponse {
     let payload = wire::encode(&ForwardRequest {
         from: address(2),
         map: first_map().id(),
@@ -33,7 +33,13 @@ async fn a_refusal_by_the_actors_becomes_a_typed_response() {
     let node = Fixture::new();
     let missing = Dependencies::default();
     for (refusal, expected) in [
-        (ClientRefusal::UnmetDependencies { missing }, unmet()),
+        (
+            ClientRefusal::UnmetDependencies {
+                missing,
+                on_their_way: true,
+            },
+            expecting(),
+        ),
         (
             ClientRefusal::StoreFull,
             ForwardResponse::Failed(OwnerError::StoreFull),

@@ -35,7 +35,7 @@ fn local_page(names: &[&str]) -> ClientOutcome {
     })
 }
 
-fn remote_page(names: &[&str]) -> ForwardResponse {
+pub(super) fn remote_page(names: &[&str]) -> ForwardResponse {
     ForwardResponse::Listed(ListPage {
         keys: keys(names),
         values: values(names),
@@ -44,7 +44,7 @@ fn remote_page(names: &[&str]) -> ForwardResponse {
     })
 }
 
-async fn list(node: &Fixture, wait_ms: Option<u64>) -> Result<ListPage, ServiceError> {
+pub(super) async fn list(node: &Fixture, wait_ms: Option<u64>) -> Result<ListPage, ServiceError> {
     let query = ListQuery {
         prefix: String::new(),
         after: String::new(),

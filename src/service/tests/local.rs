@@ -90,7 +90,10 @@ async fn a_request_refused_during_a_map_change_is_routed_again_under_the_new_map
 async fn unmet_dependencies_are_reported_before_an_invalid_key() {
     let node = Fixture::new();
     let missing = Dependencies::default();
-    let refused = ClientOutcome::Refused(ClientRefusal::UnmetDependencies { missing });
+    let refused = ClientOutcome::Refused(ClientRefusal::UnmetDependencies {
+        missing,
+        on_their_way: false,
+    });
     node.actors()
         .outcomes
         .extend([refused, ClientOutcome::DependenciesMet]);

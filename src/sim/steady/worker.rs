@@ -15,6 +15,7 @@ use super::SteadyPlan;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Value;
 use crate::core::id::{Address, Key};
+use crate::core::wire::forward::Wait;
 use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
 /// The number of keys that all clients overwrite and never delete.
@@ -203,7 +204,7 @@ impl Worker {
     async fn try_node(&mut self, address: Address, operation: Operation) -> Option<ClientOutcome> {
         let node = self.workload.network.node(address)?;
         let (handle, sent) = (node.handle(), self.metadata.clone());
-        let response = handle.execute(operation, sent.clone(), Some(WAIT_MS));
+        let response = handle.execute(operation, sent.clone(), Some(Wait::Stated(WAIT_MS)));
         let response = response.await.ok()?;
         if matches!(response.outcome, ClientOutcome::Refused(_)) {
             return None;

@@ -140,7 +140,10 @@ pub(super) fn list(shard_range: ShardRange) -> Operation {
 /// Returns the refusal for a request that depends on these missing writes.
 pub(super) fn unmet(missing: &[WriteId]) -> ClientRefusal {
     let missing = deps(missing);
-    ClientRefusal::UnmetDependencies { missing }
+    ClientRefusal::UnmetDependencies {
+        missing,
+        on_their_way: false,
+    }
 }
 
 /// Returns the reason for which a request was refused. Panics if it was not.

@@ -18,6 +18,7 @@ use causet::core::membership::view::MembershipSnapshot;
 use causet::core::replication::persistence::SyncPolicy;
 use causet::core::replication::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
+use causet::core::wire::forward::Wait;
 use causet::core::wire::{
     self, Heartbeat, ProgressReport, PushResponse, RepairPage, RepairPart, RepairResponse,
     ServingStatus, WriteBatch,
@@ -78,7 +79,7 @@ pub(super) const CONFIG: CausalityConfig = CausalityConfig {
     },
     parked_max: 100,
     wait_max_ms: 20_000,
-    wait_default_ms: 0,
+    wait_default_ms: None,
     heartbeat_ms: 250,
 };
 
@@ -260,12 +261,12 @@ impl Harness {
         self.actor.request(|reply| ClientRequest {
             operation,
             metadata,
-            wait_ms,
+            wait: wait_ms.map(Wait::Stated),
             reply: ClientReply::new(reply),
         })
     }
 
-    /// Sends a request that does not wait for its dependencies, and lets the actor handle it.
+    /// Sends a request that states no wait, and lets the actor handle it.
     pub(super) async fn submit(
         &self,
         operation: Operation,

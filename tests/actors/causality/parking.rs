@@ -114,7 +114,7 @@ fn a_wait_is_limited_to_the_configured_maximum() {
 fn the_default_wait_applies_only_to_requests_that_name_no_wait() {
     in_virtual_time(async {
         let config = CausalityConfig {
-            wait_default_ms: 400,
+            wait_default_ms: Some(400),
             ..CONFIG
         };
         let node = serving_with(config).await;

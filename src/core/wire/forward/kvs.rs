@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LossReport, MetadataFields};
+use super::{LossReport, MetadataFields, Wait};
 use crate::core::causality::metadata::{Metadata, read_token};
 use crate::core::causality::write::Value;
 use crate::core::id::{Key, ShardId};
@@ -18,8 +18,8 @@ pub struct KvsRequest {
     /// For a conditional write, the [`read_token`] of the version that the client read. The token
     /// is a hash. The write succeeds only if the key's current version has the same token.
     pub expected_token: Option<u64>,
-    /// The longest wait for dependencies, in milliseconds. `None` selects the server's default.
-    pub wait_ms: Option<u64>,
+    /// The wait for missing dependencies. `None` selects the server's default.
+    pub wait: Option<Wait>,
     /// The number of replicas that a write waits for.
     pub write_concern: WriteConcern,
 }
@@ -32,7 +32,7 @@ impl KvsRequest {
             operation,
             metadata,
             expected_token: None,
-            wait_ms: None,
+            wait: None,
             write_concern: WriteConcern::LOCAL,
         }
     }
