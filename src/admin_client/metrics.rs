@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use crate::core::id::Address;
+
 /// The body of a `GET /metrics` response, in the Prometheus text format.
 #[derive(Debug, Default)]
 pub(crate) struct Metrics(String);
@@ -10,6 +12,22 @@ pub(crate) struct Metrics(String);
 impl Metrics {
     pub(crate) fn new(text: String) -> Self {
         Self(text)
+    }
+
+    /// True if there are no metrics at all, as for a node that did not respond.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the values of the metric `family` by the address in their `peer` label.
+    pub(crate) fn by_peer<T: FromStr>(&self, family: &str) -> BTreeMap<Address, T> {
+        let samples = self.0.lines().filter_map(|line| {
+            let series = line.strip_prefix(family)?.strip_prefix('{')?;
+            let (labels, value) = series.rsplit_once("} ")?;
+            let peer = parse_labels(labels)?.get("peer")?.parse().ok()?;
+            Some((peer, value.parse().ok()?))
+        });
+        samples.collect()
     }
 
     /// Returns the value of a metric without labels, if it is a non-negative integer.

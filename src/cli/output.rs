@@ -166,6 +166,17 @@ pub(super) fn and_list<T: ToString>(parts: impl IntoIterator<Item = T>) -> Strin
     format!("{} and {last}", parts.join(", "))
 }
 
+/// Like [`and_list`], but shortens a list of more than four items: `a, b, c and 7 more`.
+pub(super) fn short_list<T: ToString>(parts: impl IntoIterator<Item = T>) -> String {
+    const NAMED: usize = 3;
+    let mut parts: Vec<String> = parts.into_iter().map(|part| part.to_string()).collect();
+    if parts.len() > NAMED + 1 {
+        let omitted = parts.split_off(NAMED).len();
+        parts.push(format!("{omitted} more"));
+    }
+    and_list(parts)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

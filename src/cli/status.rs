@@ -6,15 +6,17 @@
 //! shows what the selected node reports about the members.
 //!
 //! [`poll`] collects the responses, [`snapshot`] combines them, [`diagnosis`] finds the problems,
-//! and [`render`] formats the result.
+//! and [`render`] formats the result. Every time limit grows with the cluster's round trip.
 
 mod diagnosis;
+mod links;
 mod poll;
 mod refusals;
 mod render;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod zones;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -23,6 +25,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use self::diagnosis::Diagnosis;
+use self::render::LinkDetail;
 use self::snapshot::ClusterSnapshot;
 use super::node_args::{NodeArgs, with_hint};
 use super::output::{Colours, print, try_print};
@@ -45,13 +48,17 @@ pub(super) struct StatusArgs {
     /// Print JSON, on one line
     #[arg(long)]
     json: bool,
+    /// List every link with its state, round trip and replication lag; JSON always has them
+    #[arg(long)]
+    links: bool,
 }
 
 const AFTER_HELP: &str = "\
 The first line says whether the cluster is well, and if not, what to do next. A line that starts \
 with \"warning:\" does not change that result. DELETES counts the tombstones that are kept for \
 replicas that may have missed a delete. STORE is the size of the keys and values, and MEMORY is \
-the resident memory of the process.
+the resident memory of the process. MAX-RTT is the longest round trip from the replica to a peer, \
+and MAX-LAG is the longest time for which a peer has lacked one of the replica's writes.
 
 Exit codes: 0 well, 1 not well or no node responds, 2 bad arguments.";
 
@@ -64,7 +71,7 @@ pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
                 Err(reason) => return fail(USAGE_ERROR, &reason),
             };
             let (text, is_well) = match poll::poll(&node).await {
-                Ok(responses) => report(&responses.into(), args.json, colours),
+                Ok(responses) => report(&responses.into(), args, colours),
                 Err(error) if args.watch => (format!("not well: {}\n", with_hint(error)), false),
                 Err(error) => return fail(FAILED, &with_hint(error)),
             };
@@ -86,12 +93,17 @@ pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
 }
 
 /// Returns the text to print, and a flag that is true if the cluster has no problems.
-fn report(cluster: &ClusterSnapshot, json: bool, colours: Colours) -> (String, bool) {
+fn report(cluster: &ClusterSnapshot, args: &StatusArgs, colours: Colours) -> (String, bool) {
     let diagnosis = Diagnosis::of(cluster);
-    let text = if json {
+    let detail = if args.links {
+        LinkDetail::All
+    } else {
+        LinkDetail::Unsteady
+    };
+    let text = if args.json {
         format!("{}\n", render::as_json(cluster, &diagnosis))
     } else {
-        render::as_text(cluster, &diagnosis, colours)
+        render::as_text(cluster, &diagnosis, detail, colours)
     };
     (text, diagnosis.is_well())
 }

@@ -14,6 +14,7 @@ mod replica;
 mod repository;
 mod settings;
 mod status;
+mod status_at_distance;
 mod view_and_shards;
 
 use crate::support::process::COMMAND_TIMEOUT;

@@ -154,3 +154,13 @@ fn unreachable_peers_are_shown_as_the_selected_node_sees_them() {
     let expected = format!("Only {node} is reachable from here");
     assert!(output.stdout.contains(&expected), "{output:?}");
 }
+
+#[test]
+fn every_link_is_listed_on_request_and_in_json() {
+    let cluster = Cluster::start(2);
+    let (one, other) = (cluster[0].name(), cluster[1].name());
+    let row = format!("\n{one}  {other}  steady");
+    await_output(&cluster[0], &["status", "--links"], 0, &row);
+    let link = format!("\"peer\":\"{other}\"");
+    await_output(&cluster[0], &["status", "--json"], 0, &link);
+}

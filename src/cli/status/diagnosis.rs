@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::links::{allowance, longest_round_trip};
 use super::refusals::refusals;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
-use crate::cli::output::{and_list, format_duration};
+use super::zones::confined_shards;
+use crate::cli::output::{and_list, format_duration, short_list};
 use crate::core::id::Address;
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
 
 /// A replica with less free disk space than this refuses PUTs.
 const FREE_BYTES_MIN: u64 = 64 << 20;
-/// The maximum age, in seconds, of the stable watermark in a healthy cluster. All replicas have all
-/// writes up to that watermark, so an older one means that some replica is behind.
+/// The maximum age, in seconds, of the stable watermark in a healthy cluster on a fast network. All
+/// replicas have all writes up to that watermark, so an older one means that some replica is behind.
 const STABLE_AGE_MAX_S: u64 = 10;
 /// `causet status` warns about a replica whose vector clock has more entries than this.
 const CLOCK_ENTRIES_WARNED: u64 = 100_000;
@@ -36,7 +38,7 @@ pub(super) struct Finding {
 }
 
 impl Finding {
-    fn new(what: String, next: impl Into<String>) -> Self {
+    pub(super) fn new(what: String, next: impl Into<String>) -> Self {
         let next = next.into();
         Self { what, next }
     }
@@ -50,6 +52,7 @@ impl Diagnosis {
         // Refusals come before the members that are down, because they may be the cause.
         problems.extend(foreign_clusters(replicas));
         problems.extend(misdirected_messages(replicas));
+        problems.extend(incompatible_peers(replicas));
         problems.extend(down_replicas(replicas));
         problems.extend(replicas.iter().filter_map(silent_replica));
         for replica in replicas {
@@ -61,7 +64,8 @@ impl Diagnosis {
         if problems.is_empty() {
             problems.extend(lag_of_unreachable_replicas(cluster));
         }
-        let warnings = replicas.iter().filter_map(large_clock).collect();
+        let mut warnings = confined_shards(cluster);
+        warnings.extend(replicas.iter().filter_map(large_clock));
         Self { problems, warnings }
     }
 
@@ -73,7 +77,9 @@ impl Diagnosis {
 
 /// Returns the ID and the owners of each shard. A shard has no owners if the cluster has forgotten
 /// (stopped waiting for) all of them. The result includes such shards.
-fn shards(cluster: &ClusterSnapshot) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
+pub(super) fn shards(
+    cluster: &ClusterSnapshot,
+) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
     (0..cluster.shard_count).map(|number| {
         let shard = format!("s{number}");
         let owns = |replica: &&ReplicaSnapshot| replica.shard.as_ref() == Some(&shard);
@@ -169,6 +175,35 @@ fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
+/// Reports nodes that share no protocol version. Returns one finding for each two groups of such
+/// nodes, even if both groups report each other.
+fn incompatible_peers(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
+    let mut reporters: BTreeMap<Address, BTreeSet<Address>> = BTreeMap::new();
+    for replica in replicas {
+        let gauges = replica.metrics.by_peer::<u64>("causet_peer_incompatible");
+        for (peer, _) in gauges.into_iter().filter(|(_, value)| *value == 1) {
+            reporters.entry(peer).or_default().insert(replica.address);
+        }
+    }
+    let mut groups: BTreeMap<BTreeSet<Address>, BTreeSet<Address>> = BTreeMap::new();
+    for (peer, nodes) in reporters {
+        groups.entry(nodes).or_default().insert(peer);
+    }
+    let mut findings = Vec::new();
+    while let Some((nodes, peers)) = groups.pop_first() {
+        if groups.get(&peers) == Some(&nodes) {
+            groups.remove(&peers);
+        }
+        let verb = if peers.len() == 1 { "shares" } else { "share" };
+        let (peers, nodes) = (short_list(peers), short_list(nodes));
+        findings.push(Finding::new(
+            format!("{peers} {verb} no protocol version with {nodes}"),
+            "run the same release of causet on all of them",
+        ));
+    }
+    findings
+}
+
 /// Returns one finding that lists all members that are down, or `None` if no member is down.
 fn down_replicas(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     let down = replicas.iter().filter(|it| it.state == ReplicaState::Down);
@@ -220,7 +255,7 @@ fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
     if !replica.unseen_peers.is_empty() {
         add(
             format!("{address} does not see {}", and_list(&replica.unseen_peers)),
-            "if this persists, check that TCP and UDP traffic passes between them",
+            "if this persists, check that they can connect to each other's TCP port",
         );
     }
     if let Some(lag) = &replica.lag {
@@ -291,7 +326,12 @@ fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
 /// first. The evidence is that node's stable watermark, the time up to which all replicas have all
 /// writes. An old watermark means that some replica is missing writes.
 fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let age = cluster.stable_age_s.filter(|age| *age > STABLE_AGE_MAX_S)?;
+    let replicas = cluster.replicas.iter();
+    let round_trip = replicas
+        .filter_map(|it| longest_round_trip(&it.links))
+        .max();
+    let age_max = STABLE_AGE_MAX_S + allowance(round_trip.unwrap_or_default()).as_secs();
+    let age = cluster.stable_age_s.filter(|age| *age > age_max)?;
     cluster.only_selected_is_reachable.then(|| {
         Finding::new(
             format!(

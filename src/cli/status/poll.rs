@@ -1,10 +1,13 @@
 //! Queries all members of a cluster concurrently, and queries them again while they disagree.
+//!
+//! The times below hold on a fast network. Each grows by the [`allowance`] for the round trip.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::links::{allowance, links, longest_round_trip};
 use super::refusals::foreign_peers;
 use crate::admin_client::{
     AdminClient, AdminError, ClusterStatus, Digest, Endpoint, Lag, Metrics, Readiness,
@@ -16,8 +19,7 @@ use crate::core::id::Address;
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that peers need to notice a failure. A link breaks after 500 ms without a heartbeat.
 const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
-/// The maximum number of extra queries while replicas disagree. The extra queries give writes in
-/// flight time to arrive.
+/// The number of extra queries while replicas disagree. They give writes in flight time to arrive.
 const RECHECKS: u32 = 4;
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -51,8 +53,14 @@ pub(super) struct NodeReport {
 pub(super) async fn poll(node: &Endpoint) -> Result<ClusterResponses, AdminError> {
     let start = Instant::now();
     let client = AdminClient::new();
-    let member_client = client.with_timeout(MEMBER_TIMEOUT);
-    let status = client.status(node).await?;
+    let (status, metrics) = tokio::join!(client.status(node), client.metrics(node));
+    let status = status?;
+    let among_members = longest_round_trip(&links(&metrics.unwrap_or_default()));
+    let among_members = among_members.unwrap_or_default();
+    // A request on a new connection takes two round trips. No member should be further from this
+    // machine than by way of `node`.
+    let to_members = start.elapsed() / 2 + among_members;
+    let member_client = client.with_timeout(MEMBER_TIMEOUT + allowance(to_members));
     let queries = status.members.iter().map(|member| {
         let is_selected = member.address == status.own_address();
         let endpoint = if is_selected {
@@ -66,11 +74,11 @@ pub(super) async fn poll(node: &Endpoint) -> Result<ClusterResponses, AdminError
     let mut responses = ClusterResponses { status, reports };
     responses.discard_foreign();
     if responses.reports.iter().any(Option::is_none) {
-        sleep_until(start + FAILURE_DETECTION_TIME).await;
+        sleep_until(start + FAILURE_DETECTION_TIME + allowance(among_members)).await;
         let later = client.status(node).await?;
         responses.update_liveness(&member_client, &later).await;
     }
-    responses.measure_lag(&member_client).await;
+    responses.measure_lag(&member_client, among_members).await;
     Ok(responses)
 }
 
@@ -97,8 +105,8 @@ impl NodeReport {
         })
     }
 
-    /// Fetches the member's digest (a summary of its data) and metrics again. Keeps the old digest
-    /// if the request fails.
+    /// Fetches the member's digest (a summary of its data) and metrics again. Keeps the old value
+    /// of each if its request fails.
     async fn refresh(&mut self, client: &AdminClient) {
         let node = &self.endpoint;
         let (digest, metrics) = tokio::join!(client.digest(node), client.metrics(node));
@@ -107,7 +115,9 @@ impl NodeReport {
             self.is_unchanged &= previous.is_some_and(|old| !old.values_differ(&digest));
             self.digest = Some(digest);
         }
-        self.metrics = metrics.unwrap_or_default();
+        if let Ok(metrics) = metrics {
+            self.metrics = metrics;
+        }
     }
 
     /// True if the member serves clients.
@@ -154,17 +164,18 @@ impl ClusterResponses {
 
     /// Sets the `lag` of each report. A replica lags if it misses a write that another replica had
     /// at the first query. While any replica lags or holds different values, this method queries
-    /// all replicas again, up to [`RECHECKS`] times.
-    async fn measure_lag(&mut self, client: &AdminClient) {
+    /// all replicas again: [`RECHECKS`] times, and for the allowance for `round_trip`.
+    async fn measure_lag(&mut self, client: &AdminClient, round_trip: Duration) {
+        let deadline = Instant::now() + RECHECK_INTERVAL * RECHECKS + allowance(round_trip);
         let initial: Vec<Digest> = self.digests().cloned().collect();
-        for recheck in 0..=RECHECKS {
+        for recheck in 0.. {
             for report in self.reports.iter_mut().flatten() {
                 let lags = initial
                     .iter()
                     .filter_map(|other| report.digest.as_ref()?.lag_behind(other));
                 report.lag = lags.min_by_key(|lag| lag.since_ms);
             }
-            if recheck == RECHECKS || self.all_agree() {
+            if self.all_agree() || (recheck >= RECHECKS && Instant::now() >= deadline) {
                 return;
             }
             sleep(RECHECK_INTERVAL).await;

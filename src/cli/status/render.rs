@@ -1,5 +1,7 @@
 //! Formats the result of `causet status`, as text or as JSON.
 
+mod links;
+
 use std::fmt::Write;
 
 use serde_json::{Value, json};
@@ -18,11 +20,19 @@ const FIGURES: [(&str, &str, &str); 6] = [
     ("FREE", "disk-free-bytes", "causet_directory_free_bytes"),
 ];
 
+/// The links that the text output lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LinkDetail {
+    Unsteady,
+    All,
+}
+
 /// Returns the text output. The first line says whether the cluster is healthy. Any further
-/// problems, the warnings, and a table of the replicas follow.
+/// problems, the warnings, a table of the replicas, and the links follow.
 pub(super) fn as_text(
     cluster: &ClusterSnapshot,
     diagnosis: &Diagnosis,
+    detail: LinkDetail,
     colours: Colours,
 ) -> String {
     let mut text = String::new();
@@ -43,6 +53,13 @@ pub(super) fn as_text(
     }
     text.push('\n');
     text += &table(cluster).text(colours);
+    let links = match detail {
+        LinkDetail::Unsteady => links::unsteady_lines(cluster),
+        LinkDetail::All => links::table(cluster).text(colours),
+    };
+    if !links.trim().is_empty() {
+        let _ = write!(text, "\n{links}");
+    }
     if cluster.only_selected_is_reachable {
         let _ = writeln!(
             text,
@@ -75,6 +92,9 @@ fn summary(cluster: &ClusterSnapshot) -> String {
 fn table(cluster: &ClusterSnapshot) -> Table {
     let mut names = vec!["REPLICA", "STATE", "SHARD", "BEHIND"];
     names.extend(FIGURES.map(|(name, ..)| name));
+    names.extend(links::WORST_COLUMNS);
+    names.push("ZONE");
+    let has_zones = cluster.replicas.iter().any(|it| it.zone.is_some());
     let mut table = Table::new(&names);
     for replica in &cluster.replicas {
         let (state, tone) = state(replica);
@@ -100,6 +120,13 @@ fn table(cluster: &ClusterSnapshot) -> Table {
             };
             row.push((text.unwrap_or_default(), Tone::Plain));
         }
+        row.extend(links::worst_cells(replica));
+        let zone = match &replica.zone {
+            Some(zone) => zone,
+            None if has_zones && replica.is_zone_known() => "(none)",
+            None => "",
+        };
+        row.push((zone.to_owned(), Tone::Plain));
         table.row(row);
     }
     table
@@ -157,6 +184,8 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         "missed-for-seconds": replica.missing_for_s,
         "behind-seconds": lag.map_or(0, |lag| lag.seconds(now_ms)),
         "behind": lag.map(|lag| &lag.writers),
+        "zone": replica.zone,
+        "links": replica.links.iter().map(links::as_json).collect::<Value>(),
     });
     for (_, name, family) in FIGURES {
         value[name] = json!(replica.metrics.value(family));

@@ -1,13 +1,11 @@
 //! Combines the responses of all members into one description of the cluster.
 
+use super::links::{Link, LinkState, links};
 use super::poll::{ClusterResponses, NodeReport};
 use crate::admin_client::{Lag, MemberStatus, Metrics, Readiness};
 use crate::cli::progress::copy_progress;
 use crate::core::id::Address;
 use crate::time::{SystemClock, WallClock};
-
-/// The value of the `causet_link_state` gauge for a steady link (healthy and carrying writes).
-const LINK_STEADY: u64 = 2;
 
 /// The state of a cluster at one moment.
 #[derive(Debug)]
@@ -40,6 +38,10 @@ pub(super) struct ReplicaSnapshot {
     pub(super) missing_for_s: Option<u64>,
     /// The member's own metrics. Empty if it did not respond.
     pub(super) metrics: Metrics,
+    /// The member's zone. `None` if it has none, or did not respond.
+    pub(super) zone: Option<String>,
+    /// The member's own links, sorted by peer. Empty if it did not respond.
+    pub(super) links: Vec<Link>,
     /// How far the member is behind the other replicas, or `None` if it is missing no write.
     pub(super) lag: Option<Lag>,
     /// The members that serve clients but are missing from this member's view.
@@ -65,6 +67,21 @@ pub(super) enum ReplicaState {
     Down,
 }
 
+impl ReplicaSnapshot {
+    /// Stores the member's metrics, and the zone and the links that they describe.
+    pub(super) fn set_metrics(&mut self, metrics: Metrics) {
+        let zone = metrics.series_equal_to_one("causet_zone").next();
+        self.zone = zone.and_then(|mut labels| labels.remove("zone"));
+        self.links = links(&metrics);
+        self.metrics = metrics;
+    }
+
+    /// True if the member has reported its zone, or that it has none.
+    pub(super) fn is_zone_known(&self) -> bool {
+        !self.metrics.is_empty()
+    }
+}
+
 impl ClusterSnapshot {
     /// True if the cluster has several shards, or if some member owns no shard.
     pub(super) fn is_sharded(&self) -> bool {
@@ -76,16 +93,19 @@ impl From<ClusterResponses> for ClusterSnapshot {
     fn from(responses: ClusterResponses) -> Self {
         let (status, now_ms) = (&responses.status, SystemClock.now_ms());
         let selected = status.own_address();
+        let selected_links = responses.report(selected).map(|it| links(&it.metrics));
+        let selected_links = selected_links.unwrap_or_default();
         let members = status.members.iter();
         let mut replicas: Vec<_> = members
-            .map(|member| describe(&responses, member, now_ms))
+            .map(|member| describe(&responses, member, &selected_links, now_ms))
             .collect();
         let stable_age_s = responses
             .report(selected)
             .and_then(|report| report.metrics.value("causet_stable_age_seconds"));
         for (replica, report) in replicas.iter_mut().zip(responses.reports) {
             if let Some(report) = report {
-                (replica.metrics, replica.lag) = (report.metrics, report.lag);
+                replica.set_metrics(report.metrics);
+                replica.lag = report.lag;
             }
         }
         let is_unreachable = |it: &ReplicaSnapshot| it.state == ReplicaState::UpButUnreachable;
@@ -106,7 +126,12 @@ impl From<ClusterResponses> for ClusterSnapshot {
 }
 
 /// Returns the snapshot of one member. The caller must still fill in the metrics and the lag.
-fn describe(responses: &ClusterResponses, member: &MemberStatus, now_ms: u64) -> ReplicaSnapshot {
+fn describe(
+    responses: &ClusterResponses,
+    member: &MemberStatus,
+    selected_links: &[Link],
+    now_ms: u64,
+) -> ReplicaSnapshot {
     let address = member.address;
     let report = responses.report(address);
     let peers = report.iter().flat_map(|report| &report.status.members);
@@ -115,10 +140,12 @@ fn describe(responses: &ClusterResponses, member: &MemberStatus, now_ms: u64) ->
     let missing_since_s = missing_since_s(responses, address);
     ReplicaSnapshot {
         address,
-        state: state(responses, member),
+        state: state(responses, member, selected_links),
         shard: member.shard_id.clone(),
         missing_for_s: missing_since_s.map(|since| (now_ms / 1_000).saturating_sub(since)),
         metrics: Metrics::default(),
+        zone: None,
+        links: Vec::new(),
         lag: None,
         unseen_peers: unseen
             .filter(|peer| *peer != address && is_serving(*peer))
@@ -127,17 +154,17 @@ fn describe(responses: &ClusterResponses, member: &MemberStatus, now_ms: u64) ->
     }
 }
 
-fn state(responses: &ClusterResponses, member: &MemberStatus) -> ReplicaState {
-    let selected = responses.report(responses.status.own_address());
-    let peer = member.address.to_string();
-    let link = selected.and_then(|it| {
-        it.metrics
-            .labelled_value("causet_link_state", "peer", &peer)
-    });
+fn state(
+    responses: &ClusterResponses,
+    member: &MemberStatus,
+    selected_links: &[Link],
+) -> ReplicaState {
+    let link = selected_links.iter().find(|it| it.peer == member.address);
+    let is_steady = link.is_some_and(|link| link.state == LinkState::Steady);
     match responses.report(member.address).map(|it| &it.readiness) {
         Some(Readiness::Ready) => ReplicaState::Up,
         Some(Readiness::NotReady(reason)) => ReplicaState::NotReady(reason.clone()),
-        None if member.up && link == Some(LINK_STEADY) => ReplicaState::UpButUnreachable,
+        None if member.up && is_steady => ReplicaState::UpButUnreachable,
         None if member.up => ReplicaState::Silent,
         None => ReplicaState::Down,
     }

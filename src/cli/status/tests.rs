@@ -1,7 +1,10 @@
 //! Tests the problems that `causet status` finds and prints, using made-up cluster snapshots.
 
+mod links;
+mod zones;
+
 use super::diagnosis::{Diagnosis, Finding};
-use super::render::{as_json, as_text};
+use super::render::{LinkDetail, as_json, as_text};
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::admin_client::Metrics;
 use crate::cli::output::Colours;
@@ -13,15 +16,21 @@ fn address(n: usize) -> Address {
 
 /// Returns a cluster with one replica for each entry of `metrics`. All are up and own shard `s0`.
 fn cluster(metrics: &[&str]) -> ClusterSnapshot {
-    let replica = |(n, text): (usize, &&str)| ReplicaSnapshot {
-        address: address(n),
-        state: ReplicaState::Up,
-        shard: Some("s0".to_owned()),
-        missing_for_s: None,
-        metrics: Metrics::new((*text).to_owned()),
-        lag: None,
-        unseen_peers: Vec::new(),
-        diverges_from: None,
+    let replica = |(n, text): (usize, &&str)| {
+        let mut replica = ReplicaSnapshot {
+            address: address(n),
+            state: ReplicaState::Up,
+            shard: Some("s0".to_owned()),
+            missing_for_s: None,
+            metrics: Metrics::default(),
+            zone: None,
+            links: Vec::new(),
+            lag: None,
+            unseen_peers: Vec::new(),
+            diverges_from: None,
+        };
+        replica.set_metrics(Metrics::new((*text).to_owned()));
+        replica
     };
     ClusterSnapshot {
         selected: address(0),
@@ -32,6 +41,16 @@ fn cluster(metrics: &[&str]) -> ClusterSnapshot {
         stable_age_s: Some(1),
         now_ms: 0,
     }
+}
+
+/// Like [`cluster`], with the metrics of replica `n` from `metrics(n)`.
+fn cluster_of(replicas: usize, metrics: impl Fn(usize) -> String) -> ClusterSnapshot {
+    let metrics: Vec<String> = (0..replicas).map(metrics).collect();
+    cluster(&metrics.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+fn text_of(snapshot: &ClusterSnapshot, detail: LinkDetail) -> String {
+    as_text(snapshot, &Diagnosis::of(snapshot), detail, Colours::NONE)
 }
 
 #[track_caller]
@@ -127,7 +146,7 @@ fn a_large_vector_clock_is_a_warning_and_stays_well() {
     let json = as_json(&snapshot, &diagnosis);
     assert_eq!(json["well"], true);
     assert_eq!(json["warnings"][0]["what"], what);
-    let text = as_text(&snapshot, &diagnosis, Colours::NONE);
+    let text = text_of(&snapshot, LinkDetail::Unsteady);
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("well: "), "{text}");
     assert!(

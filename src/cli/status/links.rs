@@ -1,0 +1,79 @@
+//! Reads the state, round trip and replication lag of a node's links from its metrics.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::admin_client::Metrics;
+use crate::core::id::Address;
+
+/// The time bounds of a fast network grow by this many round trips (contract §3).
+const ROUND_TRIPS_ALLOWED: u32 = 10;
+/// A longer round trip adds no further time, so that a congested link cannot stall the command.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LinkState {
+    Broken,
+    Settling,
+    Steady,
+}
+
+impl LinkState {
+    /// Decodes the gauge `causet_link_state`.
+    fn from_gauge(value: u64) -> Option<Self> {
+        match value {
+            0 => Some(Self::Broken),
+            1 => Some(Self::Settling),
+            2 => Some(Self::Steady),
+            _ => None,
+        }
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Broken => "broken",
+            Self::Settling => "settling",
+            Self::Steady => "steady",
+        }
+    }
+}
+
+/// One node's link to one peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Link {
+    pub(super) peer: Address,
+    pub(super) state: LinkState,
+    /// `None` if the node reports none. A broken link has its last measurement.
+    pub(super) round_trip: Option<Duration>,
+    /// How long the peer has lacked a write that the node accepted. `None` if the node reports no
+    /// lag, as for a peer in another shard.
+    pub(super) lag: Option<Duration>,
+}
+
+/// Returns the links in a node's metrics, sorted by peer.
+pub(super) fn links(metrics: &Metrics) -> Vec<Link> {
+    let states: BTreeMap<Address, u64> = metrics.by_peer("causet_link_state");
+    let round_trips = metrics.by_peer("causet_link_round_trip_seconds");
+    let lags = metrics.by_peer("causet_replication_lag_seconds");
+    let duration = |seconds: Option<&f64>| Duration::try_from_secs_f64(*seconds?).ok();
+    let links = states.into_iter().filter_map(|(peer, state)| {
+        Some(Link {
+            peer,
+            state: LinkState::from_gauge(state)?,
+            round_trip: duration(round_trips.get(&peer)),
+            lag: duration(lags.get(&peer)),
+        })
+    });
+    links.collect()
+}
+
+/// Returns the longest round trip of the links that are not broken.
+pub(super) fn longest_round_trip(links: &[Link]) -> Option<Duration> {
+    let working = links.iter().filter(|link| link.state != LinkState::Broken);
+    working.filter_map(|link| link.round_trip).max()
+}
+
+/// Returns the time to add to a bound of a fast network, on a network with this round trip.
+pub(super) fn allowance(round_trip: Duration) -> Duration {
+    round_trip.min(ROUND_TRIP_MAX) * ROUND_TRIPS_ALLOWED
+}

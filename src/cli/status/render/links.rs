@@ -1,0 +1,92 @@
+//! Formats links. A cluster of 96 nodes has 9,120 of them, counted from both ends, so the default
+//! output has only each node's worst figures and a bounded list of links that are not steady.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::cli::output::{Table, Tone, format_duration, short_list};
+use crate::cli::status::links::{Link, LinkState, longest_round_trip};
+use crate::cli::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::core::id::Address;
+
+/// The maximum number of lines that describe links that are not steady.
+const UNSTEADY_LINES_MAX: usize = 8;
+
+/// The names of the columns that [`worst_cells`] fills.
+pub(super) const WORST_COLUMNS: [&str; 2] = ["MAX-RTT", "MAX-LAG"];
+
+/// Returns the longest round trip and the longest replication lag of a replica's links.
+pub(super) fn worst_cells(replica: &ReplicaSnapshot) -> [(String, Tone); 2] {
+    let lag = replica.links.iter().filter_map(|link| link.lag).max();
+    [longest_round_trip(&replica.links), lag].map(time_cell)
+}
+
+fn time_cell(time: Option<Duration>) -> (String, Tone) {
+    let text = time.map(|time| match time.as_millis() {
+        0 if !time.is_zero() => "<1 ms".to_owned(),
+        ms @ 0..10_000 => format!("{ms} ms"),
+        _ => format_duration(time.as_secs()),
+    });
+    (text.unwrap_or_default(), Tone::Plain)
+}
+
+/// Returns lines about the links that are not steady, one for each peer and state. Leaves out the
+/// links to members that are down, which the diagnosis already names.
+pub(super) fn unsteady_lines(cluster: &ClusterSnapshot) -> String {
+    let mut groups: BTreeMap<(LinkState, Address), Vec<Address>> = BTreeMap::new();
+    let is_expected = |peer| {
+        let mut replicas = cluster.replicas.iter();
+        replicas.any(|it| it.address == peer && it.state != ReplicaState::Down)
+    };
+    for replica in &cluster.replicas {
+        let links = replica.links.iter();
+        for link in links.filter(|it| it.state != LinkState::Steady && is_expected(it.peer)) {
+            let nodes = groups.entry((link.state, link.peer)).or_default();
+            nodes.push(replica.address);
+        }
+    }
+    let mut text = String::new();
+    for ((state, peer), nodes) in groups.iter().take(UNSTEADY_LINES_MAX) {
+        let (state, nodes) = (state.name(), short_list(nodes));
+        let _ = writeln!(text, "link {state}: to {peer} from {nodes}");
+    }
+    let omitted = groups.values().skip(UNSTEADY_LINES_MAX);
+    let omitted: usize = omitted.map(Vec::len).sum();
+    if omitted > 0 {
+        let _ = writeln!(text, "and {omitted} more; --links lists all links");
+    }
+    text
+}
+
+/// Returns the table of `--links`, with one row for each end of each link.
+pub(super) fn table(cluster: &ClusterSnapshot) -> Table {
+    let mut table = Table::new(&["FROM", "TO", "LINK", "RTT", "LAG"]);
+    for replica in &cluster.replicas {
+        for link in &replica.links {
+            let tone = match link.state {
+                LinkState::Steady => Tone::Good,
+                LinkState::Broken | LinkState::Settling => Tone::Bad,
+            };
+            table.row(vec![
+                (replica.address.to_string(), Tone::Plain),
+                (link.peer.to_string(), Tone::Plain),
+                (link.state.name().to_owned(), tone),
+                time_cell(link.round_trip),
+                time_cell(link.lag),
+            ]);
+        }
+    }
+    table
+}
+
+pub(super) fn as_json(link: &Link) -> Value {
+    json!({
+        "peer": link.peer.to_string(),
+        "state": link.state.name(),
+        "round-trip-seconds": link.round_trip.map(|time| time.as_secs_f64()),
+        "lag-seconds": link.lag.map(|time| time.as_secs_f64()),
+    })
+}

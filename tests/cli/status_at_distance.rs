@@ -1,0 +1,96 @@
+//! `causet status` gives the replicas of a distant cluster time to respond and to catch up.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::support::ports::{self, loopback};
+use crate::support::waiting::sleep;
+use crate::support::{causet, run};
+
+/// The behaviour of a mock replica that reports a round trip of 600 ms to its only peer.
+#[derive(Debug, Default)]
+struct Mock {
+    /// The time that each response takes.
+    delay: Duration,
+    /// The number of digests that lack the cluster's only write.
+    stale_digests: usize,
+    digests_sent: AtomicUsize,
+}
+
+impl Mock {
+    fn body(&self, path: &str, own: SocketAddr, peer: SocketAddr) -> String {
+        let node = |at| json!({"socket-address": at, "up": true, "shard-id": "s0", "ready": true});
+        match path {
+            "/shard/status" => json!({
+                "settled": true,
+                "shard-count": 1,
+                "nodes": [node(own.min(peer)), node(own.max(peer))],
+                "this-node": {"socket-address": own},
+            })
+            .to_string(),
+            "/metrics" => format!(
+                "causet_link_state{{peer=\"{peer}\"}} 2\n\
+                 causet_link_round_trip_seconds{{peer=\"{peer}\"}} 0.6\n"
+            ),
+            "/ready" => "{}".to_owned(),
+            _ => {
+                let is_stale =
+                    self.digests_sent.fetch_add(1, Ordering::Relaxed) < self.stale_digests;
+                let clock = json!({"a:1@x": u64::from(!is_stale)});
+                json!({"domain": "0/1", "clock": clock, "floors": {}, "hash": "0"}).to_string()
+            }
+        }
+    }
+
+    /// Serves HTTP at `own` until the test process exits.
+    fn serve(self, own: SocketAddr, peer: SocketAddr) {
+        let (listener, mock) = (TcpListener::bind(own).unwrap(), Arc::new(self));
+        thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let mock = Arc::clone(&mock);
+                thread::spawn(move || {
+                    let mut request = [0; 1_024];
+                    let length = stream.read(&mut request).unwrap();
+                    let request = String::from_utf8_lossy(&request[..length]);
+                    let body = mock.body(request.split(' ').nth(1).unwrap(), own, peer);
+                    sleep(mock.delay);
+                    let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}", body.len());
+                    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes())
+                });
+            }
+        });
+    }
+}
+
+#[track_caller]
+fn assert_well_with(distant: Mock) {
+    let ports = ports::take_range(2);
+    let (near, far) = (loopback(ports.start), loopback(ports.start + 1));
+    Mock::default().serve(near, far);
+    distant.serve(far, near);
+    let output = run(causet(&["status", "--node", &near.to_string()])).expect_code(0);
+    let well = "well: 2 of 2 replicas are up and agree\n";
+    assert!(output.stdout.starts_with(well), "{output:?}");
+}
+
+#[test]
+fn a_replica_that_responds_after_three_round_trips_is_well() {
+    assert_well_with(Mock {
+        delay: Duration::from_millis(1_800),
+        ..Mock::default()
+    });
+}
+
+#[test]
+fn a_replica_that_gets_a_write_after_a_retransmission_is_well() {
+    assert_well_with(Mock {
+        stale_digests: 6,
+        ..Mock::default()
+    });
+}
