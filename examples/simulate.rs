@@ -77,6 +77,10 @@ struct PlanKind {
     /// forgetting, crashes during a merge, and wrong clocks
     #[arg(long, conflicts_with = "disks")]
     accidents: bool,
+    /// Spread the nodes over regions with round trips up to 600 ms, jitter, loss and limited
+    /// bandwidth, and make some values large; combines with the flags above
+    #[arg(long)]
+    distance: bool,
 }
 
 impl PlanKind {
@@ -88,11 +92,21 @@ impl PlanKind {
             " --reshard" => Plan::with_reshards(seed),
             _ => Plan::from_seed(seed),
         };
-        match self.disk_flag() {
+        let plan = match self.disk_flag() {
             " --accidents" => plan.with_accidents(),
             " --disks" => plan.on_disks(),
             _ => plan,
+        };
+        if self.distance {
+            return plan.at_distance();
         }
+        plan
+    }
+
+    /// Returns all command-line flags that select these plans, with a leading space.
+    fn flags(&self) -> String {
+        let distance = if self.distance { " --distance" } else { "" };
+        format!("{}{}{distance}", self.flag(), self.disk_flag())
     }
 
     fn disk_flag(&self) -> &'static str {
@@ -173,6 +187,10 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
     if let Some(shards) = &cluster.shards {
         println!("{shards:?}");
     }
+    if let Some(regions) = &cluster.regions {
+        println!("{regions:?}");
+    }
+    println!("slow heartbeats: {}", cluster.slow_heartbeats);
     for fault in &short.faults {
         println!("  {:>6} ms  {:?}", fault.at_ms, fault.event);
     }
@@ -215,8 +233,7 @@ fn run_all(arguments: &Arguments) -> ExitCode {
         drop(done);
         let mut reported = Duration::ZERO;
         for (plan, report) in reports {
-            let flags = format!("{}{}", arguments.kind.flag(), arguments.kind.disk_flag());
-            report_failure(&plan, &report, &flags);
+            report_failure(&plan, &report, &arguments.kind.flags());
             batch.add(&plan, report);
             let elapsed = started.elapsed();
             if elapsed > reported + Duration::from_secs(10) {

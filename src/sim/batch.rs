@@ -107,9 +107,10 @@ impl BatchSummary {
     /// only if one of its faults occurred.
     pub fn coverage_gaps(&self) -> Vec<String> {
         let occurred = |kind: &FaultKind| self.kinds.contains_key(&format!("{kind:?}"));
-        let mut kinds = FaultKind::BASE.to_vec();
+        let mut kinds = [&FaultKind::BASE[..], &FaultKind::CONNECTION].concat();
         let mut events = BASE_EVENTS.to_vec();
-        let groups: [(&[FaultKind], &[&str]); 5] = [
+        let groups: [(&[FaultKind], &[&str]); 6] = [
+            (&FaultKind::DISTANCE, &[]),
             (&FaultKind::LIFECYCLE, &LIFECYCLE_EVENTS),
             (&FaultKind::SHARDING, &SHARD_EVENTS),
             (&[FaultKind::Reshard], &RESHARD_EVENTS),

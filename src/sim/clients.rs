@@ -124,7 +124,7 @@ impl Clients {
         }
         let id = self.operations.len();
         let key = Key::new(&key_name(planned.key)).expect("the name is short enough for a key");
-        let (operation, action) = operation_for(planned.action, id, key.clone());
+        let (operation, action) = operation_for(planned, id, key.clone());
         let mut record = checker::Operation::new(id as u64, key.as_str(), action, Outcome::Unknown);
         record.client = format!("c{}", planned.client);
         record.replica = format!("n{}", planned.node);
@@ -340,20 +340,35 @@ impl Clients {
 
 /// Builds the operation with this ID in two forms: one to send to a node, and one to record in the
 /// history. Each PUT writes a unique value.
-fn operation_for(action: Action, id: usize, key: Key) -> (KvsOperation, checker::Action) {
-    match action {
+fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation, checker::Action) {
+    match planned.action {
         Action::Get => (KvsOperation::Get { key }, checker::Action::Get),
         Action::Delete => (KvsOperation::Delete { key }, checker::Action::Delete),
         Action::Put => {
-            let json = format!("\"v{id}\"");
+            let json = format!("\"v{id}{}\"", ".".repeat(planned.padding_bytes));
             let value = Value::new(&json).expect("a string is not nested");
             let put = KvsOperation::Put {
                 key,
                 value,
                 ttl_ms: ttl_ms(id),
             };
-            (put, checker::Action::Put { value: json })
+            (
+                put,
+                checker::Action::Put {
+                    value: abbreviated(&json),
+                },
+            )
         }
+    }
+}
+
+/// Replaces the padding of a value by its length, which keeps the history small and readable.
+fn abbreviated(json: &str) -> String {
+    match json.split_once('.') {
+        Some((start, rest)) if rest.trim_start_matches('.') == "\"" => {
+            format!("{start} and {} dots\"", rest.len())
+        }
+        _ => json.to_owned(),
     }
 }
 
@@ -392,11 +407,11 @@ fn acknowledged_write(sent: &PendingRequest, response: &KvsResponse) -> Option<A
     })
 }
 
-/// Returns the JSON text of the value in a response, if it has one.
+/// Returns the abbreviated JSON text of the value in a response, if it has one.
 pub(super) fn returned_value(response: &KvsResponse) -> Option<String> {
     match &response.outcome {
         KvsOutcome::Found(stored) | KvsOutcome::Conflict(Some(stored)) => {
-            Some(stored.value.json().to_owned())
+            Some(abbreviated(stored.value.json()))
         }
         _ => None,
     }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::clock::SkewedClock;
 use super::disk::Machine;
-use super::network::Network;
+use super::network::{Network, Route};
 use super::plan::{self, ClusterConfig, DiskState};
 use crate::core::causality::range_state::RangeState;
 use crate::core::id::Address;
@@ -49,7 +49,7 @@ impl Cluster {
         let addresses: Vec<Address> = (0..config.nodes).map(plan::node_address).collect();
         let started = Instant::now();
         let clock = |skew: &i64| SkewedClock::new(started, *skew);
-        Self {
+        let cluster = Self {
             network: Network::new(seed),
             nodes: addresses.iter().map(|_| None).collect(),
             stopped: Vec::new(),
@@ -63,7 +63,27 @@ impl Cluster {
             addresses,
             seed,
             generations: 0,
+        };
+        cluster.set_routes(|route| route);
+        cluster
+    }
+
+    /// Sets the routes between the regions to the configured ones, as changed by `adjust`.
+    pub(super) fn set_routes(&self, adjust: fn(Route) -> Route) {
+        let Some(regions) = &self.config.regions else {
+            return;
+        };
+        for (one, from) in self.addresses.iter().enumerate() {
+            for (other, to) in self.addresses[..one].iter().enumerate() {
+                if let Some(route) = regions.route(one, other) {
+                    self.network.set_route(*from, *to, adjust(route));
+                }
+            }
         }
+    }
+
+    pub(super) fn config(&self) -> &ClusterConfig {
+        &self.config
     }
 
     /// Starts a node with the data on its disk, or without data if it has no disk. Does nothing if

@@ -5,14 +5,19 @@
 
 mod accidents;
 mod builder;
+mod connections;
 mod disks;
+mod distance;
 mod kind;
 mod sharded;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::Serialize;
 
+use self::connections::with_connection_faults;
+pub use self::distance::Regions;
 pub use self::kind::FaultKind;
 use super::network::NetworkConditions;
 use crate::config::{Settings, SyncMode};
@@ -69,6 +74,10 @@ pub struct ClusterConfig {
     pub shards: Option<ShardLayout>,
     /// The sync mode of the nodes' disks; `None` if the nodes have no disks.
     pub disks: Option<Durability>,
+    /// The nodes' regions; `None` if all nodes are on one fast network.
+    pub regions: Option<Regions>,
+    /// True if nodes that share no slots exchange heartbeats at the slow rate of large clusters.
+    pub slow_heartbeats: bool,
 }
 
 /// When an acknowledged write becomes safe from a power cut.
@@ -149,7 +158,11 @@ impl ClusterConfig {
             settings.view = shards.owners().map(|node| addresses[node]).collect();
             settings.shard_count = Some(usize::from(counts));
         }
-        if self.shards.is_some() {
+        settings.zone = self.regions.as_ref().and_then(|regions| regions.zone(node));
+        if self.slow_heartbeats {
+            settings.replication.small_cluster_max = 0;
+        }
+        if self.shards.is_some() && self.regions.is_none() {
             // Small batches make a repair take several responses even with few keys.
             settings.replication.batch_max_bytes = 2_000;
         }
@@ -173,6 +186,17 @@ impl ClusterConfig {
         settings
     }
 
+    /// Returns the longest round trip between regions, or zero if there are none.
+    pub(super) fn round_trip_max(&self) -> Duration {
+        let regions = self.regions.as_ref();
+        regions.map_or(Duration::ZERO, Regions::round_trip_max)
+    }
+
+    /// Returns a time bound of contract §3 for this cluster: `bound` plus ten round trips.
+    pub(super) fn at_distance(&self, bound: Duration) -> Duration {
+        bound + 10 * self.round_trip_max()
+    }
+
     fn configured_shard_count(&self, node: usize) -> Option<u8> {
         self.shards
             .as_ref()
@@ -183,7 +207,7 @@ impl ClusterConfig {
 /// A fault, or the end of one. Nodes are identified by their index.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub enum Fault {
-    /// Drops all messages from the first node to the second.
+    /// Blocks the route from the first node to the second.
     BlockLink(usize, usize),
     /// Lets messages from the first node to the second pass again.
     UnblockLink(usize, usize),
@@ -192,6 +216,10 @@ pub enum Fault {
     Partition(Vec<u8>),
     /// Unblocks all links and ends all slowdowns.
     Heal,
+    /// Silently discards all further packets of the open connections between two nodes.
+    BlackHole(usize, usize),
+    /// Resets the open connections between two nodes.
+    ResetConnection(usize, usize),
     /// Kills the node's process, which loses its memory.
     Crash(usize),
     /// Kills the node's process. Its disk may lose data that was not yet synced.
@@ -249,6 +277,8 @@ pub struct PlannedRequest {
     /// If set, raises the timestamp in the client's metadata to this many milliseconds ahead of
     /// virtual time. This imitates a read from another shard whose clock is fast.
     pub foreign_read_ahead_ms: Option<u64>,
+    /// The number of bytes that are added to the value of a PUT.
+    pub padding_bytes: usize,
 }
 
 /// The operation of a planned request.
@@ -320,33 +350,39 @@ impl Plan {
 
     /// Generates a plan for an unsharded cluster without disks.
     pub fn from_seed(seed: u64) -> Self {
-        builder::plan(seed)
+        with_connection_faults(builder::plan(seed))
     }
 
     /// Generates the plan of [`Plan::from_seed`] plus some of [`FaultKind::LIFECYCLE`].
     pub fn with_lifecycle_faults(seed: u64) -> Self {
-        builder::plan_with_lifecycle_faults(seed)
+        with_connection_faults(builder::plan_with_lifecycle_faults(seed))
     }
 
     /// Generates a plan for a sharded cluster.
     pub fn with_shards(seed: u64) -> Self {
-        sharded::plan(seed)
+        with_connection_faults(sharded::plan(seed))
     }
 
     /// Generates the plan of [`Plan::with_shards`] plus reshards.
     pub fn with_reshards(seed: u64) -> Self {
-        sharded::plan_with_reshards(seed)
+        with_connection_faults(sharded::plan_with_reshards(seed))
     }
 
     /// Generates the plan of [`Plan::with_reshards`] plus some of [`FaultKind::LIFECYCLE`].
     pub fn with_reshards_and_lifecycle_faults(seed: u64) -> Self {
-        sharded::plan_with_reshards_and_lifecycle_faults(seed)
+        with_connection_faults(sharded::plan_with_reshards_and_lifecycle_faults(seed))
     }
 
     /// Gives the nodes disks, and adds power cuts and disk faults.
     #[must_use]
     pub fn on_disks(self) -> Self {
         disks::on_disks(self)
+    }
+
+    /// Spreads the nodes over two or three regions. In half of the plans, some values become large.
+    #[must_use]
+    pub fn at_distance(self) -> Self {
+        distance::at_distance(self)
     }
 
     /// Applies [`Plan::on_disks`] and adds some of [`FaultKind::ACCIDENTS`].
@@ -384,6 +420,7 @@ mod tests {
             assert!(plan.faults.iter().all(|f| f.at_ms < plan.faults_end_ms));
             seen.extend(plan.kinds);
         }
-        assert_eq!(seen.len(), FaultKind::BASE.len());
+        let expected = FaultKind::BASE.into_iter().chain(FaultKind::CONNECTION);
+        assert_eq!(seen, expected.collect());
     }
 }

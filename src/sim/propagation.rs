@@ -15,8 +15,8 @@ use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::messages::causality::{ClientOutcome, ClientWrite, Operation};
 
-/// The time limit for a write to reach all replicas on a fast network (contract §3). Only an
-/// immediate push can meet this limit; a periodic repair is too slow.
+/// The time limit for a write to reach all replicas (contract §3), beyond the one-way delay between
+/// regions. Only an immediate push can meet this limit; a periodic repair is too slow.
 const PUSH_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The time limit for a write to reach a replica that is cut off from the writer. The replica
@@ -58,10 +58,11 @@ async fn check_push(
     members: &[usize],
 ) -> Result<(), (&'static str, String)> {
     let (key, id) = write(cluster, node).await?;
-    tokio::time::sleep(PUSH_TIMEOUT).await;
+    let timeout = PUSH_TIMEOUT + cluster.config().round_trip_max() / 2;
+    tokio::time::sleep(timeout).await;
     for other in members {
         if !has_write(cluster, *other, &key, id).await {
-            let ms = PUSH_TIMEOUT.as_millis();
+            let ms = timeout.as_millis();
             let text = format!("n{other} did not have {id}, a write of n{node}, after {ms} ms");
             return Err(("not pushed at once", text));
         }
@@ -76,10 +77,10 @@ async fn check_relay(
     other: usize,
 ) -> Result<(), (&'static str, String)> {
     let (key, id) = write(cluster, writer).await?;
-    let started = Instant::now();
+    let (started, timeout) = (Instant::now(), cluster.config().at_distance(RELAY_TIMEOUT));
     while !has_write(cluster, other, &key, id).await {
-        if started.elapsed() > RELAY_TIMEOUT {
-            let ms = RELAY_TIMEOUT.as_millis();
+        if started.elapsed() > timeout {
+            let ms = timeout.as_millis();
             let text = format!("no replica relayed {id} from n{writer} to n{other} in {ms} ms");
             return Err(("not relayed", text));
         }

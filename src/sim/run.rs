@@ -194,6 +194,13 @@ impl Run {
             Fault::UnblockLink(from, to) => self.network.unblock(address(from), address(to)),
             Fault::Partition(group_of) => self.partition(&group_of),
             Fault::Heal => self.network.heal(),
+            Fault::BlackHole(one, other) => {
+                self.network
+                    .black_hole_connections(address(one), address(other));
+            }
+            Fault::ResetConnection(one, other) => {
+                self.network.reset_connections(address(one), address(other));
+            }
             Fault::Crash(node) => self.crash(node, false).await,
             Fault::PowerCut(node) => self.crash(node, true).await,
             Fault::Disk(node, state) => self.cluster.set_disk(node, state),

@@ -104,6 +104,8 @@ impl Run {
             tombstones_max: None,
             shards: None,
             disks: None,
+            regions: None,
+            slow_heartbeats: false,
         };
         let cluster = Cluster::new(&config, plan.seed);
         cluster.network.set_conditions(NetworkConditions {

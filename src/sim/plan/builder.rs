@@ -64,6 +64,8 @@ impl PlanBuilder {
             tombstones_max: None,
             shards: None,
             disks: None,
+            regions: None,
+            slow_heartbeats: false,
         };
         Self::with_cluster(rng, seed, cluster)
     }
@@ -92,7 +94,7 @@ impl PlanBuilder {
         self.rng.random_range(0..nodes)
     }
 
-    fn random_pair(&mut self) -> (usize, usize) {
+    pub(super) fn random_pair(&mut self) -> (usize, usize) {
         let nodes = usize::from(self.plan.cluster.nodes);
         let one = self.random_node();
         let other = (one + self.rng.random_range(1..nodes)) % nodes;
@@ -410,6 +412,7 @@ impl PlanBuilder {
             metadata: self.random_metadata_source(),
             wait_s: self.random_wait_s(),
             foreign_read_ahead_ms: None,
+            padding_bytes: 0,
         };
         self.plan.operations.push(Timed { at_ms, event });
     }

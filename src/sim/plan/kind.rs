@@ -5,13 +5,13 @@ use serde::Serialize;
 /// A kind of fault that a plan can contain. Reports print the variant names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum FaultKind {
-    /// Messages are lost.
+    /// Packets are retransmitted, and calls are lost.
     Loss,
-    /// Messages arrive twice.
+    /// Calls arrive twice.
     Duplication,
-    /// Some messages are delayed so much that later ones overtake them.
+    /// Some messages are delayed so much that those on other connections overtake them.
     Reordering,
-    /// Messages between two nodes are dropped in one direction.
+    /// The route between two nodes is blocked in one direction.
     OneWayPartition,
     /// The nodes are split into two or three groups that cannot reach each other.
     Partition,
@@ -89,6 +89,16 @@ pub enum FaultKind {
     CrashDuringMerge,
     /// One wall clock is wrong by minutes, and is then corrected.
     WrongClock,
+    /// A connection silently stops carrying bytes, while new connections work.
+    HalfOpen,
+    /// A connection is reset at both ends.
+    ConnectionReset,
+    /// Nodes that share no slots exchange heartbeats at the slow rate of large clusters.
+    SlowHeartbeats,
+    /// The nodes are in distant regions, with jitter, packet loss and limited bandwidth.
+    Distance,
+    /// Some values are too large for a link to carry.
+    LargeValues,
 }
 
 impl FaultKind {
@@ -113,6 +123,12 @@ impl FaultKind {
         Self::InterruptedRepair,
         Self::LastCopy,
     ];
+
+    /// The faults that affect single connections. Any plan may have them.
+    pub const CONNECTION: [Self; 2] = [Self::HalfOpen, Self::ConnectionReset];
+
+    /// The conditions of a plan with distant regions.
+    pub const DISTANCE: [Self; 2] = [Self::Distance, Self::LargeValues];
 
     /// The faults that test restarts, tombstone collection and giving up on absent members. A plan
     /// has them only if the caller asks for them.

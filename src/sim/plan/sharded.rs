@@ -20,6 +20,11 @@ pub(super) fn plan(seed: u64) -> Plan {
         builder.add(kind);
     }
     builder.add_requests();
+    // This choice has its own generator, so that it does not affect the other draws.
+    if ChaCha8Rng::seed_from_u64(seed ^ 0x510).random_bool(0.3) {
+        builder.plan.kinds.insert(FaultKind::SlowHeartbeats);
+        builder.plan.cluster.slow_heartbeats = true;
+    }
     builder.plan
 }
 
@@ -65,6 +70,8 @@ fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
             configured_counts: counts,
         }),
         disks: None,
+        regions: None,
+        slow_heartbeats: false,
     }
 }
 

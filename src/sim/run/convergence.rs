@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::super::clients::TTL_MAX_MS;
-use super::super::network::NetworkConditions;
+use super::super::network::{NetworkConditions, Route};
 use super::super::samples::{metric_family, parse_samples};
 use super::{Cluster, Run};
 use crate::core::causality::range_state::RangeState;
@@ -34,9 +34,16 @@ const NO_MERGE_PENDING: (&str, u64) = ("causet_merge_pending", 0);
 
 impl Run {
     /// Heals the network, remounts all disks, starts all nodes, and adds every node to every view.
+    /// Delay and jitter between regions remain. Packet loss and bandwidth limits end, because the
+    /// time bounds do not allow for them.
     pub(super) async fn end_all_faults(&mut self) {
         self.network.heal();
         self.network.set_conditions(NetworkConditions::RELIABLE);
+        self.cluster.set_routes(|route| Route {
+            loss_permille: 0,
+            kbit_per_s: None,
+            ..route
+        });
         for node in self.cluster.unmounted() {
             self.change_disk(node, Cluster::remount).await;
         }
@@ -51,9 +58,10 @@ impl Run {
     }
 
     pub(super) async fn wait_for_convergence(&mut self, faults_ended: Instant) {
-        self.wait_until(Instant::now() + DETECTION_DELAY).await;
+        let detected = Instant::now() + self.plan.cluster.at_distance(DETECTION_DELAY);
+        self.wait_until(detected).await;
         while let Some(why) = self.disagreement().await {
-            if faults_ended.elapsed() > CONVERGENCE_TIMEOUT {
+            if faults_ended.elapsed() > self.plan.cluster.at_distance(CONVERGENCE_TIMEOUT) {
                 return self.violation("no convergence", why);
             }
             self.wait_until(Instant::now() + Duration::from_millis(100))
@@ -150,7 +158,7 @@ impl Run {
         let latest = Timestamp::from_ms(latest.ms() + TTL_MAX_MS);
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let reached = Instant::now() + Duration::from_millis(behind_ms);
-        let until = reached + WATERMARK_TIMEOUT;
+        let until = reached + self.plan.cluster.at_distance(WATERMARK_TIMEOUT);
         loop {
             let why = self.garbage(latest).await?;
             if Instant::now() > until {

@@ -50,7 +50,9 @@ pub fn grown(earlier: &Measurement, later: &Measurement) -> Vec<String> {
 }
 
 /// Gauges that report a duration or a state instead of a size.
-const NOT_SIZES: [&str; 3] = [
+const NOT_SIZES: [&str; 5] = [
+    "causet_link_round_trip_seconds",
+    "causet_replication_lag_seconds",
     "causet_stable_age_seconds",
     "causet_link_state",
     "causet_members_up",
