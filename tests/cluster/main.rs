@@ -3,9 +3,11 @@
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod conditional;
+mod distance;
 mod fabricated_metadata;
 mod identity;
 mod keys;
+mod links;
 mod node_failures;
 mod partitions;
 mod seeds;

@@ -85,6 +85,15 @@ fn pinned_seeds_with_accidents_pass() {
 }
 
 #[test]
+fn pinned_seeds_with_distant_regions_pass() {
+    let mut batch = run_all(1..7, |seed| Plan::from_seed(seed).at_distance());
+    batch.merge(run_all(1..4, |seed| {
+        Plan::with_reshards(seed).at_distance()
+    }));
+    assert!(batch.kinds.contains_key("LargeValues"));
+}
+
+#[test]
 fn a_writer_becomes_stable_when_its_node_returns_to_the_same_shard_range() {
     run_all(55..56, Plan::with_reshards);
 }
@@ -120,7 +129,8 @@ fn fresh_seeds_pass() {
 
 #[test]
 fn the_same_plan_gives_the_same_events_twice() {
-    for plan in [Plan::from_seed(11), Plan::with_reshards(2)] {
+    let distant = Plan::from_seed(3).at_distance();
+    for plan in [Plan::from_seed(11), Plan::with_reshards(2), distant] {
         let (first, again) = (run(&plan, paused), run(&plan, paused));
         assert_eq!(again.events, first.events);
         assert_eq!(again.counts, first.counts);

@@ -19,7 +19,7 @@ use causet::http::{self, SharedState};
 use causet::messages::causality::{ClientOutcome, ClientWrite, DigestReport, Operation};
 use causet::node::{Environment, Node};
 use causet::sim::clock::SkewedClock;
-use causet::sim::network::Network;
+use causet::sim::network::{Network, Route};
 use futures::future::join_all;
 use tokio::time::Instant;
 
@@ -67,6 +67,43 @@ impl Cluster {
             cluster.start_next();
         }
         cluster
+    }
+
+    /// Starts `size` nodes with this round trip between them, and waits until all links are steady
+    /// and the nodes have finished starting.
+    pub(crate) async fn steady(size: u8, round_trip_ms: u64, seed: u64) -> Self {
+        let cluster = Self::start(size, seed);
+        cluster.set_routes(Route::with_round_trip_ms(round_trip_ms));
+        cluster.until_steady(3_000 + 10 * round_trip_ms).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        cluster
+    }
+
+    /// Gives every pair of nodes this route.
+    pub(crate) fn set_routes(&self, route: Route) {
+        for (at, one) in self.addresses.iter().enumerate() {
+            for other in &self.addresses[..at] {
+                self.network.set_route(*one, *other, route);
+            }
+        }
+    }
+
+    /// Returns the values of all series of a metric, from all nodes.
+    pub(crate) fn samples(&self, metric: &str) -> Vec<u64> {
+        let texts = self.nodes.iter().map(|node| node.handle().metrics_text());
+        let text: String = texts.collect();
+        let lines = text.lines().filter(|line| line.starts_with(metric));
+        let values = lines.filter_map(|line| line.rsplit(' ').next());
+        values.map(|value| value.parse().unwrap()).collect()
+    }
+
+    pub(crate) fn links_are_steady(&self) -> bool {
+        let links = self.nodes.len() * (self.nodes.len() - 1);
+        self.samples("causet_link_state") == vec![2; links]
+    }
+
+    pub(crate) async fn until_steady(&self, timeout_ms: u64) {
+        until(timeout_ms, "steady links", async || self.links_are_steady()).await;
     }
 
     /// Creates a cluster without starting any node, so that a test can change the settings first.
@@ -226,6 +263,14 @@ impl Cluster {
             ClientOutcome::Refused(refusal) => Err(refusal),
             other => panic!("{other:?}"),
         }
+    }
+
+    /// True if node `at` serves a value for `key` to a client without metadata.
+    pub(crate) async fn has(&self, at: usize, key: &str) -> bool {
+        let key = Key::new(key).unwrap();
+        let metadata = Metadata::default();
+        let outcome = self.execute(at, Operation::Get { key }, &metadata).await;
+        matches!(outcome, ClientOutcome::Found(_))
     }
 
     pub(crate) async fn view(&self, at: usize) -> Vec<Address> {
