@@ -16,7 +16,7 @@ pub use error::{SettingSource, SettingsError};
 pub use table::{NumberSetting, SETTINGS, Setting, SettingKind, Unit};
 pub use validate::{RawSetting, trim_value};
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use crate::core::id::writer::Member;
@@ -32,8 +32,9 @@ pub const ANY_ORIGIN: &str = "*";
 pub struct Settings {
     /// `SOCKET_ADDRESS`: the address at which peers reach this node.
     pub address: Address,
-    /// The interface to listen on. The port is that of `address`.
-    pub listen: IpAddr,
+    /// The interface to listen on, at the port of `address`. `None` means all interfaces, with both
+    /// IPv4 and IPv6.
+    pub listen: Option<IpAddr>,
     /// `VIEW`: the sorted addresses of the initial members, including this node.
     pub view: Vec<Address>,
     /// `SHARD_COUNT`: the number of shards among which the nodes in `view` are divided. If it is
@@ -65,12 +66,7 @@ impl Settings {
         view.dedup();
         Self {
             address,
-            // An IPv6 socket serves both IP versions, but some machines do not support IPv6.
-            listen: if view.iter().copied().any(is_ipv6) {
-                Ipv6Addr::UNSPECIFIED.into()
-            } else {
-                Ipv4Addr::UNSPECIFIED.into()
-            },
+            listen: None,
             view,
             shard_count: None,
             zone: None,

@@ -6,6 +6,7 @@
 mod actor_config;
 mod graph;
 mod initial_state;
+mod listener;
 mod own_address;
 mod serve;
 

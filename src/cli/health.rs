@@ -50,19 +50,16 @@ impl HealthArgs {
             (None, Some(address)) => address.address(&address.text)?.port(),
             (None, None) => DEFAULT_PORT,
         };
-        let ip = listen.map_or(Ok(Ipv4Addr::UNSPECIFIED.into()), |listen| listen.ip())?;
+        let ip = listen.map(|listen| listen.ip()).transpose()?;
         Ok(local_address(ip, port))
     }
 }
 
-/// Returns the address to connect to, given that a server on this machine listens on `ip`.
-fn local_address(ip: IpAddr, port: u16) -> SocketAddr {
-    let ip = if ip.is_unspecified() {
-        Ipv4Addr::LOCALHOST.into()
-    } else {
-        ip
-    };
-    SocketAddr::new(ip, port)
+/// Returns the address to connect to, given that a server on this machine listens on `ip`. `None`
+/// means all interfaces.
+fn local_address(ip: Option<IpAddr>, port: u16) -> SocketAddr {
+    let ip = ip.filter(|ip| !ip.is_unspecified());
+    SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), port)
 }
 
 /// Exits with 0 if the replica is alive and with 1 otherwise. Docker reserves exit code 2.

@@ -62,7 +62,10 @@ mod tests {
         };
         let variables = Variables::from_block(block(variables).as_bytes());
         let settings = settings(block(arguments).as_bytes(), &variables)?;
-        Some((settings.listen.to_string(), settings.address.port()))
+        let ip = settings
+            .listen
+            .map_or("all".to_owned(), |ip| ip.to_string());
+        Some((ip, settings.address.port()))
     }
 
     #[test]
@@ -76,7 +79,7 @@ mod tests {
         let by_flag = ["causet", "replica", "--socket-address", "10.10.0.2:9001"];
         assert_eq!(listen_address(&by_flag, &variables), at("10.10.0.2", 9001));
         let alone = ["causet", "replica", "--alone-at=127.0.0.1:8090"];
-        assert_eq!(listen_address(&alone, &[]), at("0.0.0.0", 8090));
+        assert_eq!(listen_address(&alone, &[]), at("all", 8090));
     }
 
     #[test]

@@ -130,7 +130,7 @@ impl Setting {
             SettingKind::Address => "none, required".to_owned(),
             SettingKind::View => "this replica alone".to_owned(),
             SettingKind::ShardCount => "not sharded".to_owned(),
-            SettingKind::Listen => "0.0.0.0, or :: if any address is IPv6".to_owned(),
+            SettingKind::Listen => "all, with IPv4 and IPv6".to_owned(),
             SettingKind::Zone
             | SettingKind::Origins
             | SettingKind::ClusterName
@@ -233,7 +233,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("forget-after-ms", "FORGET_AFTER_MS", Millis, 0..=1_000 * DAY_MS, U64 membership.forget_after_ms, "How long a member may be down before it is forgotten, provided that more than half of the members are up; 0 means never"),
     number!("members-max", "MEMBERS_MAX", Count("members"), 1..=10_000, Usize membership.members_max, "Most members and removal marks that are kept; a request to add one more is refused"),
 
-    number!("connections-max", "CONNECTIONS_MAX", Count("connections"), 1..=MILLION, Usize limits.connections_max, "Most open connections of clients and peers; further connections wait to be accepted"),
+    number!("connections-max", "CONNECTIONS_MAX", Count("connections"), 1..=MILLION, Usize limits.connections_max, "Most open connections of clients; further clients wait, and peers have slots of their own"),
     number!("body-max-bytes", "BODY_MAX_BYTES", Bytes, 1..=1 << 30, Usize limits.body_max_bytes, "Largest request body; a larger one gets 413"),
     number!("bodies-max-bytes", "BODIES_MAX_BYTES", Bytes, 1..=1 << 40, Usize limits.bodies_max_bytes, "Most bytes of clients' request bodies held at once, with an equal budget for peers; further requests get 503"),
     number!("client-timeout-ms", "CLIENT_TIMEOUT_MS", Millis, 10..=DAY_MS, U64 limits.client_timeout_ms, "How long a client may take to send a request's head, and again its body"),

@@ -258,11 +258,8 @@ fn an_invalid_value_is_reported_with_its_source_and_the_expected_form() {
 
 #[test]
 fn a_node_with_an_ipv6_address_in_its_view_listens_on_both_ip_versions() {
-    let view = |view| [ADDRESS, ("VIEW", view)];
-    let listens = |given: &[(&str, &str)]| validated(given).unwrap().listen.to_string();
-    assert_eq!(listens(&view("10.10.0.3:8090")), "0.0.0.0");
-    let mixed = view("10.10.0.3:8090,[fd00::4]:8090");
-    assert_eq!(listens(&mixed), "::");
+    let mixed = [ADDRESS, ("VIEW", "10.10.0.3:8090,[fd00::4]:8090")];
+    assert_eq!(validated(&mixed).unwrap().listen, None);
     let refused = refusal(&[mixed[1], ("CAUSET_LISTEN", "0.0.0.0")]);
     assert!(
         refused.contains("is an IPv4 address; expected an IPv6"),

@@ -153,7 +153,7 @@ fn apply(
         SettingKind::Address | SettingKind::View => {}
         SettingKind::ShardCount => settings.shard_count = Some(shard_count(given, settings)?),
         SettingKind::Zone => settings.zone = zone(given)?,
-        SettingKind::Listen => settings.listen = listen(given, settings)?,
+        SettingKind::Listen => settings.listen = Some(listen(given, settings)?),
         SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
         SettingKind::Log => settings.log = parse_log(given)?,
         SettingKind::Directory => settings.storage.data_dir = Some(directory(given)?),

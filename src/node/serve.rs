@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use actix_server::Server;
 use bytes::Bytes;
-use socket2::SockRef;
 use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
 
 use super::actor_config::{connect_timeout_ms, peer_message_max};
-use super::{Environment, Node, own_address};
+use super::{Environment, Node, listener, own_address};
 use crate::config::{Limits, Settings};
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
@@ -30,9 +29,6 @@ use crate::transport::http_udp::HttpUdp;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
-
-/// The number of connections that may wait to be accepted.
-const ACCEPT_BACKLOG: i32 = 2_048;
 
 /// The number of new links that may wait for the actors' thread. Further ones are closed.
 const NEW_LINKS_MAX: usize = 256;
@@ -82,7 +78,14 @@ pub enum ServeError {
 /// # Errors
 /// [`ServeError`] if the node cannot start, or if its HTTP server or disk fails.
 pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
-    let address = SocketAddr::new(settings.listen, settings.address.port());
+    let stall_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
+    let listener = listener::bind(settings.listen, settings.address.port(), stall_timeout);
+    let listener = listener.map_err(|(address, error)| ServeError::Listen {
+        address,
+        protocol: "TCP",
+        error,
+    })?;
+    let address = listener.local_addr().map_err(ServeError::Http)?;
     let cannot_listen = |protocol| {
         move |error| ServeError::Listen {
             address,
@@ -90,8 +93,6 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
             error,
         }
     };
-    let listener =
-        bind_tcp(address, settings.limits.client_timeout_ms).map_err(cannot_listen("TCP"))?;
     let dialer = Dialer::default();
     let is_used = own_address::is_used_by_another(&dialer, &listener, settings.address).await;
     if is_used.map_err(cannot_listen("TCP"))? {
@@ -205,22 +206,6 @@ fn raise_open_files_limit(limits: &Limits) {
         Ok(_) => {}
         Err(error) => log::warn!("cannot raise the limit on open files: {error}"),
     }
-}
-
-/// Binds the HTTP listener.
-///
-/// On Linux, the kernel closes an accepted connection whose sent data makes no progress for
-/// `stall_timeout_ms` (the TCP user timeout). Otherwise a client that never reads could keep its
-/// response in memory forever. The HTTP server's own timeouts apply only to requests.
-fn bind_tcp(address: SocketAddr, stall_timeout_ms: u64) -> io::Result<TcpListener> {
-    let listener = TcpListener::bind(address)?;
-    let socket = SockRef::from(&listener);
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(Duration::from_millis(stall_timeout_ms)))?;
-    #[cfg(not(target_os = "linux"))]
-    let _ = stall_timeout_ms;
-    socket.listen(ACCEPT_BACKLOG)?;
-    Ok(listener)
 }
 
 /// Binds the UDP socket, and returns a handle for receiving and one for sending.

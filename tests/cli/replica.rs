@@ -81,8 +81,10 @@ fn empty_variables_count_as_unset() {
     let child = start_ready(command, port);
     child.signal(Signal::TERM);
     let log = child.finish().stderr;
+    let has_ipv6 = std::net::TcpListener::bind("[::]:0").is_ok();
+    let all = if has_ipv6 { "[::]" } else { "0.0.0.0" };
     assert!(
-        log.contains(&format!("{address} listens on 0.0.0.0:{port}")),
+        log.contains(&format!("{address} listens on {all}:{port}")),
         "{log}"
     );
 }

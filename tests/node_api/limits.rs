@@ -2,10 +2,12 @@
 //! one (contract §2).
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
 use crate::support::requests::{get, put};
+use crate::support::waiting::sleep;
 use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, slots, until};
 
 const TOO_LARGE: &str = "Value is too large";
@@ -248,6 +250,47 @@ fn more_connections_than_allowed_wait_and_are_served_later() {
             .unwrap()
             .expect_result(201, "created");
     }
+}
+
+#[test]
+fn peers_link_and_call_while_clients_hold_every_connection_slot() {
+    let full = Replica::builder()
+        .settings(&[("connections-max", "2")])
+        .start();
+    let metadata = full.create("k", "1");
+    let health = Request::new("GET", "/health");
+    let mut clients = [full.connect(), full.connect()];
+    for client in &mut clients {
+        client.request(&health).unwrap().expect_status(200);
+    }
+    let mut waiting = full.connect();
+    waiting.send(&health.bytes()).unwrap();
+
+    // The newcomer needs a link to join, and a call to copy the key.
+    let newcomer = Replica::builder().view(full.name()).start();
+    newcomer.get_waiting("k", &metadata).expect_status(200);
+
+    assert!(!waiting.has_input(), "the third client still waits");
+    drop(clients);
+    waiting.read_response().unwrap().expect_status(200);
+}
+
+#[test]
+fn the_body_of_a_peer_may_arrive_slowly_but_must_not_stall() {
+    let replica = Replica::builder()
+        .settings(&[("client-timeout-ms", "2000")])
+        .start();
+    let head = b"POST /internal/v1/forward HTTP/1.1\r\nHost: r\r\nContent-Length: 30\r\n\r\n";
+    let (mut slow, mut stalled) = (replica.connect(), replica.connect());
+    stalled.send(head).unwrap();
+    slow.send(head).unwrap();
+    for _ in 0..30 {
+        sleep(Duration::from_millis(100));
+        assert!(!slow.has_input(), "the replica waits for the whole body");
+        slow.send(b"x").unwrap();
+    }
+    assert_ne!(slow.read_response().unwrap().status, 408);
+    stalled.read_response().unwrap().expect_status(408);
 }
 
 #[test]
