@@ -122,6 +122,10 @@ families! {
     pushes: IntCounterVec("causet_pushes_total", &["peer", "result"]);
     /// State of the link to a peer: 0 broken, 1 settling, 2 steady.
     link_state: IntGaugeVec("causet_link_state", &["peer"]);
+    /// Times that the connection of the link to a peer has ended.
+    link_breaks: IntCounterVec("causet_link_breaks_total", &["peer"]);
+    /// 1 for a peer that shares no protocol version with this node.
+    peer_incompatible: IntGaugeVec("causet_peer_incompatible", &["peer"]);
     /// Smoothed round trip of the link to a peer, in seconds.
     link_round_trip: GaugeVec("causet_link_round_trip_seconds", &["peer"]);
     /// Seconds for which a peer has lacked a write that this replica accepted; 0 if it has all.
@@ -264,6 +268,8 @@ impl Metrics {
         drop_series(&self.outbox_overflows, peer);
         drop_series(&self.pushes, peer);
         drop_series(&self.link_state, peer);
+        drop_series(&self.link_breaks, peer);
+        drop_series(&self.peer_incompatible, peer);
         drop_series(&self.link_round_trip, peer);
         drop_series(&self.replication_lag, peer);
         drop_series(&self.clock_ahead, peer);

@@ -6,6 +6,7 @@
 mod actor_config;
 mod graph;
 mod initial_state;
+mod link_acceptor;
 mod listener;
 mod own_address;
 mod serve;
@@ -19,21 +20,21 @@ use actix::{Actor, AsyncContext, Context};
 use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use self::actor_config::{
-    causality_config, connect_timeout_ms, membership_config, peer_link_config,
+    cadence_rules, causality_config, connect_timeout_ms, membership_config, peer_link_config,
 };
 use self::graph::{Graph, Mailboxes};
 use self::initial_state::InitialState;
+use self::link_acceptor::LinkAcceptor;
 pub use self::serve::{ServeError, serve};
-use crate::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges};
+use crate::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges, LinkStarter};
 use crate::actors::causality::{Causality, CausalityParts};
 use crate::actors::peer_link::{PeerLink, PeerLinkParts};
 use crate::actors::store::{Store, StoreParts};
 use crate::actors::view::{View, ViewParts};
 use crate::config::Settings;
-use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::membership::swim::Identity;
 use crate::core::membership::view::Membership;
@@ -44,12 +45,17 @@ use crate::disk::{Disk, RecoveredState};
 use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
+use crate::messages::peers::SayGoodbye;
 use crate::messages::shared_value::SharedValue;
 use crate::messages::view::{DatagramReceived, Leave};
 use crate::metrics::Metrics;
 use crate::service::{HandleParts, InboundDatagram, NodeHandle, Router};
 use crate::time::{Uptime, WallClock};
 use crate::transport::{LinkStream, PeerTransport};
+
+/// How long a shutdown waits for the links to write their goodbyes. A peer that misses the goodbye
+/// notices the closed connection instead.
+const GOODBYE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A node's network, clock, randomness and disk. The simulator replaces all four.
 #[derive(Debug)]
@@ -71,6 +77,8 @@ pub struct Node {
     transport: Rc<dyn PeerTransport>,
     datagrams: Edge<DatagramReceived>,
     drain: Edge<Drain>,
+    links: LinkAcceptor,
+    say_goodbye: Edge<SayGoodbye>,
     await_condition: Edge<AwaitCondition>,
     leave: Edge<Leave>,
     halt: [Edge<Halt>; 4],
@@ -151,12 +159,15 @@ impl Node {
         let links = PeerLinkParts {
             config: peer_link_config(&settings.replication),
             edges: graph.peer_link_edges(),
+            sender: handle.sender(),
             transport: transport.clone(),
             metrics: metrics.clone(),
             uptime,
         };
         broadcaster.run(Broadcaster::new(BroadcasterParts {
             start_link: link_starter(links, graph.mailboxes.links.clone()),
+            cadence: cadence_rules(&settings.replication),
+            uptime,
             repair_fetched: graph.to_causality(),
             metrics: metrics.clone(),
         }));
@@ -174,7 +185,6 @@ impl Node {
             wall_clock: environment.wall_clock.clone(),
             transport: transport.clone(),
             links_changed: graph.to_broadcaster(),
-            heartbeat_received: graph.to_broadcaster(),
             view_changed: graph.to_causality(),
             peer_reported: graph.to_causality(),
             metrics: metrics.clone(),
@@ -192,6 +202,8 @@ impl Node {
             wall: environment.wall_clock,
         }));
         Self {
+            links: LinkAcceptor::new(handle.clone(), graph.to_broadcaster()),
+            say_goodbye: graph.to_broadcaster(),
             handle,
             transport,
             datagrams: graph.to_view(),
@@ -229,7 +241,7 @@ impl Node {
     /// Takes over a connection that a peer has opened for a link. No byte must have been read from
     /// it. Call this on the node's own thread.
     pub fn accept_link(&self, stream: Box<dyn LinkStream>) {
-        stream.reset();
+        self.links.accept(stream);
     }
 
     /// Passes an inbound datagram to the `View` actor, or drops it if that actor is overloaded. If
@@ -268,6 +280,9 @@ impl Node {
             );
         }
         request(&self.leave, |reply| Leave { reply }).await;
+        let (pending, mut written) = mpsc::channel(1);
+        self.say_goodbye.tell(SayGoodbye { pending });
+        let _ = tokio::time::timeout(GOODBYE_TIMEOUT, written.recv()).await;
         if let Some(disk) = &self.disk {
             disk.finish().await;
         }
@@ -284,16 +299,20 @@ async fn request<M: Send + 'static>(edge: &Edge<M>, message: impl FnOnce(Reply<(
 }
 
 /// Returns a function that starts a `PeerLink` actor. `Broadcaster` calls it for each new peer.
-fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> Rc<dyn Fn(Address) -> LinkEdges> {
-    Rc::new(move |peer| {
-        let link = PeerLink::new(peer, parts.clone()).start();
+fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> LinkStarter {
+    Rc::new(move |peer, announcement| {
+        let link = PeerLink::new(peer, announcement, parts.clone()).start();
         LinkEdges {
-            send_heartbeat: Edge::new(&link, &depth),
+            heartbeat_tick: Edge::new(&link, &depth),
             push_write: Edge::new(&link, &depth),
+            expedite_pushes: Edge::new(&link, &depth),
+            read_large_write: Edge::new(&link, &depth),
             fetch_repair: Edge::new(&link, &depth),
-            heartbeat_received: Edge::new(&link, &depth),
-            receive_batch: Edge::new(&link, &depth),
-            set_removed: Edge::new(&link, &depth),
+            accept_link: Edge::new(&link, &depth),
+            probe_peer: Edge::new(&link, &depth),
+            set_role: Edge::new(&link, &depth),
+            say_goodbye: Edge::new(&link, &depth),
+            halt: Edge::new(&link, &depth),
         }
     })
 }

@@ -40,6 +40,16 @@ impl Uptime {
 
     /// Returns the milliseconds since the clock was started.
     pub fn now(&self) -> Millis {
-        u64::try_from(self.0.elapsed().as_millis()).unwrap_or(u64::MAX)
+        self.at(tokio::time::Instant::now())
+    }
+
+    /// Returns the microseconds since the clock was started.
+    pub fn now_us(&self) -> u64 {
+        u64::try_from(self.0.elapsed().as_micros()).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the reading of this clock at `instant`, in milliseconds.
+    pub fn at(&self, instant: tokio::time::Instant) -> Millis {
+        u64::try_from(instant.duration_since(self.0).as_millis()).unwrap_or(u64::MAX)
     }
 }

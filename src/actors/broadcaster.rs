@@ -1,53 +1,80 @@
 //! `Broadcaster`: the actor that owns one `PeerLink` for each peer.
 //!
-//! `View` reports the list of peers, and `Broadcaster` starts and stops links to match it.
-//! `Broadcaster` passes outgoing heartbeats and writes to the links. It routes each incoming batch
-//! of writes to the link of the peer that sent the batch. It makes no network calls itself. A
-//! request for a peer without a link fails at once.
+//! `View` reports the list of peers, and `Broadcaster` starts links to match it. Any other node has
+//! a link as a *guest* for as long as it stays connected. A guest can therefore join the cluster,
+//! or learn that it has been forgotten.
+//!
+//! `Broadcaster` passes writes, heartbeats and incoming connections to the right links. It encodes
+//! each heartbeat once for all of them. It does no I/O itself. A request for a peer without a link
+//! fails at once.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use actix::{Actor, ActorContext, Context, Handler};
 
 use crate::core::id::Address;
-use crate::core::wire::{PushRefusal, PushResponse};
+use crate::core::membership::liveness::LivenessReport;
+use crate::core::replication::cadence::{Cadence, CadenceRules};
+use crate::core::replication::session::Announcement;
+use crate::core::wire::Heartbeat;
+use crate::core::wire::link::{ClusterTable, EncodedHeartbeat};
 use crate::messages::causality::RepairFetched;
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
-    FetchRepair, HeartbeatReceived, LinksChanged, PushWrite, ReceiveBatch, SendHeartbeat,
-    SetRemoved,
+    AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, HeartbeatTick, LinkIdle, LinkRole,
+    LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye, SendHeartbeat, SetRole,
 };
 use crate::metrics::Metrics;
+use crate::time::Uptime;
+
+/// The maximum number of links to nodes that are not members. Further connections are closed, and
+/// their nodes dial again.
+const GUESTS_MAX: usize = 128;
 
 /// The channels on which `Broadcaster` sends messages to one `PeerLink` actor.
 #[derive(Debug, Clone)]
 pub struct LinkEdges {
     /// Sends a heartbeat to the peer.
-    pub send_heartbeat: Edge<SendHeartbeat>,
+    pub heartbeat_tick: Edge<HeartbeatTick>,
     /// Pushes a write to the peer.
     pub push_write: Edge<PushWrite>,
+    /// Asks the peer to acknowledge the pushes at once.
+    pub expedite_pushes: Edge<ExpeditePushes>,
+    /// Returns a large write that the peer is fetching.
+    pub read_large_write: Edge<ReadLargeWrite>,
     /// Sends a repair request to the peer.
     pub fetch_repair: Edge<FetchRepair>,
-    /// Reports that a heartbeat has arrived from the peer.
-    pub heartbeat_received: Edge<HeartbeatReceived>,
-    /// Hands over a batch that the peer has pushed.
-    pub receive_batch: Edge<ReceiveBatch>,
-    /// Records whether an operator has removed the peer.
-    pub set_removed: Edge<SetRemoved>,
+    /// Hands over a connection that the peer has opened.
+    pub accept_link: Edge<AcceptLink>,
+    /// Dials the peer once.
+    pub probe_peer: Edge<ProbePeer>,
+    /// Records whether the peer is a member.
+    pub set_role: Edge<SetRole>,
+    /// Tells the peer that this node is shutting down.
+    pub say_goodbye: Edge<SayGoodbye>,
+    /// Stops the actor.
+    pub halt: Edge<Halt>,
 }
 
-/// The arguments of `Broadcaster::new`: how a [`Broadcaster`] starts links and where it reports.
+/// Starts the `PeerLink` actor for a peer with its first heartbeat, and returns the channels to it.
+pub type LinkStarter = Rc<dyn Fn(Address, Announcement) -> LinkEdges>;
+
+/// The arguments of [`Broadcaster::new`].
 pub struct BroadcasterParts {
-    /// Starts the `PeerLink` actor for a peer, and returns the channels to that actor. The actor
-    /// stops once these channels are dropped and its network calls have ended.
-    pub start_link: Rc<dyn Fn(Address) -> LinkEdges>,
+    /// Starts the actor of a new link.
+    pub start_link: LinkStarter,
+    /// Decides which links get which heartbeats.
+    pub cadence: CadenceRules,
     /// To `Causality`: a repair request failed because its peer has no link.
     pub repair_fetched: Edge<RepairFetched>,
     /// The node's metrics. When `Broadcaster` stops a link, it removes the metrics labelled with
     /// that peer.
     pub metrics: Metrics,
+    /// The node's monotonic clock.
+    pub uptime: Uptime,
 }
 
 impl std::fmt::Debug for BroadcasterParts {
@@ -56,59 +83,170 @@ impl std::fmt::Debug for BroadcasterParts {
     }
 }
 
+#[derive(Debug)]
+struct RunningLink {
+    edges: LinkEdges,
+    role: LinkRole,
+    /// The stride that the link's last heartbeat has announced.
+    stride: u8,
+}
+
 /// The actor that owns the links to all peers and routes messages to them.
 #[derive(Debug)]
 pub struct Broadcaster {
-    links: BTreeMap<Address, LinkEdges>,
-    /// The latest heartbeat. A new link gets it at once, without waiting for the next one.
-    last_heartbeat: Option<SendHeartbeat>,
+    links: BTreeMap<Address, RunningLink>,
+    /// The role of each peer that `View` has listed.
+    roles: BTreeMap<Address, LinkRole>,
+    /// The latest heartbeat. No link starts before the first one, which names this node's
+    /// generation.
+    heartbeat: Option<Arc<EncodedHeartbeat>>,
+    liveness: Arc<LivenessReport>,
+    cadence: Cadence,
+    has_left: bool,
     parts: BroadcasterParts,
 }
 
 impl Broadcaster {
-    /// Creates the actor without any links. The first [`LinksChanged`] message starts them.
+    /// Creates the actor without any links.
     pub fn new(parts: BroadcasterParts) -> Self {
         Self {
             links: BTreeMap::new(),
-            last_heartbeat: None,
+            roles: BTreeMap::new(),
+            heartbeat: None,
+            liveness: Arc::default(),
+            cadence: Cadence::new(parts.cadence),
+            has_left: false,
             parts,
         }
     }
 
-    /// Starts a link for each new peer in `links`, and stops the links of peers that are not
-    /// listed. Each entry's flag says whether an operator has removed the peer; the peer's link
-    /// receives this flag.
-    fn set_links(&mut self, links: &[(Address, bool)]) {
-        let metrics = &self.parts.metrics;
-        self.links.retain(|address, _| {
-            let stays = links.iter().any(|(peer, _)| peer == address);
-            if !stays {
-                metrics.drop_peer(&address.to_string());
-            }
-            stays
-        });
-        for (address, removed) in links.iter().copied() {
-            let link = self.links.entry(address).or_insert_with(|| {
-                let link = (self.parts.start_link)(address);
-                if let Some(heartbeat) = &self.last_heartbeat {
-                    link.send_heartbeat.tell(heartbeat.clone());
-                }
-                link
-            });
-            link.set_removed.tell(SetRemoved { removed });
+    /// Returns the link to `peer`, and starts it if necessary. Returns `None` before the first
+    /// heartbeat, after the goodbye, and for one guest too many.
+    fn link_to(&mut self, peer: Address) -> Option<&mut RunningLink> {
+        if !self.links.contains_key(&peer) {
+            let guests = self.links.len().saturating_sub(self.roles.len());
+            let has_room = self.roles.contains_key(&peer) || guests < GUESTS_MAX;
+            let announcement = Announcement {
+                heartbeat: self
+                    .heartbeat
+                    .clone()
+                    .filter(|_| has_room && !self.has_left)?,
+                liveness: self.liveness.clone(),
+                stride: self.cadence.stride(peer),
+            };
+            let link = RunningLink {
+                stride: announcement.stride,
+                edges: (self.parts.start_link)(peer, announcement),
+                role: LinkRole::Guest,
+            };
+            self.links.insert(peer, link);
         }
+        self.links.get_mut(&peer)
+    }
+
+    /// Starts the links to the listed peers, and tells each link whose role has changed.
+    fn assign_roles(&mut self) {
+        for peer in self.roles.keys().copied().collect::<Vec<_>>() {
+            self.link_to(peer);
+        }
+        for (peer, link) in &mut self.links {
+            let role = self.roles.get(peer).copied().unwrap_or(LinkRole::Guest);
+            if std::mem::replace(&mut link.role, role) != role {
+                link.edges.set_role.tell(SetRole { role });
+            }
+        }
+    }
+
+    /// Encodes a heartbeat, and gives it to the links that are due.
+    fn send_heartbeat(&mut self, heartbeat: &Heartbeat) {
+        let table = self.heartbeat.as_ref().map(|last| last.table.clone());
+        let table = table.filter(|table| Arc::ptr_eq(table.cluster(), &heartbeat.cluster));
+        let table = table.unwrap_or_else(|| {
+            self.cadence
+                .set_cluster(heartbeat.from.member, &heartbeat.cluster);
+            ClusterTable::new(heartbeat.cluster.clone())
+        });
+        let encoded = Arc::new(table.encode_heartbeat(heartbeat));
+        let is_first = self.heartbeat.replace(encoded.clone()).is_none();
+        let is_for_all = self.cadence.includes_slow_links(self.parts.uptime.now());
+        for (peer, link) in &mut self.links {
+            let stride = self.cadence.stride(*peer);
+            // A peer must be told of a longer stride before it can rely on one.
+            if std::mem::replace(&mut link.stride, stride) == 1 || stride == 1 || is_for_all {
+                let announcement = Announcement {
+                    heartbeat: encoded.clone(),
+                    liveness: self.liveness.clone(),
+                    stride,
+                };
+                link.edges
+                    .heartbeat_tick
+                    .tell(HeartbeatTick { announcement });
+            }
+        }
+        if is_first {
+            self.assign_roles();
+        }
+    }
+
+    fn edges(&self, peer: &Address) -> Option<&LinkEdges> {
+        self.links.get(peer).map(|link| &link.edges)
     }
 }
 
 impl Actor for Broadcaster {
     type Context = Context<Self>;
+
+    fn stopped(&mut self, _: &mut Context<Self>) {
+        for link in self.links.values() {
+            link.edges.halt.tell(Halt);
+        }
+    }
 }
 
 impl Handler<Mail<LinksChanged>> for Broadcaster {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<LinksChanged>, _: &mut Context<Self>) {
-        self.set_links(&mail.open().links);
+        let links = mail.open().links.into_iter();
+        let roles = links.map(|(peer, removed)| (peer, LinkRole::of_member(removed)));
+        self.roles = roles.collect();
+        self.assign_roles();
+    }
+}
+
+impl Handler<Mail<LinkIdle>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<LinkIdle>, _: &mut Context<Self>) {
+        let peer = mail.open().peer;
+        if !self.roles.contains_key(&peer)
+            && let Some(link) = self.links.remove(&peer)
+        {
+            link.edges.halt.tell(Halt);
+            self.parts.metrics.drop_peer(&peer.to_string());
+        }
+    }
+}
+
+impl Handler<Mail<AcceptLink>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<AcceptLink>, _: &mut Context<Self>) {
+        let accept = mail.open();
+        if let Some(link) = self.link_to(accept.offered.peer) {
+            link.edges.accept_link.tell(accept);
+        }
+    }
+}
+
+impl Handler<Mail<ProbePeer>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ProbePeer>, _: &mut Context<Self>) {
+        let probe = mail.open();
+        if let Some(link) = self.link_to(probe.peer) {
+            link.edges.probe_peer.tell(probe);
+        }
     }
 }
 
@@ -116,11 +254,15 @@ impl Handler<Mail<SendHeartbeat>> for Broadcaster {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<SendHeartbeat>, _: &mut Context<Self>) {
-        let heartbeat = mail.open();
-        for link in self.links.values() {
-            link.send_heartbeat.tell(heartbeat.clone());
-        }
-        self.last_heartbeat = Some(heartbeat);
+        self.send_heartbeat(&mail.open().heartbeat);
+    }
+}
+
+impl Handler<Mail<AnnounceLiveness>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<AnnounceLiveness>, _: &mut Context<Self>) {
+        self.liveness = mail.open().report;
     }
 }
 
@@ -129,10 +271,35 @@ impl Handler<Mail<PushWrite>> for Broadcaster {
 
     fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
         let push = mail.open();
-        for peer in &*push.recipients {
-            if let Some(link) = self.links.get(peer) {
-                link.push_write.tell(push.clone());
-            }
+        for link in push.recipients.iter().filter_map(|peer| self.edges(peer)) {
+            link.push_write.tell(push.clone());
+        }
+    }
+}
+
+impl Handler<Mail<ExpeditePushes>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ExpeditePushes>, _: &mut Context<Self>) {
+        let expedite = mail.open();
+        for link in expedite
+            .recipients
+            .iter()
+            .filter_map(|peer| self.edges(peer))
+        {
+            link.expedite_pushes.tell(expedite.clone());
+        }
+    }
+}
+
+impl Handler<Mail<ReadLargeWrite>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadLargeWrite>, _: &mut Context<Self>) {
+        let read = mail.open();
+        match self.edges(&read.request.from) {
+            Some(link) => link.read_large_write.tell(read),
+            None => drop(read.reply.send(None)),
         }
     }
 }
@@ -142,7 +309,7 @@ impl Handler<Mail<FetchRepair>> for Broadcaster {
 
     fn handle(&mut self, mail: Mail<FetchRepair>, _: &mut Context<Self>) {
         let fetch = mail.open();
-        match self.links.get(&fetch.peer) {
+        match self.edges(&fetch.peer) {
             Some(link) => link.fetch_repair.tell(fetch),
             None => self.parts.repair_fetched.tell(RepairFetched {
                 from: fetch.peer,
@@ -153,26 +320,14 @@ impl Handler<Mail<FetchRepair>> for Broadcaster {
     }
 }
 
-impl Handler<Mail<HeartbeatReceived>> for Broadcaster {
+impl Handler<Mail<SayGoodbye>> for Broadcaster {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<HeartbeatReceived>, _: &mut Context<Self>) {
-        let received = mail.open();
-        if let Some(link) = self.links.get(&received.from) {
-            link.heartbeat_received.tell(received);
-        }
-    }
-}
-
-impl Handler<Mail<ReceiveBatch>> for Broadcaster {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReceiveBatch>, _: &mut Context<Self>) {
-        let inbound = mail.open();
-        let unknown = PushResponse::Refused(PushRefusal::UnknownSender);
-        match self.links.get(&inbound.batch.writer.member.address()) {
-            Some(link) => link.receive_batch.tell(inbound),
-            None => drop(inbound.reply.send(unknown)),
+    fn handle(&mut self, mail: Mail<SayGoodbye>, _: &mut Context<Self>) {
+        let goodbye = mail.open();
+        self.has_left = true;
+        for link in self.links.values() {
+            link.edges.say_goodbye.tell(goodbye.clone());
         }
     }
 }

@@ -41,11 +41,11 @@ use crate::core::membership::view::MembershipSnapshot;
 use crate::core::replication::pauses::PauseDetector;
 use crate::core::replication::persistence::{PersistSchedule, SyncPolicy};
 use crate::core::replication::replica::{Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
-use crate::core::wire::{self, ServingStatus};
+use crate::core::wire::ServingStatus;
 use crate::messages::causality::{AwaitCopies, ClientRefusal, ClientRequest, Drain, PersistTick};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
-use crate::messages::peers::{FetchRepair, PushWrite, SendHeartbeat};
+use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
     AcknowledgePush, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage,
     ComputeDigest, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
@@ -110,6 +110,8 @@ pub struct CausalityEdges {
     pub persist_tick: Edge<PersistTick>,
     /// Has `Broadcaster` send a local write to the other replicas that hold its key.
     pub push_write: Edge<PushWrite>,
+    /// Has `Broadcaster` ask those replicas to acknowledge the writes at once.
+    pub expedite_pushes: Edge<ExpeditePushes>,
     /// Has `Broadcaster` send a heartbeat to all peers.
     pub send_heartbeat: Edge<SendHeartbeat>,
     /// Has `Broadcaster` send a repair request to one peer.
@@ -281,10 +283,11 @@ impl Causality {
     /// Sends this replica's status, clocks and cluster state to all peers.
     fn send_heartbeat(&mut self) {
         let wall = self.wall_time();
-        let heartbeat = wire::encode(&self.replica.heartbeat(self.status(), wall));
-        self.parts.edges.send_heartbeat.tell(SendHeartbeat {
-            heartbeat: heartbeat.into(),
-        });
+        let heartbeat = self.replica.heartbeat(self.status(), wall);
+        self.parts
+            .edges
+            .send_heartbeat
+            .tell(SendHeartbeat { heartbeat });
     }
 
     /// Notifies `View` and the peers if the replica has just finished its bootstrap (its initial

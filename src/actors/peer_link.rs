@@ -1,68 +1,88 @@
-//! `PeerLink`: the actor that handles all replication traffic with one peer.
+//! `PeerLink`: the actor that owns the link to one peer.
 //!
-//! It sends heartbeats, new writes (pushes) and repair requests to the peer. It accepts the peer's
-//! pushes only after the link has worked without an outage for long enough. It has no timer of its
-//! own: it checks the link's state whenever it sends a heartbeat or gets a response. It never
-//! retries a failed call. If a push fails, the peer later fetches the missing writes with a repair.
+//! The link is one persistent connection, which either node may open. It carries heartbeats, new
+//! writes (pushes) and their acknowledgements. Repair pages and large writes travel in calls beside
+//! it, so no bulk data waits in front of a heartbeat.
 //!
-//! [`PeerChannel`] decides when to push, when to drop the queued writes, and which late responses
-//! are still usable. This actor makes the calls, updates the metrics and writes the log messages.
+//! The actor has no periodic timer. It dials, and checks the peer's silence, when it is given a
+//! heartbeat to send. It never retries a push: the peer fetches lost writes by a repair.
+//!
+//! Handlers only change state. Once the mailbox is empty, one function does all socket I/O,
+//! so the writes of many messages leave in one system call.
+//!
+//! [`Link`] judges outages, and [`LinkSession`] is the protocol on one connection.
 
+mod calls;
+mod connection;
+mod connector;
+mod reporting;
+
+use std::collections::BTreeSet;
+use std::pin::Pin;
 use std::rc::Rc;
+use std::task::{self, Poll};
 use std::time::Duration;
 
-use actix::fut::ActorFutureExt;
-use actix::{Actor, AsyncContext, Context, Handler, WrapFuture};
-use bytes::Bytes;
-use serde::de::DeserializeOwned;
+use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler};
 
+use self::connection::{Connection, Ending};
+use self::connector::{ConnectFailure, Connector};
+use self::reporting::Reporter;
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::replication::link::{LinkChange, LinkRules, LinkState};
+use crate::core::id::writer::{Generation, Member};
+use crate::core::membership::liveness::Contact;
+use crate::core::replication::inbox::Released;
+use crate::core::replication::link::{Link, LinkRules, LinkState};
 use crate::core::replication::outbox::OutboxLimits;
-use crate::core::replication::peer::{
-    LinkTransition, PeerChannel, PublishOutcome, PushEpoch, PushOutcome,
-};
-use crate::core::wire::{self, HeartbeatResponse, PushResponse, RepairResponse, WireError};
+use crate::core::replication::session::{Announcement, LinkEffect, LinkSession, Reception};
+use crate::core::wire::link::Acknowledgement;
+use crate::core::wire::{PushRefusal, PushResponse};
 use crate::messages::causality::{DeliverBatch, PushAcknowledged, RepairFetched};
+use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
-    FetchRepair, HeartbeatReceived, PushWrite, ReceiveBatch, SendHeartbeat, SetRemoved,
+    AcceptLink, ExpeditePushes, HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported,
+    ProbePeer, PushWrite, PushesDelayed, SayGoodbye, SetRole,
 };
-use crate::messages::view::{ClusterReported, ReachabilityChanged};
-use crate::metrics::{Metrics, as_gauge};
+use crate::messages::view::ReceiveHeartbeat;
+use crate::metrics::Metrics;
 use crate::time::Uptime;
-use crate::transport::{Call, CallError, PeerTransport};
-
-/// The maximum number of unanswered heartbeats. At this limit, the link skips new heartbeats until
-/// an earlier one is answered or fails. That takes at most `break_ms`.
-const HEARTBEATS_MAX: usize = 2;
+use crate::transport::PeerTransport;
+use crate::transport::handshake::Established;
+use crate::transport::sealed::Sender;
 
 /// The limits and timeouts that all links share.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerLinkConfig {
-    /// The timing rules for outages: how long the peer may be silent before the link counts as
-    /// broken, and how long the link must work again before it carries writes.
+    /// How long the peer may be silent before the link breaks, and how long the link must work
+    /// again before it carries writes.
     pub link: LinkRules,
     /// The limits on queued writes and on the size of a batch.
     pub outbox: OutboxLimits,
-    /// The timeout of a push or a repair request.
+    /// How long a call may make no progress on a fast network. Distance adds to it.
     pub call_timeout: Duration,
 }
 
-/// The channels on which a `PeerLink` actor sends messages to the `Causality` and `View` actors.
+/// The channels on which a `PeerLink` actor sends messages to the other actors.
 #[derive(Debug, Clone)]
 pub struct PeerLinkEdges {
     /// To `Causality`: a batch of writes that the peer has pushed and the link has accepted.
     pub deliver_batch: Edge<DeliverBatch>,
-    /// To `Causality`: the peer has acknowledged a push.
+    /// To `Causality`: the peer has acknowledged pushes.
     pub push_acknowledged: Edge<PushAcknowledged>,
+    /// To `Causality`: some of the peer's writes are delayed, or no longer are.
+    pub pushes_delayed: Edge<PushesDelayed>,
     /// To `Causality`: the response to a repair request, or the reason why there is none.
     pub repair_fetched: Edge<RepairFetched>,
-    /// To `View`: the peer's cluster state, if it differs from this node's.
-    pub cluster_reported: Edge<ClusterReported>,
-    /// To `View`: the peer has stopped responding, or responds again.
-    pub reachability_changed: Edge<ReachabilityChanged>,
+    /// To `View`: the peer's heartbeat.
+    pub receive_heartbeat: Edge<ReceiveHeartbeat>,
+    /// To `View`: the members that the peer hears.
+    pub liveness_reported: Edge<LivenessReported>,
+    /// To `View` and to `Causality`: the link's status has changed.
+    pub link_changed: [Edge<LinkChanged>; 2],
+    /// To `Broadcaster`: the link to a guest has no connection any more.
+    pub link_idle: Edge<LinkIdle>,
 }
 
 /// The configuration and dependencies of a [`PeerLink`]. All links of a node use the same ones.
@@ -70,10 +90,12 @@ pub struct PeerLinkEdges {
 pub struct PeerLinkParts {
     /// The limits and timeouts.
     pub config: PeerLinkConfig,
-    /// The channels to the `Causality` and `View` actors.
+    /// The channels to the other actors.
     pub edges: PeerLinkEdges,
-    /// Makes the calls to the peer.
+    /// Opens connections and makes calls to the peer.
     pub transport: Rc<dyn PeerTransport>,
+    /// This node's identity, and its record of refused connections.
+    pub sender: Rc<dyn Sender>,
     /// The node's metrics.
     pub metrics: Metrics,
     /// The node's monotonic clock.
@@ -83,31 +105,37 @@ pub struct PeerLinkParts {
 /// The actor that exchanges heartbeats, pushes and repair requests with one peer.
 #[derive(Debug)]
 pub struct PeerLink {
-    peer: PeerChannel,
-    /// The peer's address as a metric label.
-    label: String,
-    heartbeats_in_flight: usize,
-    /// The latest heartbeat, kept so that it can be sent at once to a peer that has just started.
-    last_heartbeat: Option<SendHeartbeat>,
-    /// True if the peer has rejected a heartbeat as incompatible and has not accepted one since.
-    /// The flag ensures that the error is logged only once.
-    is_incompatible: bool,
-    /// The reachability that was last reported to `View`; `None` before the first report.
-    reported_reachable: Option<bool>,
+    peer: Address,
+    role: LinkRole,
+    link: Link,
+    connector: Connector,
+    connection: Option<Connection>,
+    /// The latest heartbeat. A new connection sends it at once.
+    announcement: Announcement,
+    /// The generation and number of each repair request whose call is in progress.
+    pending_repairs: BTreeSet<(Generation, u64)>,
+    /// True once this node has said goodbye. The link then opens and accepts no connection.
+    has_left: bool,
+    /// The request to say goodbye. It is dropped once the goodbye has been written.
+    goodbye: Option<SayGoodbye>,
+    reporter: Reporter,
     parts: PeerLinkParts,
 }
 
 impl PeerLink {
-    /// Creates the link to `peer`. It counts as broken until the peer responds to a heartbeat.
-    pub fn new(peer: Address, parts: PeerLinkParts) -> Self {
-        let config = &parts.config;
+    /// Creates the link to `peer`, as a guest. It does nothing until it gets a role or a connection.
+    pub fn new(peer: Address, announcement: Announcement, parts: PeerLinkParts) -> Self {
         Self {
-            peer: PeerChannel::new(peer, config.link, config.outbox),
-            label: peer.to_string(),
-            heartbeats_in_flight: 0,
-            last_heartbeat: None,
-            is_incompatible: false,
-            reported_reachable: None,
+            peer,
+            role: LinkRole::Guest,
+            link: Link::new(parts.config.link, parts.uptime.now()),
+            connector: Connector::new(peer, parts.transport.clone(), parts.sender.clone()),
+            connection: None,
+            announcement,
+            pending_repairs: BTreeSet::new(),
+            has_left: false,
+            goodbye: None,
+            reporter: Reporter::new(peer, &parts),
             parts,
         }
     }
@@ -116,272 +144,317 @@ impl PeerLink {
         self.parts.uptime.now()
     }
 
-    fn address(&self) -> Address {
-        self.peer.address()
-    }
-
-    /// Calls the peer, and passes the decoded response or an error description to `on_response`.
-    fn call<A, T>(&self, call: Call, body: Bytes, ctx: &mut Context<Self>, on_response: T)
-    where
-        A: DeserializeOwned,
-        T: FnOnce(&mut Self, Result<A, String>, &mut Context<Self>) + 'static,
-    {
-        let timeout = match call {
-            Call::Heartbeat => Duration::from_millis(self.parts.config.link.break_ms),
-            Call::Push | Call::Join | Call::Forward => self.parts.config.call_timeout,
-        };
-        let transport = &self.parts.transport;
-        let response = transport.call(self.address(), call, body, timeout);
-        let handled = response.into_actor(self).map(move |response, link, ctx| {
-            let response = link.decode(call, response);
-            on_response(link, response, ctx);
-        });
-        ctx.spawn(handled);
-    }
-
-    fn decode<A: DeserializeOwned>(
-        &mut self,
-        call: Call,
-        response: Result<Bytes, CallError>,
-    ) -> Result<A, String> {
-        if call == Call::Heartbeat {
-            self.check_compatibility(&response);
+    /// Does all I/O that is possible now, and arranges a wake-up for the rest.
+    fn drive(&mut self, context: &mut task::Context<'_>) {
+        loop {
+            self.connect(context);
+            match self.exchange(context) {
+                Ok(()) => break,
+                Err(ending) => self.disconnect(&ending),
+            }
         }
-        let bytes = response.map_err(|error| error.to_string())?;
-        wire::decode(&bytes).map_err(|error: WireError| {
-            let malformed = &self.parts.metrics.peer_messages_malformed;
-            malformed.with_label_values(&[call.name()]).inc();
-            error.to_string()
-        })
-    }
-
-    // --- link state ---
-
-    /// Logs an error if the peer rejects a heartbeat with status 404 or 400. Such a peer runs an
-    /// incompatible version, or is not a causet node. Repeated rejections are logged only once.
-    fn check_compatibility(&mut self, response: &Result<Bytes, CallError>) {
-        let is_incompatible = matches!(response, Err(CallError::Refused(404 | 400)));
-        if is_incompatible && !self.is_incompatible {
-            log::error!(
-                "{} rejected our heartbeat: incompatible version, or not a causet node",
-                self.address()
-            );
+        let session = self.connection.as_ref().map(|it| &it.session);
+        if session.is_none_or(|session| session.output().is_empty()) {
+            self.goodbye = None;
         }
-        self.is_incompatible = is_incompatible || self.is_incompatible && response.is_err();
+        let backlog = session.map_or(0, |session| session.outbox.len());
+        self.reporter.set_backlog(backlog);
+        self.reporter.report_status(self.link.status(self.now()));
     }
 
-    fn send_heartbeat(&mut self, ctx: &mut Context<Self>) {
-        self.check_link_state();
-        let Some(latest) = self.last_heartbeat.clone() else {
+    // --- connections ---
+
+    fn dial(&mut self) {
+        if self.connection.is_none() && !self.has_left {
+            self.connector.dial(self.now());
+        }
+    }
+
+    fn connect(&mut self, context: &mut task::Context<'_>) {
+        let generation = self.announcement.heartbeat.from.generation;
+        while let Some(result) = self.connector.poll(generation, context) {
+            match result {
+                Ok(established) => self.adopt(established),
+                Err(failure) => self.record_failure(&failure),
+            }
+        }
+    }
+
+    /// Makes `established` the link's connection, in place of the current one.
+    fn adopt(&mut self, established: Established) {
+        self.drop_connection();
+        let round_trip_us = u64::try_from(established.round_trip.as_micros()).unwrap_or(u64::MAX);
+        let (generation, now) = (established.generation, self.now());
+        let change = self.link.record_connection(generation, round_trip_us, now);
+        self.reporter.report_connection(change);
+        self.reporter.set_round_trip(round_trip_us);
+        // The other actors must know that the link is up before they get its first heartbeat.
+        self.reporter.report_status(self.link.status(now));
+        let (peer, limits) = (Member::new(self.peer), self.parts.config.outbox);
+        let mut session = LinkSession::new(peer, limits, established.has_dialled);
+        session.send_heartbeat(&self.announcement, self.parts.uptime.now_us());
+        self.connection = Some(Connection::new(session, established.stream));
+    }
+
+    fn record_failure(&mut self, failure: &ConnectFailure) {
+        self.reporter.report_failure(failure);
+        if let Some(rejection) = failure.rejection() {
+            self.parts.sender.note_returned(rejection);
+            // The peer's name may have to be looked up again.
+            self.parts.transport.disconnect(self.peer);
+        }
+        // The loser of a race fails too, while the winner is still in progress.
+        if self.connection.is_none() && !self.connector.is_shaking_hands() {
+            let reason = if failure.is_incompatibility() {
+                Contact::Incompatible
+            } else {
+                Contact::Absent
+            };
+            self.link.record_absence(reason, self.now());
+        }
+    }
+
+    fn disconnect(&mut self, ending: &Ending) {
+        self.reporter.report_ending(ending);
+        self.drop_connection();
+        // The pooled connections of calls have probably failed in the same way.
+        self.parts.transport.disconnect(self.peer);
+        if let Ending::Goodbye = ending {
+            return self.link.record_absence(Contact::Left, self.now());
+        }
+        self.link.record_absence(Contact::Absent, self.now());
+        if self.role != LinkRole::Guest {
+            self.dial();
+        }
+    }
+
+    fn drop_connection(&mut self) {
+        let Some(connection) = self.connection.take() else {
             return;
         };
-        if self.heartbeats_in_flight < HEARTBEATS_MAX {
-            self.heartbeats_in_flight += 1;
-            self.call(
-                Call::Heartbeat,
-                latest.heartbeat,
-                ctx,
-                Self::finish_heartbeat,
-            );
+        let lost = connection.session.outbox.pushes_in_flight();
+        if lost > 0 {
+            self.reporter.count_pushes("failed", lost);
         }
+        connection.reset();
+        let (peer, arriving) = (self.peer, None);
+        self.parts
+            .edges
+            .pushes_delayed
+            .tell(PushesDelayed { peer, arriving });
     }
 
-    fn finish_heartbeat(
-        &mut self,
-        response: Result<HeartbeatResponse, String>,
-        ctx: &mut Context<Self>,
-    ) {
-        self.heartbeats_in_flight -= 1;
-        match response {
-            Ok(HeartbeatResponse { from, cluster }) => {
-                if let Some(change) = self
-                    .peer
-                    .record_heartbeat_response(from.generation, self.now())
-                {
-                    self.log_link_change(change);
-                    self.push_next(ctx);
-                }
-                if let Some(cluster) = cluster {
-                    self.parts
-                        .edges
-                        .cluster_reported
-                        .tell(ClusterReported { from, cluster });
-                }
-            }
-            Err(error) => log::debug!("heartbeat to {} failed: {error}", self.address()),
-        }
-        self.check_link_state();
-    }
+    // --- traffic ---
 
-    fn log_link_change(&self, change: LinkChange) {
-        match change {
-            LinkChange::None => {}
-            LinkChange::Fresh => log::info!("link to {} is up", self.address()),
-            LinkChange::Recovered(outage) => {
-                let peer = self.address();
-                log::info!("link to {peer} responds again after {outage} ms");
+    /// Reads, performs the resulting effects, and writes.
+    fn exchange(&mut self, context: &mut task::Context<'_>) -> Result<(), Ending> {
+        if self.connection.is_none() {
+            return Ok(());
+        }
+        // A process that was paused must not take the bytes that have piled up for signs of life.
+        if self.link.state(self.now()) == LinkState::Broken {
+            self.count_call_progress();
+            if self.link.state(self.now()) == LinkState::Broken {
+                return Err(Ending::Silent(self.link.silence_ms()));
             }
         }
-    }
-
-    /// Updates the gauge of the link's state, and tells `View` if the peer's reachability has
-    /// changed. If the link has just broken, also drops its queued writes and closes its
-    /// connections.
-    fn check_link_state(&mut self) {
-        let (peer, now) = (self.address(), self.now());
-        let transition = self.peer.poll_transition(now);
-        let state = self.peer.link_state(now);
-        if let Some(reachable) = self.peer.reachability(now) {
-            self.report_reachability(reachable);
-        }
-        let level = match state {
-            LinkState::Broken => 0,
-            LinkState::Settling => 1,
-            LinkState::Steady => 2,
+        let reception = Reception {
+            own_table: &self.announcement.heartbeat.table,
+            refusal: self.push_refusal(),
+            now_us: self.parts.uptime.now_us(),
         };
-        let gauge = &self.parts.metrics.link_state;
-        gauge.with_label_values(&[&self.label]).set(level);
-        match transition {
-            LinkTransition::None => {}
-            LinkTransition::Broke => {
-                log::info!("link to {peer} is broken");
-                self.parts.transport.disconnect(peer);
-                self.update_outbox_gauge();
+        let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
+        let read = connection.read(&mut self.link, reception, context);
+        // The frames that came before an error or the end of the stream still count.
+        self.perform_effects(context)?;
+        read?;
+        let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
+        Ok(connection.write(context)?)
+    }
+
+    /// Returns why this node refuses the peer's pushes, or `None` if it accepts them.
+    fn push_refusal(&self) -> Option<PushRefusal> {
+        match self.role {
+            LinkRole::Guest => Some(PushRefusal::UnknownSender),
+            LinkRole::Removed => Some(PushRefusal::NotServing),
+            LinkRole::Member if !self.is_steady() => Some(PushRefusal::Unsteady),
+            LinkRole::Member => {
+                (!self.parts.edges.deliver_batch.has_room()).then_some(PushRefusal::Overloaded)
             }
-            LinkTransition::Settled => log::info!("link to {peer} is steady"),
         }
     }
 
-    /// Notifies `View` if the peer has stopped responding or responds again. A peer counts as
-    /// reachable from its first response, so this node can forward client requests to it before
-    /// replication resumes.
-    fn report_reachability(&mut self, reachable: bool) {
-        if self.reported_reachable.replace(reachable) != Some(reachable) {
-            let peer = self.address();
-            self.parts
-                .edges
-                .reachability_changed
-                .tell(ReachabilityChanged { peer, reachable });
-        }
+    fn is_steady(&self) -> bool {
+        self.link.state(self.now()) == LinkState::Steady
     }
 
-    // --- pushes ---
-
-    /// Sends the next batch of queued writes to the peer. Does nothing if another batch is in
-    /// flight, or if the link has not yet worked for long enough to carry writes.
-    fn push_next(&mut self, ctx: &mut Context<Self>) {
-        if let Some((epoch, batch)) = self.peer.next_push(self.now()) {
-            let (body, writer) = (wire::encode(&batch).into(), batch.writer);
-            self.call(Call::Push, body, ctx, move |link, response, ctx| {
-                if let Ok(PushResponse::Admitted(upto)) = response {
-                    let peer = link.address();
-                    let acknowledged = PushAcknowledged { peer, writer, upto };
-                    link.parts.edges.push_acknowledged.tell(acknowledged);
-                }
-                link.finish_push(epoch, &response, ctx);
-            });
-        }
-        self.update_outbox_gauge();
-    }
-
-    fn finish_push(
-        &mut self,
-        epoch: PushEpoch,
-        response: &Result<PushResponse, String>,
-        ctx: &mut Context<Self>,
-    ) {
-        self.count_push(response);
-        let received = response.as_ref().ok().copied();
-        match self.peer.finish_push(epoch, received, self.now()) {
-            PushOutcome::Stale => return,
-            PushOutcome::Admitted(change) => {
-                self.log_link_change(change);
-                self.check_link_state();
-            }
-            PushOutcome::Failed => log::debug!("push to {} failed: {response:?}", self.address()),
-        }
-        self.push_next(ctx);
-    }
-
-    fn count_push(&self, response: &Result<PushResponse, String>) {
-        let result = match response {
-            Ok(PushResponse::Admitted(_)) => "admitted",
-            Ok(PushResponse::Refused(refusal)) => refusal.label(),
-            Err(_) => "failed",
+    fn perform_effects(&mut self, context: &mut task::Context<'_>) -> Result<(), Ending> {
+        let Some(mut connection) = self.connection.take() else {
+            return Ok(());
         };
-        let pushes = &self.parts.metrics.pushes;
-        pushes.with_label_values(&[&self.label, result]).inc();
-    }
-
-    fn update_outbox_gauge(&self) {
-        let gauge = &self.parts.metrics.outbox_writes;
-        let backlog = as_gauge(self.peer.backlog());
-        gauge.with_label_values(&[&self.label]).set(backlog);
-    }
-
-    // --- repairs ---
-
-    /// Sends a repair request to the peer, and reports the result to `Causality`. If the link is
-    /// broken or too recently restored, reports an empty result without sending.
-    fn fetch_repair(&self, fetch: &FetchRepair, ctx: &mut Context<Self>) {
-        let (from, sent_at) = (fetch.peer, self.now());
-        let request_id = (fetch.request.from.generation, fetch.request.number);
-        if !self.peer.may_repair(sent_at) {
-            let result = Ok(None);
-            return self.parts.edges.repair_fetched.tell(RepairFetched {
-                from,
-                request_id,
-                result,
-            });
+        let mut result = Ok(());
+        while result.is_ok() {
+            match connection.session.next_effect() {
+                Some(effect) => result = self.perform(effect, &mut connection),
+                None if connection.collect_results(context) => {}
+                None => break,
+            }
         }
-        let body = wire::encode(&fetch.request).into();
-        self.call(Call::Join, body, ctx, move |link, response, _| {
-            let result = match response {
-                _ if !link.peer.may_use_response(sent_at, link.now()) => {
-                    Err("the link had a long outage during the request".to_owned())
-                }
-                Ok(RepairResponse::Refused(refusal)) => Err(format!("{refusal:?}")),
-                Ok(response) => Ok(Some(response)),
-                Err(error) => Err(error),
-            };
-            link.parts.edges.repair_fetched.tell(RepairFetched {
-                from,
-                request_id,
-                result,
-            });
-        });
+        self.connection = Some(connection);
+        result
+    }
+
+    fn perform(&self, effect: LinkEffect, connection: &mut Connection) -> Result<(), Ending> {
+        let (peer, edges) = (self.peer, &self.parts.edges);
+        match effect {
+            LinkEffect::Heartbeat(heartbeat) => {
+                self.reporter
+                    .set_round_trip(self.link.round_trip().median_us());
+                // The next heartbeat replaces one that finds the mailbox full.
+                let _ = edges
+                    .receive_heartbeat
+                    .offer(ReceiveHeartbeat { heartbeat });
+            }
+            LinkEffect::Liveness(report) => {
+                edges
+                    .liveness_reported
+                    .tell(LivenessReported { peer, report });
+            }
+            LinkEffect::Push(Released::Batch(batch)) => {
+                let reply = connection.expect_response(batch.writer);
+                edges.deliver_batch.tell(DeliverBatch { batch, reply });
+            }
+            LinkEffect::Push(Released::Refused(writer, refusal)) => {
+                let reply = connection.expect_response(writer);
+                let _ = reply.send(PushResponse::Refused(refusal));
+            }
+            LinkEffect::Fetch(id) => connection.fetch(id, self.fetch_write(self.own_address(), id)),
+            LinkEffect::Acknowledged(acknowledgement) => self.pass_on(acknowledgement),
+            LinkEffect::Delayed(arriving) => {
+                edges.pushes_delayed.tell(PushesDelayed { peer, arriving });
+            }
+            LinkEffect::Goodbye => return Err(Ending::Goodbye),
+        }
+        Ok(())
+    }
+
+    fn pass_on(&self, acknowledgement: Acknowledgement) {
+        let Acknowledgement {
+            pushes,
+            writer,
+            response,
+        } = acknowledgement;
+        self.reporter.count_pushes(response.label(), pushes);
+        if let PushResponse::Admitted(upto) = response {
+            let peer = self.peer;
+            let acknowledged = PushAcknowledged { peer, writer, upto };
+            self.parts.edges.push_acknowledged.tell(acknowledged);
+        }
+    }
+
+    fn own_address(&self) -> Address {
+        self.announcement.heartbeat.from.member.address()
+    }
+
+    fn session(&mut self) -> Option<&mut LinkSession> {
+        self.connection.as_mut().map(|it| &mut it.session)
+    }
+
+    /// Sends the latest heartbeat. Without a connection, dials a member or gives up a guest.
+    fn tick(&mut self) {
+        self.count_call_progress();
+        let now_us = self.parts.uptime.now_us();
+        match (&mut self.connection, self.role) {
+            (Some(connection), _) => connection
+                .session
+                .send_heartbeat(&self.announcement, now_us),
+            (None, LinkRole::Member | LinkRole::Removed) => self.dial(),
+            (None, LinkRole::Guest) if self.connector.is_idle() => {
+                self.parts
+                    .edges
+                    .link_idle
+                    .tell(LinkIdle { peer: self.peer });
+            }
+            (None, LinkRole::Guest) => {}
+        }
+    }
+}
+
+/// Runs [`PeerLink::drive`] whenever the actor wakes. It never ends.
+struct Driver;
+
+impl ActorFuture<PeerLink> for Driver {
+    type Output = ();
+
+    fn poll(
+        self: Pin<&mut Self>,
+        link: &mut PeerLink,
+        _: &mut Context<PeerLink>,
+        context: &mut task::Context<'_>,
+    ) -> Poll<()> {
+        link.drive(context);
+        Poll::Pending
     }
 }
 
 impl Actor for PeerLink {
     type Context = Context<Self>;
 
+    fn started(&mut self, ctx: &mut Context<Self>) {
+        ctx.spawn(Driver);
+    }
+
     fn stopped(&mut self, _: &mut Context<Self>) {
-        let metrics = &self.parts.metrics;
-        for gauge in [&metrics.link_state, &metrics.outbox_writes] {
-            // Removal fails, harmlessly, if the gauge was never set for this peer.
-            let _ = gauge.remove_label_values(&[&self.label]);
+        self.drop_connection();
+        self.abandon_repairs();
+        self.reporter.report_stop();
+        self.parts.transport.disconnect(self.peer);
+    }
+}
+
+impl Handler<Mail<HeartbeatTick>> for PeerLink {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<HeartbeatTick>, _: &mut Context<Self>) {
+        self.announcement = mail.open().announcement;
+        self.tick();
+    }
+}
+
+impl Handler<Mail<SetRole>> for PeerLink {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<SetRole>, _: &mut Context<Self>) {
+        self.role = mail.open().role;
+        if let Some(session) = self.connection.as_mut().map(|it| &mut it.session)
+            && self.role != LinkRole::Member
+        {
+            session.outbox.drop_waiting();
         }
-        self.parts.transport.disconnect(self.address());
+        if self.role != LinkRole::Guest {
+            self.dial();
+        }
     }
 }
 
-impl Handler<Mail<SendHeartbeat>> for PeerLink {
+impl Handler<Mail<ProbePeer>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<SendHeartbeat>, ctx: &mut Context<Self>) {
-        self.last_heartbeat = Some(mail.open());
-        self.send_heartbeat(ctx);
+    fn handle(&mut self, _: Mail<ProbePeer>, _: &mut Context<Self>) {
+        self.dial();
     }
 }
 
-impl Handler<Mail<HeartbeatReceived>> for PeerLink {
+impl Handler<Mail<AcceptLink>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<HeartbeatReceived>, ctx: &mut Context<Self>) {
-        if self.peer.record_inbound_heartbeat(mail.open().generation) {
-            log::info!("{} announced itself", self.address());
-            self.send_heartbeat(ctx);
+    fn handle(&mut self, mail: Mail<AcceptLink>, _: &mut Context<Self>) {
+        let own = (
+            self.own_address(),
+            self.announcement.heartbeat.from.generation,
+        );
+        if !self.has_left {
+            self.connector.answer(mail.open().offered, own);
         }
     }
 }
@@ -389,52 +462,42 @@ impl Handler<Mail<HeartbeatReceived>> for PeerLink {
 impl Handler<Mail<PushWrite>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<PushWrite>, ctx: &mut Context<Self>) {
-        match self.peer.publish(mail.open().pushed, self.now()) {
-            PublishOutcome::Skipped => return,
-            PublishOutcome::Queued => {}
-            PublishOutcome::Overflow => {
-                let peer = &self.label;
-                log::info!(
-                    "outbox for {peer} overflowed; a repair will deliver the dropped writes"
-                );
-                let overflows = &self.parts.metrics.outbox_overflows;
-                overflows.with_label_values(&[peer]).inc();
-            }
-        }
-        self.push_next(ctx);
-    }
-}
-
-impl Handler<Mail<ReceiveBatch>> for PeerLink {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReceiveBatch>, _: &mut Context<Self>) {
-        let ReceiveBatch { batch, reply } = mail.open();
-        match self.peer.batch_refusal(self.now()) {
-            None => self
-                .parts
-                .edges
-                .deliver_batch
-                .tell(DeliverBatch { batch, reply }),
-            Some(refusal) => drop(reply.send(PushResponse::Refused(refusal))),
+    fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
+        let may_push = self.role == LinkRole::Member && self.is_steady();
+        if let Some(session) = self.session().filter(|_| may_push)
+            && session.outbox.push(mail.open().pushed).is_err()
+        {
+            self.reporter.report_overflow();
         }
     }
 }
 
-impl Handler<Mail<FetchRepair>> for PeerLink {
+impl Handler<Mail<ExpeditePushes>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<FetchRepair>, ctx: &mut Context<Self>) {
-        self.fetch_repair(&mail.open(), ctx);
+    fn handle(&mut self, _: Mail<ExpeditePushes>, _: &mut Context<Self>) {
+        if let Some(session) = self.session() {
+            session.outbox.expedite();
+        }
     }
 }
 
-impl Handler<Mail<SetRemoved>> for PeerLink {
+impl Handler<Mail<SayGoodbye>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<SetRemoved>, _: &mut Context<Self>) {
-        self.peer.set_removed(mail.open().removed);
-        self.update_outbox_gauge();
+    fn handle(&mut self, mail: Mail<SayGoodbye>, _: &mut Context<Self>) {
+        (self.has_left, self.goodbye) = (true, Some(mail.open()));
+        self.connector.cancel();
+        if let Some(session) = self.session() {
+            session.send_goodbye();
+        }
+    }
+}
+
+impl Handler<Mail<Halt>> for PeerLink {
+    type Result = ();
+
+    fn handle(&mut self, _: Mail<Halt>, ctx: &mut Context<Self>) {
+        ctx.terminate();
     }
 }

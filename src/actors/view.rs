@@ -29,15 +29,13 @@ use crate::core::membership::view::{
     Membership, MembershipEffect, MembershipEvent, MembershipSnapshot, SenderState,
 };
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::HeartbeatResponse;
 use crate::messages::causality::PeerReported;
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail, Reply};
-use crate::messages::peers::{HeartbeatReceived, LinkChanged, LinksChanged, LivenessReported};
+use crate::messages::peers::{LinkChanged, LinksChanged, LivenessReported};
 use crate::messages::view::{
-    AddMember, BootstrapChanged, ChangeMap, ClusterReported, DatagramReceived, ForgetLongestDown,
-    Leave, MapLearned, MapReady, ReachabilityChanged, ReadView, ReceiveHeartbeat, RemoveMember,
-    SharedTopology, ViewChanged,
+    AddMember, BootstrapChanged, ChangeMap, DatagramReceived, ForgetLongestDown, Leave, MapLearned,
+    MapReady, ReadView, ReceiveHeartbeat, RemoveMember, SharedTopology, ViewChanged,
 };
 use crate::metrics::Metrics;
 use crate::time::{Uptime, WallClock};
@@ -63,8 +61,6 @@ pub struct ViewParts {
     pub transport: Rc<dyn PeerTransport>,
     /// To `Broadcaster`: the peers that need a link.
     pub links_changed: Edge<LinksChanged>,
-    /// To `Broadcaster`: a heartbeat has arrived from a peer.
-    pub heartbeat_received: Edge<HeartbeatReceived>,
     /// To `Causality`: the membership has changed.
     pub view_changed: Edge<ViewChanged>,
     /// To `Causality`: the heartbeat of a current member.
@@ -271,41 +267,17 @@ impl Handler<Mail<ReceiveHeartbeat>> for View {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReceiveHeartbeat>, ctx: &mut Context<Self>) {
-        let ReceiveHeartbeat { heartbeat, reply } = mail.open();
+        let ReceiveHeartbeat { heartbeat } = mail.open();
         let (now, wall_ms) = self.times();
         let from = heartbeat.from;
         let membership = &mut self.parts.membership;
         let (sender, effects) = membership.merge_peer_state(from, &heartbeat.cluster, now, wall_ms);
         self.perform(effects, ctx);
-        self.parts.heartbeat_received.tell(HeartbeatReceived {
-            from: from.member.address(),
-            generation: from.generation,
-        });
-        let differs = *self.parts.membership.cluster() != *heartbeat.cluster;
-        let response = HeartbeatResponse {
-            from: self.parts.membership.identity(),
-            cluster: differs.then(|| Arc::new(self.parts.membership.cluster().clone())),
-        };
         if sender == SenderState::Current {
             self.parts.peer_reported.tell(PeerReported {
                 heartbeat: Arc::new(heartbeat),
             });
         }
-        respond(reply, response);
-    }
-}
-
-impl Handler<Mail<ClusterReported>> for View {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ClusterReported>, ctx: &mut Context<Self>) {
-        let ClusterReported { from, cluster } = mail.open();
-        let (now, wall_ms) = self.times();
-        let (_, effects) = self
-            .parts
-            .membership
-            .merge_peer_state(from, &cluster, now, wall_ms);
-        self.perform(effects, ctx);
     }
 }
 
@@ -352,20 +324,6 @@ impl Handler<Mail<ChangeMap>> for View {
         let (outcome, effects) = self.parts.membership.change_map(change, now, wall_ms);
         self.perform(effects, ctx);
         respond(reply, outcome);
-    }
-}
-
-impl Handler<Mail<ReachabilityChanged>> for View {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<ReachabilityChanged>, _: &mut Context<Self>) {
-        let ReachabilityChanged { peer, reachable } = mail.open();
-        if reachable {
-            self.unreachable.remove(&peer);
-        } else {
-            self.unreachable.insert(peer);
-        }
-        self.publish_topology();
     }
 }
 

@@ -4,17 +4,21 @@
 //! applies the writes that peers push, and fetches missing writes. It also raises the watermarks,
 //! using the peers' progress reports that [`stability`] collects (protocol §3, §4 and §6).
 //!
-//! Each [`peer`] has a [`link`], which decides when the connection may be used, and an [`outbox`]
-//! of writes to push (protocol §5). [`persistence`] schedules checkpoints, and [`pauses`] detects
-//! that the process was suspended.
+//! The [`link`] to each peer decides when its connection may be used, by deadlines that follow the
+//! [`round_trip`]. A [`session`] is the protocol on one connection, with an [`outbox`] and an
+//! [`inbox`] of pushes; [`cadence`] spaces its heartbeats (protocol §5). [`persistence`] schedules
+//! checkpoints, and [`pauses`] detects that the process was suspended.
 //!
 //! A push may be lost, and by default a client's write does not wait for it. Replicas still
 //! converge, because each one fetches its missing writes in a *repair*.
 
+pub mod cadence;
+pub mod inbox;
 pub mod link;
 pub mod outbox;
 pub mod pauses;
-pub mod peer;
 pub mod persistence;
 pub mod replica;
+pub mod round_trip;
+pub mod session;
 pub mod stability;

@@ -1,19 +1,22 @@
 //! The messages that nodes exchange, and their encoding.
 //!
+//! A [`Heartbeat`], a [`WriteBatch`] and its [`PushResponse`] travel on the [`link`] between two
+//! nodes. Requests with a possibly large response are calls:
+//!
 //! | request | response | purpose |
 //! |---|---|---|
-//! | [`Heartbeat`] | [`HeartbeatResponse`] | probe a link; spread membership and progress |
-//! | [`WriteBatch`] | [`PushResponse`] | push new writes (protocol §3) |
+//! | [`WriteRequest`] | `Option<Write>` | fetch a large write that was announced (protocol §3) |
 //! | [`RepairRequest`] | [`RepairResponse`] | fetch missing writes (protocol §4) |
 //! | [`ForwardRequest`] | [`ForwardResponse`] | forward a client's request (protocol §9) |
 //!
-//! A message is one byte with the [`PROTOCOL`] version, followed by its fields in postcard format.
-//! Postcard encodes fields and variants by position, so changing their order or types requires a
-//! new version. A receiver rejects another version or malformed bytes without changing its state.
-//! Each message travels in an [`envelope`] that names its sender and receiver.
+//! A call's message is one byte with the [`PROTOCOL`] version, followed by its fields in postcard
+//! format, in an [`envelope`] that names its sender and receiver. Postcard encodes fields and
+//! variants by position, so changing their order or types requires a new version. A receiver
+//! rejects another version or malformed bytes without changing its state.
 
 pub mod envelope;
 pub mod forward;
+pub mod link;
 
 use std::sync::Arc;
 
@@ -33,8 +36,8 @@ pub use crate::core::store::{RepairPage, RepairPart};
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
 
-/// The version of the peer protocol. Nodes accept only their own version.
-pub const PROTOCOL: u8 = 5;
+/// The version of the peer protocol that this release speaks.
+pub const PROTOCOL: u8 = 6;
 
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -70,16 +73,17 @@ pub fn encode<M: Serialize>(message: &M) -> Vec<u8> {
 /// [`WireError`] if the version differs, the bytes are malformed, or bytes follow the message.
 pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
     match bytes.split_first() {
-        Some((&PROTOCOL, fields)) => {
-            let (message, rest) = postcard::take_from_bytes(fields)
-                .map_err(|e| WireError::Malformed(e.to_string()))?;
-            if rest.is_empty() {
-                Ok(message)
-            } else {
-                Err(WireError::Malformed("bytes left over".to_owned()))
-            }
-        }
+        Some((&PROTOCOL, fields)) => decode_exactly(fields),
         other => Err(WireError::Version(other.map(|(version, _)| *version))),
+    }
+}
+
+/// Decodes a postcard message that fills all of `bytes`.
+fn decode_exactly<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
+    match postcard::take_from_bytes(bytes) {
+        Ok((message, [])) => Ok(message),
+        Ok(_) => Err(WireError::Malformed("bytes left over".to_owned())),
+        Err(error) => Err(WireError::Malformed(error.to_string())),
     }
 }
 
@@ -97,8 +101,8 @@ pub enum ServingStatus {
     Stopping,
 }
 
-/// The periodic message to each peer. It probes the link, and carries the sender's membership state
-/// and replication progress.
+/// The periodic message to each peer. It carries the sender's membership state and replication
+/// progress. A link sends it in a compact form; see [`link::EncodedHeartbeat`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The sender.
@@ -155,15 +159,6 @@ pub struct ProgressReport {
     pub range_states: Vec<RangeState>,
     /// True once the node has copied all slots that its newest shard map assigns to it.
     pub ready: bool,
-}
-
-/// The response to a [`Heartbeat`].
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeartbeatResponse {
-    /// The responding node.
-    pub from: NodeIdentity,
-    /// The responding node's membership state; `None` if it equals the state in the heartbeat.
-    pub cluster: Option<Arc<ClusterState>>,
 }
 
 /// Consecutive writes of one writer, pushed to a peer.
@@ -233,6 +228,18 @@ pub enum PushRefusal {
     UnknownSender,
     /// The receiver's mailbox is full.
     Overloaded,
+    /// The receiver could not fetch a large write.
+    NotFetched,
+}
+
+impl PushResponse {
+    /// Returns the response's metric label.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Admitted(_) => "admitted",
+            Self::Refused(refusal) => refusal.label(),
+        }
+    }
 }
 
 impl PushRefusal {
@@ -243,8 +250,18 @@ impl PushRefusal {
             Self::NotServing => "not_serving",
             Self::UnknownSender => "unknown",
             Self::Overloaded => "overloaded",
+            Self::NotFetched => "failed",
         }
     }
+}
+
+/// A request for a large write that the receiver has announced on its link to the sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteRequest {
+    /// The requesting node.
+    pub from: Address,
+    /// The ID of the write.
+    pub id: WriteId,
 }
 
 /// A request to a peer for the writes that the sender lacks (protocol §4).

@@ -87,7 +87,7 @@ fn peer_route(call: Call) -> PathRoutes {
         label: call.name(),
         body: match call {
             Call::Forward => BodyKind::Forwarded,
-            Call::Heartbeat | Call::Push | Call::Join => BodyKind::Peer,
+            Call::Write | Call::Join => BodyKind::Peer,
         },
     };
     let handler = async move |request: &Request<'_>| peer::call(request, call).await;

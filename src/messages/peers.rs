@@ -2,16 +2,19 @@
 //! forwards most messages unchanged to the right `PeerLink`.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use tokio::sync::mpsc;
 
 use super::mailbox::Reply;
 use crate::core::causality::buffer::PushedWrite;
+use crate::core::causality::write::Write;
 use crate::core::id::Address;
-use crate::core::id::writer::Generation;
 use crate::core::membership::liveness::{LinkStatus, LivenessReport};
-use crate::core::wire::{ArrivingWrites, PushResponse, RepairRequest, WriteBatch};
+use crate::core::replication::session::Announcement;
+use crate::core::wire::{ArrivingWrites, Heartbeat, RepairRequest, WriteRequest};
+use crate::transport::handshake::OfferedLink;
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes
 /// that own the key.
@@ -23,11 +26,26 @@ pub struct PushWrite {
     pub recipients: Arc<BTreeSet<Address>>,
 }
 
-/// `Causality` → `Broadcaster` → every `PeerLink`: sends a heartbeat to the peer.
+/// `Causality` → `Broadcaster` → `PeerLink`: a client waits for copies of a write. The links ask
+/// their peers to acknowledge at once, and not only with the next heartbeat.
+#[derive(Debug, Clone)]
+pub struct ExpeditePushes {
+    /// The peers to which this node pushes its writes.
+    pub recipients: Arc<BTreeSet<Address>>,
+}
+
+/// `Causality` → `Broadcaster`: sends a heartbeat to the peers.
 #[derive(Debug, Clone)]
 pub struct SendHeartbeat {
-    /// An encoded [`Heartbeat`](crate::core::wire::Heartbeat), the same for every peer.
-    pub heartbeat: Bytes,
+    /// The heartbeat, which is the same for every peer.
+    pub heartbeat: Heartbeat,
+}
+
+/// `Broadcaster` → `PeerLink`: sends a heartbeat. A link without a connection dials instead.
+#[derive(Debug, Clone)]
+pub struct HeartbeatTick {
+    /// The state to announce.
+    pub announcement: Announcement,
 }
 
 /// `Causality` → `Broadcaster` → one `PeerLink`: sends a repair request to a peer. `Causality`
@@ -40,25 +58,28 @@ pub struct FetchRepair {
     pub request: RepairRequest,
 }
 
-/// `View` → `Broadcaster` → `PeerLink`: a heartbeat has arrived from a peer. If it is the first
-/// heartbeat from the peer's current run, `PeerLink` sends one back at once.
-#[derive(Debug, Clone, Copy)]
-pub struct HeartbeatReceived {
-    /// The sender's address.
-    pub from: Address,
-    /// The sender's generation, which identifies its current run.
-    pub generation: Generation,
+/// Node → `Broadcaster` → `PeerLink`: another node has opened a connection and sent its hello.
+#[derive(Debug)]
+pub struct AcceptLink {
+    /// The connection. Dropping it refuses the link.
+    pub offered: OfferedLink,
 }
 
-/// Service → `Broadcaster` → `PeerLink`: delivers a batch of writes from a peer. `PeerLink`
-/// normally passes the batch to `Causality`. It refuses the batch if an operator has removed the
-/// peer, or if the peer has not been reachable for long enough.
+/// Service → `Broadcaster` → `PeerLink`: a peer fetches a large write that its link has announced.
 #[derive(Debug)]
-pub struct ReceiveBatch {
-    /// The batch, already validated: its writes have one writer and ascending timestamps.
-    pub batch: WriteBatch,
-    /// Receives the response for the peer.
-    pub reply: Reply<PushResponse>,
+pub struct ReadLargeWrite {
+    /// The peer's request.
+    pub request: WriteRequest,
+    /// Receives the write; `None` if the connection that announced it has ended.
+    pub reply: Reply<Option<Write>>,
+}
+
+/// Node → `Broadcaster` → every `PeerLink`: tells the peers that this node is shutting down, so that
+/// they drop it from their views at once. The links make no new connections afterwards.
+#[derive(Debug, Clone)]
+pub struct SayGoodbye {
+    /// Each link holds a clone until it has written its goodbye. The channel then closes.
+    pub pending: mpsc::Sender<Infallible>,
 }
 
 /// `View` → `Broadcaster`: lists the peers that need a `PeerLink` actor. `View` sends it at startup
@@ -114,10 +135,34 @@ pub struct PushesDelayed {
     pub arriving: Option<ArrivingWrites>,
 }
 
-/// `Broadcaster` → `PeerLink`: records whether an operator has removed the peer. A removed peer
-/// still gets heartbeats, but no writes are pushed to it or accepted from it.
-#[derive(Debug, Clone, Copy)]
-pub struct SetRemoved {
-    /// True if the peer is removed.
-    pub removed: bool,
+/// The standing of the node at the other end of a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LinkRole {
+    /// `View` lists the node. The link dials it and carries writes.
+    Member,
+    /// An operator has removed the node. The link dials it, but carries no writes.
+    Removed,
+    /// `View` does not list the node. The link carries no writes, and ends with its connection.
+    Guest,
+}
+
+impl LinkRole {
+    /// Returns the role of a node that `View` lists.
+    pub fn of_member(removed: bool) -> Self {
+        if removed { Self::Removed } else { Self::Member }
+    }
+}
+
+/// `Broadcaster` → `PeerLink`: the peer's role has changed. A link starts with a guest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SetRole {
+    /// The new role.
+    pub role: LinkRole,
+}
+
+/// `PeerLink` → `Broadcaster`: the link to a guest has no connection and is not making one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LinkIdle {
+    /// The guest's address.
+    pub peer: Address,
 }

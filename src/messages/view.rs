@@ -1,19 +1,16 @@
 //! Messages to and from `View`, the actor that owns the membership and the shard map.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use super::mailbox::Reply;
 use super::shared_value::SharedValue;
 use crate::core::Millis;
 use crate::core::id::Address;
-use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::view::MembershipSnapshot;
 pub use crate::core::membership::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::{Heartbeat, HeartbeatResponse};
+use crate::core::wire::Heartbeat;
 
 /// Service → `View`: returns the view, which is the sorted addresses of the members believed to be
 /// up. It includes this node unless an operator has removed it.
@@ -53,25 +50,13 @@ pub struct DatagramReceived {
     pub bytes: Bytes,
 }
 
-/// Service → `View`: delivers a peer's heartbeat. `View` merges the heartbeat's cluster state into
+/// `PeerLink` → `View`: delivers a heartbeat. `View` merges the heartbeat's cluster state into
 /// its own. If the heartbeat comes from the current run of a member, `View` then forwards it to
 /// `Causality`.
 #[derive(Debug)]
 pub struct ReceiveHeartbeat {
     /// The peer's heartbeat.
     pub heartbeat: Heartbeat,
-    /// Receives the response for the peer.
-    pub reply: Reply<HeartbeatResponse>,
-}
-
-/// `PeerLink` → `View`: delivers a peer's cluster state, which `View` merges into its own. A peer
-/// returns its state in response to a heartbeat if the two nodes' states differ.
-#[derive(Debug)]
-pub struct ClusterReported {
-    /// The peer that responded.
-    pub from: NodeIdentity,
-    /// The peer's cluster state.
-    pub cluster: Arc<ClusterState>,
 }
 
 /// `Causality` → `View`: asks `View` to stop waiting for the member that has been down longest.
@@ -114,15 +99,6 @@ pub struct Leave {
 pub struct ViewChanged {
     /// The new membership.
     pub membership: MembershipSnapshot,
-}
-
-/// `PeerLink` → `View`: a peer has stopped responding, or responds again.
-#[derive(Debug, Clone, Copy)]
-pub struct ReachabilityChanged {
-    /// The peer's address.
-    pub peer: Address,
-    /// True if the peer responds. This node avoids forwarding requests to a peer that does not.
-    pub reachable: bool,
 }
 
 /// Service → `View`: this node has learned of a newer shard map. A peer returned the map in

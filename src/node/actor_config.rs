@@ -8,6 +8,7 @@ use crate::config::{self, ReplicationSettings, Settings};
 use crate::core::causality::buffer::BufferLimits;
 use crate::core::membership::swim::Timing;
 use crate::core::membership::view::MembershipConfig;
+use crate::core::replication::cadence::CadenceRules;
 use crate::core::replication::link::LinkRules;
 use crate::core::replication::outbox::OutboxLimits;
 use crate::core::replication::replica::ReplicaConfig;
@@ -30,6 +31,13 @@ pub(super) fn peer_link_config(replication: &ReplicationSettings) -> PeerLinkCon
             batch_bytes: replication.batch_max_bytes,
         },
         call_timeout: Duration::from_millis(replication.call_timeout_ms),
+    }
+}
+
+pub(super) fn cadence_rules(replication: &ReplicationSettings) -> CadenceRules {
+    CadenceRules {
+        heartbeat_ms: replication.heartbeat_ms,
+        small_cluster_max: replication.small_cluster_max,
     }
 }
 

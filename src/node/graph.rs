@@ -88,8 +88,7 @@ impl Graph {
             read_member_progress: self.to_causality(),
             await_copies: self.to_causality(),
             read_repair: self.to_causality(),
-            receive_batch: self.to_broadcaster(),
-            receive_heartbeat: self.to_view(),
+            read_large_write: self.to_broadcaster(),
             read_view: self.to_view(),
             add_member: self.to_view(),
             remove_member: self.to_view(),
@@ -116,6 +115,7 @@ impl Graph {
             persist: self.to_store(),
             persist_tick: self.to_causality(),
             push_write: self.to_broadcaster(),
+            expedite_pushes: self.to_broadcaster(),
             send_heartbeat: self.to_broadcaster(),
             fetch_repair: self.to_broadcaster(),
             bootstrap_changed: self.to_view(),
@@ -129,8 +129,11 @@ impl Graph {
             deliver_batch: self.to_causality(),
             push_acknowledged: self.to_causality(),
             repair_fetched: self.to_causality(),
-            cluster_reported: self.to_view(),
-            reachability_changed: self.to_view(),
+            pushes_delayed: self.to_causality(),
+            receive_heartbeat: self.to_view(),
+            liveness_reported: self.to_view(),
+            link_changed: [self.to_view(), self.to_causality()],
+            link_idle: self.to_broadcaster(),
         }
     }
 }

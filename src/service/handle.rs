@@ -11,6 +11,7 @@ use super::error::ServiceError;
 use super::identity::{IdentityCheck, InboundDatagram};
 use crate::config::Limits;
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::Write;
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
 use crate::core::replication::replica::MemberProgress;
@@ -19,26 +20,24 @@ use crate::core::sharding::routing::{Distance, Topology};
 use crate::core::store::StoreSnapshot;
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::forward::{Wait, WriteConcern};
-use crate::core::wire::{
-    Heartbeat, HeartbeatResponse, PushResponse, RepairRequest, RepairResponse, ServingStatus,
-    WriteBatch,
-};
+use crate::core::wire::{RepairRequest, RepairResponse, ServingStatus, WriteRequest};
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
     DigestReport, ExportSnapshot, Operation, ReadDigest, ReadMemberProgress, ReadRepair,
     ReadStatus,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
-use crate::messages::peers::ReceiveBatch;
+use crate::messages::peers::ReadLargeWrite;
 use crate::messages::shared_value::SharedValue;
 use crate::messages::view::{
-    AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView,
-    ReceiveHeartbeat, RemoveMember, RemoveOutcome, SharedTopology,
+    AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
+    RemoveOutcome, SharedTopology,
 };
 use crate::metrics::Metrics;
 use crate::time::Uptime;
-use crate::transport::sealed::SealedTransport;
-use crate::transport::{Call, PeerTransport};
+use crate::transport::handshake::OfferedLink;
+use crate::transport::sealed::{SealedTransport, Sender};
+use crate::transport::{Call, LinkStream, PeerTransport};
 
 /// The channels that a [`NodeHandle`] uses to reach the actors, one for each message type.
 #[derive(Debug, Clone)]
@@ -53,9 +52,8 @@ pub(crate) struct HandleEdges {
     pub(crate) await_copies: Edge<AwaitCopies>,
     pub(crate) read_repair: Edge<ReadRepair>,
     // To `Broadcaster`.
-    pub(crate) receive_batch: Edge<ReceiveBatch>,
+    pub(crate) read_large_write: Edge<ReadLargeWrite>,
     // To `View`.
-    pub(crate) receive_heartbeat: Edge<ReceiveHeartbeat>,
     pub(crate) read_view: Edge<ReadView>,
     pub(crate) add_member: Edge<AddMember>,
     pub(crate) remove_member: Edge<RemoveMember>,
@@ -228,20 +226,12 @@ impl NodeHandle {
         }
     }
 
-    pub(super) async fn receive_heartbeat(
+    pub(super) async fn read_large_write(
         &self,
-        heartbeat: Heartbeat,
-    ) -> Result<HeartbeatResponse, ServiceError> {
-        let message = |reply| ReceiveHeartbeat { heartbeat, reply };
-        self.ask(&self.parts.edges.receive_heartbeat, message).await
-    }
-
-    pub(super) async fn receive_batch(
-        &self,
-        batch: WriteBatch,
-    ) -> Result<PushResponse, ServiceError> {
-        let message = |reply| ReceiveBatch { batch, reply };
-        self.ask(&self.parts.edges.receive_batch, message).await
+        request: WriteRequest,
+    ) -> Result<Option<Write>, ServiceError> {
+        let message = |reply| ReadLargeWrite { request, reply };
+        self.ask(&self.parts.edges.read_large_write, message).await
     }
 
     pub(super) async fn read_repair(
@@ -329,8 +319,18 @@ impl NodeHandle {
     /// Wraps a transport so that it adds a header, the envelope, to each message. The receiver uses
     /// the envelope to check that the message has reached the right node and cluster.
     pub(crate) fn seal(&self, transport: Rc<dyn PeerTransport>) -> Rc<dyn PeerTransport> {
-        let sender = Rc::new(self.identity.clone());
-        Rc::new(SealedTransport::new(transport, sender))
+        Rc::new(SealedTransport::new(transport, self.sender()))
+    }
+
+    /// Returns this node's identity as the sender of calls and hellos.
+    pub(crate) fn sender(&self) -> Rc<dyn Sender> {
+        Rc::new(self.identity.clone())
+    }
+
+    /// Reads the hello of an inbound link, and checks that it is meant for this node and cluster.
+    /// Otherwise closes the connection and returns `None`.
+    pub(crate) async fn open_link(&self, stream: Box<dyn LinkStream>) -> Option<OfferedLink> {
+        self.identity.open_link(stream).await
     }
 
     /// Checks that an inbound datagram is meant for this node and cluster, and returns the action

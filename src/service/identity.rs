@@ -12,8 +12,11 @@ use crate::core::wire::WireError;
 use crate::core::wire::envelope::{
     Direction, EnvelopeIdentity, OpenedPacket, RecentRejections, RejectedPeer, Rejection,
 };
+use crate::core::wire::link::HelloError;
 use crate::metrics::Metrics;
 use crate::time::Uptime;
+use crate::transport::LinkStream;
+use crate::transport::handshake::{HandshakeError, OfferedLink};
 use crate::transport::sealed::Sender;
 
 /// The action to take for an inbound datagram.
@@ -34,6 +37,7 @@ pub(super) struct IdentityCheck {
     identity: EnvelopeIdentity,
     metrics: Metrics,
     uptime: Uptime,
+    refused_link_log: LogLimiter,
     reports: Arc<Mutex<Reports>>,
     malformed_datagram_log: LogLimiter,
 }
@@ -51,6 +55,7 @@ impl IdentityCheck {
             identity,
             metrics,
             uptime,
+            refused_link_log: LogLimiter::new(uptime),
             reports: Arc::default(),
             malformed_datagram_log: LogLimiter::new(uptime),
         }
@@ -98,6 +103,25 @@ impl IdentityCheck {
             }
             OpenedPacket::Stray => InboundDatagram::Discard,
         })
+    }
+
+    /// Reads and checks the hello of an inbound link. Reports a refusal, and then returns `None`.
+    pub(super) async fn open_link(&self, stream: Box<dyn LinkStream>) -> Option<OfferedLink> {
+        match OfferedLink::read(stream, &self.identity).await {
+            Ok(offered) => return Some(offered),
+            Err(HandshakeError::Io(error)) => log::debug!("a link sent no hello: {error}"),
+            Err(HandshakeError::Refused(HelloError::Rejected(rejection))) => {
+                self.report(&rejection, Direction::Inbound);
+            }
+            Err(HandshakeError::Refused(error)) => {
+                let malformed = &self.metrics.peer_messages_malformed;
+                malformed.with_label_values(&["link"]).inc();
+                if self.refused_link_log.allows(None) {
+                    log::warn!("refused a link from another node: {error}");
+                }
+            }
+        }
+        None
     }
 
     /// Updates the `causet_peer_refused` metric. The node calls this whenever its metrics are read,

@@ -1,7 +1,7 @@
 //! Handles calls from other nodes. It checks that a call is addressed to this node, decodes the
 //! message, and encodes the response.
 //!
-//! Heartbeats, pushes and repair requests go straight to an actor. A forwarded client request is
+//! Requests for repair pages and large writes go straight to an actor. A forwarded client request is
 //! executed on this node or refused; it is never forwarded again.
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use crate::core::sharding::routing::Topology;
 use crate::core::wire::forward::{
     ForwardRequest, ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, OwnerError,
 };
-use crate::core::wire::{self, Heartbeat, ServingStatus, WireError, WriteBatch};
+use crate::core::wire::{self, ServingStatus, WireError};
 use crate::transport::Call;
 
 /// The longest time, in milliseconds, that a forwarded request waits for this node to get the
@@ -41,20 +41,9 @@ pub async fn handle_call(
         }
     })?;
     let response = match call {
-        Call::Heartbeat => {
-            let heartbeat: Heartbeat = decode(handle, call, payload)?;
-            let own_address = handle.topology().own_address;
-            if heartbeat.from.member.address() == own_address {
-                return Err(WireError::FromOwnAddress(own_address).into());
-            }
-            wire::encode(&handle.receive_heartbeat(heartbeat).await?)
-        }
-        Call::Push => {
-            let batch: WriteBatch = decode(handle, call, payload)?;
-            let batch = batch
-                .validate()
-                .inspect_err(|_| handle.count_malformed(call))?;
-            wire::encode(&handle.receive_batch(batch).await?)
+        Call::Write => {
+            let request = decode(handle, call, payload)?;
+            wire::encode(&handle.read_large_write(request).await?)
         }
         Call::Join => {
             let request = decode(handle, call, payload)?;
@@ -64,8 +53,7 @@ pub async fn handle_call(
         }
         Call::Forward => {
             let request = decode(handle, call, payload)?;
-            // Boxed so that this large future does not add to the size of every push.
-            wire::encode(&Box::pin(handle_forward(handle, request)).await)
+            wire::encode(&handle_forward(handle, request).await)
         }
     };
     Ok(response.into())

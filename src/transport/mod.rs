@@ -4,6 +4,7 @@
 //! run over a simulated one. The node's own implementation is HTTP for calls and UDP for datagrams.
 
 pub mod dial;
+pub mod handshake;
 pub mod http_udp;
 mod lookup;
 mod progress;
@@ -21,15 +22,14 @@ use tokio::time::Instant;
 
 use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
+pub use crate::core::wire::link::LINK_FIRST_BYTE;
 
 /// What a call asks of a peer; names the route below `/internal/v1/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Call {
-    /// Exchange of heartbeats, at once the probe of the link.
-    Heartbeat,
-    /// A batch of writes in order.
-    Push,
-    /// A page of a state difference.
+    /// A large write that was announced on the link.
+    Write,
+    /// A page of a repair.
     Join,
     /// A client's request for a key of the peer's shard.
     Forward,
@@ -37,13 +37,12 @@ pub enum Call {
 
 impl Call {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Heartbeat, Self::Push, Self::Join, Self::Forward];
+    pub const ALL: [Self; 3] = [Self::Write, Self::Join, Self::Forward];
 
     /// Its route's last segment, also its metric label.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Heartbeat => "heartbeat",
-            Self::Push => "push",
+            Self::Write => "write",
             Self::Join => "join",
             Self::Forward => "forward",
         }
@@ -86,9 +85,6 @@ impl CallError {
 /// A pooled connection for calls is not reused after it has been idle for this long. Firewalls and
 /// NAT gateways commonly drop an idle connection after four minutes.
 pub const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
-
-/// The first byte that either end sends on a link. No HTTP request or TLS record starts with it.
-pub const LINK_FIRST_BYTE: u8 = 0xC5;
 
 /// The connection that carries a link: an ordered, reliable stream of bytes in each direction.
 /// Dropping it closes the connection after the written bytes.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use causet::core::id::Address;
-use causet::core::wire::{self, HeartbeatResponse};
+use causet::core::wire;
 use causet::transport::{Call, CallError, PeerTransport};
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
@@ -14,11 +14,6 @@ use tokio::sync::oneshot;
 
 #[derive(Debug, Default)]
 pub(crate) struct FakeTransport {
-    /// The response that the transport returns at once for every heartbeat. If it is `None`,
-    /// heartbeats get no response.
-    pub(crate) heartbeat_response: RefCell<Option<HeartbeatResponse>>,
-    /// The receiver and body of every heartbeat so far.
-    pub(crate) heartbeats: RefCell<Vec<(Address, Bytes)>>,
     pub(crate) datagrams: RefCell<Vec<(Address, Bytes)>>,
     pub(crate) disconnects: RefCell<Vec<Address>>,
     pending: RefCell<Vec<PendingCall>>,
@@ -80,9 +75,6 @@ impl PeerTransport for FakeTransport {
         body: Bytes,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
-        if kind == Call::Heartbeat {
-            self.heartbeats.borrow_mut().push((to, body.clone()));
-        }
         let (response, receiver) = oneshot::channel();
         let call = PendingCall {
             to,
@@ -90,10 +82,7 @@ impl PeerTransport for FakeTransport {
             body,
             response,
         };
-        match &*self.heartbeat_response.borrow() {
-            Some(response) if kind == Call::Heartbeat => call.respond(response),
-            _ => self.pending.borrow_mut().push(call),
-        }
+        self.pending.borrow_mut().push(call);
         let result = tokio::time::timeout(timeout, async {
             match receiver.await {
                 Ok(result) => result,

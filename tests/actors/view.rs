@@ -21,9 +21,9 @@ use causet::core::membership::swim::{Datagram, Identity, Swim, Timing};
 use causet::core::membership::view::{Membership, MembershipConfig, MembershipSnapshot};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
-use causet::core::wire::{Heartbeat, HeartbeatResponse};
+use causet::core::wire::Heartbeat;
 use causet::messages::causality::PeerReported;
-use causet::messages::peers::{HeartbeatReceived, LinksChanged};
+use causet::messages::peers::LinksChanged;
 use causet::messages::view::{
     AddMember, AddOutcome, DatagramReceived, ReadView, ReceiveHeartbeat, RemoveMember,
     RemoveOutcome, SharedTopology, ViewChanged,
@@ -98,7 +98,6 @@ struct Fixture {
     /// The peers that are running. Datagrams to other addresses are lost.
     peers: BTreeMap<Address, Swim>,
     links: Received<LinksChanged>,
-    heartbeats: Received<HeartbeatReceived>,
     changes: Received<ViewChanged>,
     reports: Received<PeerReported>,
     topology: SharedTopology,
@@ -116,7 +115,6 @@ impl Fixture {
             round_trips_ms: std::collections::BTreeMap::new(),
         });
         let (links_changed, links) = probe();
-        let (heartbeat_received, heartbeats) = probe();
         let (view_changed, changes) = probe();
         let (peer_reported, reports) = probe();
         let (transport, metrics) = (Rc::new(FakeTransport::default()), Metrics::new());
@@ -129,7 +127,6 @@ impl Fixture {
             wall_clock: Arc::new(wall),
             transport: transport.clone(),
             links_changed,
-            heartbeat_received,
             view_changed,
             peer_reported,
             metrics: metrics.clone(),
@@ -140,7 +137,6 @@ impl Fixture {
             transport,
             peers: BTreeMap::new(),
             links,
-            heartbeats,
             changes,
             reports,
             topology,
@@ -159,7 +155,6 @@ impl Fixture {
         for peer in peers {
             view.heartbeat(identity(peer), view.cluster()).await;
         }
-        view.heartbeats.take();
         view.reports.take();
         view
     }
@@ -197,14 +192,11 @@ impl Fixture {
         outcome.await.unwrap()
     }
 
-    /// Sends a peer's heartbeat with this cluster state, and returns the response.
-    async fn heartbeat(&self, from: NodeIdentity, cluster: ClusterState) -> HeartbeatResponse {
+    /// Sends a peer's heartbeat with this cluster state.
+    async fn heartbeat(&self, from: NodeIdentity, cluster: ClusterState) {
         let heartbeat = heartbeat(from, cluster);
-        let response = self
-            .actor
-            .request(|reply| ReceiveHeartbeat { heartbeat, reply });
+        self.actor.tell(ReceiveHeartbeat { heartbeat });
         pass(1).await;
-        response.await.unwrap()
     }
 
     /// Returns the membership that `Causality` received last.

@@ -11,15 +11,14 @@ use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::replication::replica::{RepairOutcome, RepairPlan, Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::{PageLimits, Store};
-use causet::core::wire::{
-    Heartbeat, HeartbeatResponse, RepairRequest, RepairResponse, ServingStatus, WriteBatch,
-};
+use causet::core::wire::{Heartbeat, RepairRequest, RepairResponse, ServingStatus, WriteBatch};
 
 /// A message between nodes.
 #[derive(Debug, Clone)]
 pub(crate) enum Message {
     Heartbeat(Arc<Heartbeat>),
-    HeartbeatResponse(HeartbeatResponse),
+    /// The cluster state that a link sends to a node whose generation has ended.
+    Table(NodeIdentity, Arc<ClusterState>),
     Push(WriteBatch),
     RepairRequest(RepairRequest),
     RepairResponse(Generation, u64, RepairResponse),
@@ -169,11 +168,8 @@ impl Node {
         (now, wall_ms): (Millis, u64),
     ) -> Vec<Outgoing> {
         let respond = |node: &Self, to: Member| {
-            let response = HeartbeatResponse {
-                from: node.replica.identity(),
-                cluster: Some(node.replica.cluster().clone()),
-            };
-            vec![(to, Message::HeartbeatResponse(response))]
+            let cluster = node.replica.cluster().clone();
+            vec![(to, Message::Table(node.replica.identity(), cluster))]
         };
         match message {
             Message::Heartbeat(heartbeat) => {
@@ -190,10 +186,8 @@ impl Node {
                 }
                 sent
             }
-            Message::HeartbeatResponse(response) => {
-                if let Some(cluster) = response.cluster {
-                    self.merge_cluster(response.from, &cluster, (now, wall_ms));
-                }
+            Message::Table(from, cluster) => {
+                self.merge_cluster(from, &cluster, (now, wall_ms));
                 Vec::new()
             }
             Message::Push(batch) => {

@@ -20,8 +20,8 @@ use causet::core::store::{PageLimits, PageQuery, Store};
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::forward::ForwardedOperation;
 use causet::core::wire::{
-    self, ForwardRequest, ForwardResponse, Heartbeat, HeartbeatResponse, PushResponse, RepairQuery,
-    RepairRequest, RepairResponse, ServingStatus, WriteBatch,
+    self, ForwardRequest, ForwardResponse, Heartbeat, PushResponse, RepairQuery, RepairRequest,
+    RepairResponse, ServingStatus, WriteBatch,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -80,10 +80,6 @@ fn messages() -> Vec<Vec<u8>> {
     };
     let wall = replica.wall_time(5_000, 0);
     let heartbeat = replica.heartbeat(ServingStatus::Serving, wall);
-    let response = HeartbeatResponse {
-        from: heartbeat.from,
-        cluster: Some(heartbeat.cluster.clone()),
-    };
     let map = ShardMap::initial((0..4).map(member), 2).unwrap();
     let forward = ForwardRequest {
         from: member(0).address(),
@@ -94,7 +90,6 @@ fn messages() -> Vec<Vec<u8>> {
         wire::encode(&heartbeat),
         wire::encode(&batch),
         wire::encode(&request),
-        wire::encode(&response),
         wire::encode(&repair_response(&batch.writes)),
         wire::encode(&forward),
         wire::encode(&ForwardResponse::OtherMap(map)),
@@ -180,7 +175,6 @@ where
 
 fn check_as_every_message(bytes: &[u8]) -> Result<(), TestCaseError> {
     check_round_trip::<Heartbeat>(bytes)?;
-    check_round_trip::<HeartbeatResponse>(bytes)?;
     check_round_trip::<WriteBatch>(bytes)?;
     check_round_trip::<PushResponse>(bytes)?;
     check_round_trip::<RepairRequest>(bytes)?;

@@ -6,6 +6,7 @@ use super::Causality;
 use crate::core::id::writer::Member;
 use crate::messages::causality::{AwaitCopies, PushAcknowledged};
 use crate::messages::mailbox::Mail;
+use crate::messages::peers::ExpeditePushes;
 
 impl Causality {
     /// Tells each waiting request how many replicas have its write. Drops the requests that have
@@ -30,6 +31,8 @@ impl Handler<Mail<AwaitCopies>> for Causality {
     fn handle(&mut self, mail: Mail<AwaitCopies>, _: &mut Context<Self>) {
         self.copy_waiters.push(mail.open());
         self.update_copy_waiters();
+        let (edges, recipients) = (&self.parts.edges, self.shard_peers.clone());
+        edges.expedite_pushes.tell(ExpeditePushes { recipients });
     }
 }
 

@@ -47,6 +47,17 @@ pub struct LinkStatus {
     pub silence_ms: u64,
 }
 
+impl LinkStatus {
+    /// True if the contact is the same, and each time differs by at most an eighth or 2 ms. Smaller
+    /// changes are noise, and are not worth a message.
+    pub fn resembles(&self, other: &Self) -> bool {
+        let is_close = |one: u64, other: u64| one.abs_diff(other) <= (one.min(other) / 8).max(2);
+        self.contact == other.contact
+            && is_close(self.round_trip_ms, other.round_trip_ms)
+            && is_close(self.silence_ms, other.silence_ms)
+    }
+}
+
 /// A node's first-hand knowledge of the other members. The node sends it on each link whenever it
 /// has changed. It remains valid for as long as the sender is heard.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,58 +1,63 @@
 //! Decides whether the link to a peer is stable enough to carry data (protocol §5, ADR 9).
 //!
-//! A link is *broken* after [`LinkRules::break_ms`] without a response, and then carries only
-//! heartbeats. Once the peer responds again, the link is *settling* for a time that depends on the
-//! length of the outage. After that it is *steady* and carries writes again. The wait keeps a link
-//! that fails often from starting many repairs.
+//! A link is *broken* while it has no connection, or once no byte has arrived for
+//! [`Link::silence_ms`]. When the peer is heard again, the link is *settling* for a time that
+//! depends on the length of the outage. After that it is *steady* and carries writes again. The
+//! wait keeps a link that fails often from starting many repairs.
 //!
-//! Each end applies the rule independently. A receiver refuses batches on a link that it does not
-//! consider steady, because the kernel may deliver queued bytes after a partition heals. Only
-//! responses to this node's own calls keep a link alive, so a paused process finds its links broken
-//! when it resumes.
+//! Each end applies the rule independently. The state is computed from the time of the last byte,
+//! and no timer changes it, so a paused process finds its links broken when it resumes.
 //!
-//! [`Link::had_long_outage_since`] decides whether a slow response is still usable.
+//! [`Link::had_long_outage_since`] decides whether the slow response to a call is still usable.
+
+#[cfg(test)]
+mod tests;
 
 use crate::core::Millis;
 use crate::core::id::writer::Generation;
+use crate::core::membership::liveness::{Contact, LinkStatus};
+use crate::core::replication::round_trip::RoundTrip;
 
-/// The durations that govern a [`Link`], in milliseconds.
+/// How long a link without a connection counts as [`Contact::Pending`] or [`Contact::Left`]. After
+/// that the peer is simply absent.
+const TRANSITION_MAX_MS: Millis = 3_000;
+
+/// The durations that govern a [`Link`] on a fast network, in milliseconds. Distance and sparse
+/// heartbeats add the same time to `break_ms` and `outage_long_ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkRules {
-    /// A link is broken after this long without a response.
+    /// A link is broken after this long without a byte from the peer.
     pub break_ms: u64,
     /// After an outage of at least this length, a link waits the full `settle_ms` before it carries
     /// writes again. After a shorter outage, it waits twice the length of the outage.
     pub outage_long_ms: u64,
     /// The maximum time that a link waits after one outage before it carries writes again.
     pub settle_ms: u64,
-    /// The longest time that short outages can keep repairs off a link. It counts from the first
-    /// response after an outage. Each outage of at least `outage_long_ms` restarts the count.
+    /// The longest time that short outages can keep repairs off a link. It counts from the end of
+    /// an outage. Each outage of at least `outage_long_ms` restarts the count.
     pub settle_at_most_ms: u64,
 }
 
 /// The state of a link, which determines the messages that it may carry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkState {
-    /// The peer has never responded, or not recently. The link carries only heartbeats.
+    /// The link has no connection, or the peer has been silent for too long.
     Broken,
-    /// The peer is responding again after an outage, but the link must wait before it carries
-    /// writes. It carries heartbeats, and also repairs once [`LinkRules::settle_at_most_ms`] has
-    /// passed.
+    /// The peer is heard again after an outage, but the link must wait before it carries writes. It
+    /// carries heartbeats, and also repairs once [`LinkRules::settle_at_most_ms`] has passed.
     Settling,
     /// The link carries heartbeats, pushes and repairs.
     Steady,
 }
 
-/// How a response from the peer has changed the state of the link.
+/// How a new connection has changed the state of the link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkChange {
-    /// The link was not broken, so the response only keeps it alive.
-    None,
-    /// This is the first response from the peer's current generation (run). The link may carry
-    /// writes at once.
+    /// The connection has replaced another one so quickly that there was no outage.
+    Replaced,
+    /// This is the first connection to the peer's current generation. It carries writes at once.
     Fresh,
-    /// This is the first response after an outage of this many milliseconds. The link starts
-    /// settling: it waits before it carries writes again.
+    /// The connection ends an outage of this many milliseconds, and the link starts settling.
     Recovered(Millis),
 }
 
@@ -61,78 +66,100 @@ pub enum LinkChange {
 pub struct Link {
     rules: LinkRules,
     peer_generation: Generation,
-    /// The time of the last response from the peer's current generation (run).
-    last_response: Option<Millis>,
-    last_response_of_any_generation: Option<Millis>,
+    /// Why the link has no connection, and since when; `None` while it has one.
+    absence: Option<(Contact, Millis)>,
+    /// When the last byte from the peer arrived; `None` if the peer was never heard.
+    last_heard: Option<Millis>,
+    /// The peer sends a heartbeat once in this many heartbeat intervals.
+    stride: u64,
+    round_trip: RoundTrip,
     /// When the waiting period after the latest outage ends, and the link may carry writes again.
     steady_from: Millis,
-    /// When the link began to recover: the time of the first response after an outage. Further
-    /// short outages during the recovery leave this time unchanged. A long outage resets it.
+    /// When the link began to recover. Further short outages during the recovery leave this time
+    /// unchanged. A long outage resets it.
     settling_since: Option<Millis>,
-    /// The end of the latest outage of at least `outage_long_ms`.
+    /// The end of the latest long outage.
     long_outage_until: Option<Millis>,
 }
 
 impl Link {
-    /// Returns a link that counts as broken until the peer first responds.
-    pub fn new(rules: LinkRules) -> Self {
+    /// Returns a link that is created at `now`, and has no connection yet.
+    pub fn new(rules: LinkRules, now: Millis) -> Self {
         Self {
             rules,
             peer_generation: Generation::UNKNOWN,
-            last_response: None,
-            last_response_of_any_generation: None,
+            absence: Some((Contact::Pending, now)),
+            last_heard: None,
+            stride: 1,
+            round_trip: RoundTrip::default(),
             steady_from: 0,
             settling_since: None,
             long_outage_until: None,
         }
     }
 
-    /// Records that the peer, in this generation (run), has responded to a call.
-    pub fn record_response(&mut self, now: Millis, generation: Generation) -> LinkChange {
-        let is_fresh = self.record_generation(generation);
-        let last = self.last_response.replace(now);
-        self.last_response_of_any_generation = Some(now);
-        let Some(last) = last.filter(|_| !is_fresh) else {
-            self.steady_from = now;
-            return LinkChange::Fresh;
-        };
-        let outage = now - last;
-        if outage < self.rules.break_ms {
-            if now >= self.steady_from {
-                self.settling_since = None;
+    /// Records a completed handshake with this generation of the peer, and the round trip that the
+    /// handshake measured.
+    pub fn record_connection(
+        &mut self,
+        generation: Generation,
+        round_trip_us: u64,
+        now: Millis,
+    ) -> LinkChange {
+        let change = match self.last_heard {
+            Some(last) if generation == self.peer_generation => self.end_outage(now - last, now),
+            _ => {
+                (self.steady_from, self.settling_since) = (now, None);
+                LinkChange::Fresh
             }
-            return LinkChange::None;
+        };
+        (self.peer_generation, self.absence, self.last_heard) = (generation, None, Some(now));
+        // The new connection may take another path, so the old samples no longer apply.
+        self.round_trip = RoundTrip::default();
+        self.round_trip.record(round_trip_us);
+        change
+    }
+
+    fn end_outage(&mut self, outage: Millis, now: Millis) -> LinkChange {
+        if outage < self.silence_ms() {
+            return LinkChange::Replaced;
+        }
+        let mut settle_ms = self.rules.settle_ms;
+        if outage >= self.outage_long_ms() {
+            // The `settle_at_most_ms` period restarts, so that full settling follows.
+            (self.settling_since, self.long_outage_until) = (Some(now), Some(now));
+        } else {
+            settle_ms = settle_ms.min(2 * outage);
         }
         // A short outage must not shorten the settling period of an earlier long one.
-        self.steady_from = self.steady_from.max(now + self.settle_time(outage));
-        // A long outage restarts the `settle_at_most_ms` period, so that full settling follows it.
-        if outage >= self.rules.outage_long_ms {
-            self.settling_since = Some(now);
-            self.long_outage_until = Some(now);
-        }
+        self.steady_from = self.steady_from.max(now + settle_ms);
         self.settling_since.get_or_insert(now);
         LinkChange::Recovered(outage)
     }
 
-    /// Records the peer's generation (the ID of its run). Returns true if it is later than the
-    /// known one, and then resets the link. The link counts as broken until the peer responds, and
-    /// carries writes immediately after that.
-    pub fn record_generation(&mut self, generation: Generation) -> bool {
-        let is_new = generation > self.peer_generation;
-        if is_new {
-            self.peer_generation = generation;
-            self.last_response = None;
-            self.settling_since = None;
-            self.long_outage_until = None;
+    /// Records that the link has lost its connection, or has failed to get one. A failed attempt
+    /// does not hide that the peer has just left.
+    pub fn record_absence(&mut self, reason: Contact, now: Millis) {
+        debug_assert!(!reason.is_heard(), "an absent peer is not heard");
+        if self.contact(now) != Contact::Left {
+            self.absence = Some((reason, now));
         }
-        is_new
     }
 
-    fn settle_time(&self, outage: Millis) -> Millis {
-        if outage >= self.rules.outage_long_ms {
-            self.rules.settle_ms
-        } else {
-            (2 * outage).min(self.rules.settle_ms)
+    /// Records that bytes from the peer arrived at `at`. Does nothing if the link was broken by
+    /// then: only a new connection ends an outage.
+    pub fn record_bytes(&mut self, at: Millis) {
+        if self.last_heard.is_some_and(|last| last < at) && !self.is_silent(at) {
+            self.last_heard = Some(at);
+            self.settling_since = self.settling_since.filter(|_| at < self.steady_from);
+        }
+    }
+
+    /// Records the generation and the stride in a heartbeat, and the round trip that it measured.
+    pub fn record_heartbeat(&mut self, generation: Generation, stride: u8, sample_us: Option<u64>) {
+        (self.peer_generation, self.stride) = (generation, u64::from(stride));
+        if let Some(sample_us) = sample_us {
+            self.round_trip.record(sample_us);
         }
     }
 
@@ -147,8 +174,41 @@ impl Link {
         }
     }
 
-    /// True if a repair may use the link: it is steady (healthy and carrying writes), or has been
-    /// recovering from outages for `settle_at_most_ms`.
+    /// Returns the state and the timing of the link, as the other actors need them.
+    pub fn status(&self, now: Millis) -> LinkStatus {
+        LinkStatus {
+            contact: self.contact(now),
+            round_trip_ms: self.round_trip.median_us() / 1_000,
+            silence_ms: self.last_heard.map_or(0, |_| self.silence_ms()),
+        }
+    }
+
+    fn contact(&self, now: Millis) -> Contact {
+        match (self.state(now), self.absence) {
+            (LinkState::Steady, _) => Contact::Steady,
+            (LinkState::Settling, _) => Contact::Settling,
+            (_, Some((Contact::Incompatible, _))) => Contact::Incompatible,
+            (_, Some((reason, since))) if now - since < TRANSITION_MAX_MS => reason,
+            (LinkState::Broken, _) => Contact::Absent,
+        }
+    }
+
+    /// Returns the estimates of the round trip.
+    pub fn round_trip(&self) -> &RoundTrip {
+        &self.round_trip
+    }
+
+    /// Returns how long the peer may be silent before the link breaks.
+    pub fn silence_ms(&self) -> u64 {
+        self.rules.break_ms * self.stride + self.round_trip.allowance_ms()
+    }
+
+    fn outage_long_ms(&self) -> u64 {
+        self.rules.outage_long_ms + self.silence_ms() - self.rules.break_ms
+    }
+
+    /// True if a repair may use the link: it is steady, or has been recovering from outages for
+    /// `settle_at_most_ms`.
     pub fn may_repair(&self, now: Millis) -> bool {
         let is_overdue = |since: Millis| now - since >= self.rules.settle_at_most_ms;
         match self.state(now) {
@@ -158,210 +218,20 @@ impl Link {
         }
     }
 
-    /// True if an outage of at least `outage_long_ms` has ended since `sent_at`, or is in progress.
-    /// The caller must then discard the response to a request that it sent at `sent_at`. The kernel
-    /// may have held that response during a partition, and the link must not carry data so soon
-    /// after one.
+    /// True if a long outage has ended since `sent_at`, or is in progress. The caller must then
+    /// discard the response to a call that it made at `sent_at`. The kernel may have held that
+    /// response during a partition, and the link must not carry data so soon after one.
     ///
     /// A shorter outage breaks the link but leaves the response usable. The peer may only have been
-    /// too busy with the request to answer heartbeats.
+    /// too busy with the request to send heartbeats.
     pub fn had_long_outage_since(&self, sent_at: Millis, now: Millis) -> bool {
-        let is_long = |last: Millis| now - last >= self.rules.outage_long_ms;
+        let is_long = |last: Millis| now - last >= self.outage_long_ms();
         let has_ended = self.long_outage_until.is_some_and(|until| until > sent_at);
-        has_ended || self.last_response.is_none_or(is_long)
-    }
-
-    /// True if the peer has responded within `break_ms`, even if it has restarted since. A peer
-    /// that has just restarted therefore still receives forwarded requests.
-    pub fn is_reachable(&self, now: Millis) -> bool {
-        let last = self.last_response_of_any_generation;
-        last.is_some_and(|last| now - last < self.rules.break_ms)
-    }
-
-    /// Returns whether the peer is reachable, or `None` if that is not known yet. It is unknown
-    /// during this node's first `break_ms`, until the peer responds. The node must still try to
-    /// forward client requests to the peer in that time.
-    pub fn reachability(&self, now: Millis) -> Option<bool> {
-        let is_known = self.last_response_of_any_generation.is_some() || now >= self.rules.break_ms;
-        is_known.then(|| self.is_reachable(now))
-    }
-
-    /// Returns the peer's latest known generation (the ID of its run).
-    pub fn peer_generation(&self) -> Generation {
-        self.peer_generation
+        has_ended || self.last_heard.is_none_or(is_long)
     }
 
     fn is_silent(&self, now: Millis) -> bool {
-        self.last_response
-            .is_none_or(|last| now - last >= self.rules.break_ms)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const RULES: LinkRules = LinkRules {
-        break_ms: 500,
-        outage_long_ms: 1_000,
-        settle_ms: 2_500,
-        settle_at_most_ms: 5_000,
-    };
-
-    fn generation(ms: u64) -> Generation {
-        Generation::new(ms, 0)
-    }
-
-    /// Returns a link whose peer has responded every 250 ms up to `now`.
-    fn steady_until(now: Millis) -> Link {
-        let mut link = Link::new(RULES);
-        for at in (0..=now).step_by(250) {
-            link.record_response(at, generation(1));
-        }
-        link
-    }
-
-    #[test]
-    fn the_first_response_makes_a_link_steady_at_once() {
-        let mut link = Link::new(RULES);
-        assert_eq!(link.state(0), LinkState::Broken);
-        assert_eq!(link.record_response(40, generation(1)), LinkChange::Fresh);
-        assert_eq!(link.state(40), LinkState::Steady);
-    }
-
-    #[test]
-    fn a_new_generation_is_reachable_but_must_respond_before_data_flows() {
-        let mut link = steady_until(1_000);
-        link.record_generation(generation(2));
-        assert_eq!(link.state(1_100), LinkState::Broken);
-        assert!(link.is_reachable(1_100) && !link.is_reachable(1_500));
-        assert_eq!(
-            link.record_response(1_600, generation(2)),
-            LinkChange::Fresh
-        );
-        assert!(link.is_reachable(1_600));
-    }
-
-    #[test]
-    fn half_a_second_of_silence_breaks_a_link() {
-        let link = steady_until(1_000);
-        assert_eq!(link.state(1_499), LinkState::Steady);
-        assert_eq!(link.state(1_500), LinkState::Broken);
-    }
-
-    #[test]
-    fn after_a_long_outage_no_data_flows_for_two_and_a_half_seconds() {
-        let mut link = steady_until(1_000);
-        assert_eq!(
-            link.record_response(2_200, generation(1)),
-            LinkChange::Recovered(1_200)
-        );
-        for at in (2_450..4_700).step_by(250) {
-            link.record_response(at, generation(1));
-            assert_eq!(link.state(at), LinkState::Settling, "{at}");
-            assert!(!link.may_repair(at), "{at}");
-        }
-        link.record_response(4_700, generation(1));
-        assert_eq!(link.state(4_700), LinkState::Steady);
-    }
-
-    #[test]
-    fn after_a_short_outage_a_link_settles_for_twice_its_length() {
-        let mut link = steady_until(1_000);
-        assert_eq!(
-            link.record_response(1_600, generation(1)),
-            LinkChange::Recovered(600)
-        );
-        for at in [1_850, 2_100, 2_350, 2_600] {
-            assert_eq!(link.state(at), LinkState::Settling);
-            link.record_response(at, generation(1));
-        }
-        assert_eq!(link.state(2_800), LinkState::Steady);
-    }
-
-    #[test]
-    fn a_flapping_link_allows_repairs_five_seconds_after_its_first_response() {
-        let mut link = steady_until(1_000);
-        let mut at = 2_000;
-        while at < 7_000 {
-            link.record_response(at, generation(1));
-            assert!(!link.may_repair(at), "{at}");
-            at += 600;
-        }
-        link.record_response(at, generation(1));
-        assert_eq!(link.state(at), LinkState::Settling);
-        assert!(link.may_repair(at));
-    }
-
-    #[test]
-    fn a_slow_response_is_usable_after_a_short_outage_but_not_after_a_long_one() {
-        let sent_at = 1_100;
-        let mut link = steady_until(1_000);
-        assert!(
-            !link.had_long_outage_since(sent_at, 1_999),
-            "silent for 999 ms"
-        );
-        assert!(
-            link.had_long_outage_since(sent_at, 2_000),
-            "silent for 1,000 ms"
-        );
-        link.record_response(1_900, generation(1));
-        assert_eq!(link.state(1_900), LinkState::Settling);
-        assert!(
-            !link.had_long_outage_since(sent_at, 1_900),
-            "out for 900 ms"
-        );
-        link.record_response(2_900, generation(1));
-        assert!(
-            link.had_long_outage_since(sent_at, 2_900),
-            "out for 1,000 ms"
-        );
-        assert!(
-            !link.had_long_outage_since(2_900, 2_900),
-            "sent after the outage"
-        );
-    }
-
-    #[test]
-    fn a_link_without_a_response_counts_as_a_long_outage() {
-        assert!(Link::new(RULES).had_long_outage_since(0, 0));
-        let mut link = steady_until(1_000);
-        link.record_generation(generation(9));
-        assert!(
-            link.had_long_outage_since(900, 1_000),
-            "the new generation has not responded"
-        );
-    }
-
-    #[test]
-    fn a_second_long_outage_restarts_the_full_settling_period() {
-        let mut link = steady_until(1_000);
-        link.record_response(3_000, generation(1));
-        let mut at = 9_000;
-        link.record_response(at, generation(1));
-        while at < 11_500 {
-            assert!(!link.may_repair(at), "{at}");
-            at += 250;
-            link.record_response(at, generation(1));
-        }
-        assert_eq!(link.state(at), LinkState::Steady);
-    }
-
-    #[test]
-    fn the_first_response_of_a_new_generation_makes_a_link_steady_at_once() {
-        let mut link = steady_until(1_000);
-        assert!(
-            link.record_generation(generation(9)),
-            "the peer's heartbeat names a later generation"
-        );
-        assert_eq!(
-            link.record_response(9_000, generation(9)),
-            LinkChange::Fresh
-        );
-        assert_eq!(link.state(9_000), LinkState::Steady);
-        assert!(
-            !link.record_generation(generation(1)),
-            "an earlier generation is ignored"
-        );
+        let is_overdue = |last: Millis| now - last >= self.silence_ms();
+        self.absence.is_some() || self.last_heard.is_none_or(is_overdue)
     }
 }

@@ -1,13 +1,26 @@
-//! The queue of writes to push to one peer.
+//! The queue of writes to push on one connection.
 //!
-//! At most one batch is in flight, and the writes that accumulate meanwhile form the next batch.
-//! Pushes are never retried. If a push fails or the queue overflows, the queue is emptied, and the
-//! peer fetches the missing writes by a repair.
+//! Pushes are pipelined: the outbox hands out the next batch without waiting for a response, up to
+//! a window of pushes and bytes in flight. The receiver acknowledges them in order, normally only
+//! with its next heartbeat. The outbox asks for an earlier acknowledgement when a client waits for
+//! it, or when the window would otherwise stall.
+//!
+//! Pushes are never retried. If the queue overflows or the connection ends, the peer fetches the
+//! missing writes by a repair.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 
 use crate::core::causality::buffer::PushedWrite;
-use crate::core::wire::WriteBatch;
+use crate::core::causality::write::Write;
+use crate::core::id::writer::WriteId;
+use crate::core::wire::link::{Frame, PUSH_MAX_BYTES, PUSH_WINDOW};
+use crate::core::wire::{ArrivingWrites, WireError, WriteBatch};
+
+/// The outbox asks for an acknowledgement after this many pushes, long before the window is full.
+const UNREQUESTED_MAX: usize = PUSH_WINDOW / 8;
 
 /// The size limits of an [`Outbox`] and of its batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +28,7 @@ pub struct OutboxLimits {
     /// The maximum number of queued writes.
     pub writes: usize,
     /// The maximum total [weight](crate::core::causality::write::Write::weight) of queued writes.
+    /// The writes in flight have a separate limit of the same size.
     pub bytes: usize,
     /// The maximum number of writes in a batch.
     pub batch_writes: usize,
@@ -27,14 +41,28 @@ pub struct OutboxLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OutboxOverflow;
 
+/// A push that has not been acknowledged.
+#[derive(Debug)]
+struct InFlight {
+    writes: usize,
+    bytes: usize,
+    /// The write itself, if it was only announced and the peer has to fetch it.
+    large: Option<Write>,
+}
+
 /// A bounded queue of the writes to push to one peer.
 #[derive(Debug)]
 pub struct Outbox {
     limits: OutboxLimits,
     waiting: VecDeque<PushedWrite>,
     waiting_bytes: usize,
-    /// The number of writes in the batch in flight; 0 if there is none.
-    in_flight: usize,
+    in_flight: VecDeque<InFlight>,
+    in_flight_writes: usize,
+    in_flight_bytes: usize,
+    /// The number of pushes since the last request for an acknowledgement.
+    unrequested: usize,
+    /// True while a client waits for the acknowledgement of a write that may still be queued.
+    is_awaited: bool,
 }
 
 impl Outbox {
@@ -44,7 +72,11 @@ impl Outbox {
             limits,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
-            in_flight: 0,
+            in_flight: VecDeque::new(),
+            in_flight_writes: 0,
+            in_flight_bytes: 0,
+            unrequested: 0,
+            is_awaited: false,
         }
     }
 
@@ -52,12 +84,11 @@ impl Outbox {
     ///
     /// # Errors
     /// [`OutboxOverflow`] if the write exceeds a limit of the queue. The outbox then drops this
-    /// write and all queued writes. A batch that was already sent is not affected.
+    /// write and all queued writes. Pushes that were already sent are not affected.
     pub fn push(&mut self, pushed: PushedWrite) -> Result<(), OutboxOverflow> {
         let bytes = self.waiting_bytes + pushed.write.weight();
         if self.waiting.len() >= self.limits.writes || bytes > self.limits.bytes {
-            self.waiting.clear();
-            self.waiting_bytes = 0;
+            self.drop_waiting();
             return Err(OutboxOverflow);
         }
         self.waiting_bytes = bytes;
@@ -65,133 +96,127 @@ impl Outbox {
         Ok(())
     }
 
-    /// Takes the next batch of consecutive writes of one writer, and marks it as in flight. Returns
-    /// `None` if the queue is empty or a batch is already in flight.
-    pub fn next_batch(&mut self) -> Option<WriteBatch> {
-        if self.in_flight > 0 {
-            return None;
+    /// Records that a client waits for the acknowledgement of a write that was queued earlier.
+    pub fn expedite(&mut self) {
+        self.is_awaited = true;
+    }
+
+    /// True while a client waits for an acknowledgement that has not been requested yet.
+    pub fn is_awaited(&self) -> bool {
+        self.is_awaited
+    }
+
+    /// Returns the next frame to send: a push, or a request for an acknowledgement.
+    pub fn next_frame(&mut self) -> Option<Frame> {
+        let is_sendable = self.waiting.front().map(|next| self.fits_window(next));
+        if is_sendable == Some(true) && self.unrequested < UNREQUESTED_MAX {
+            return self.next_push();
         }
-        let first = self.waiting.front()?;
-        let mut batch = WriteBatch {
-            writer: first.write.id().writer,
-            previous_timestamp: first.previous_timestamp,
-            writes: Vec::new(),
+        let is_needed = self.is_awaited || is_sendable.is_some();
+        self.is_awaited &= is_sendable.is_some();
+        let is_due = is_needed && std::mem::take(&mut self.unrequested) > 0;
+        is_due.then_some(Frame::AcknowledgementRequest)
+    }
+
+    fn fits_window(&self, next: &PushedWrite) -> bool {
+        let bytes = self.in_flight_bytes + next.write.weight();
+        self.in_flight.len() < PUSH_WINDOW && bytes <= self.limits.bytes
+    }
+
+    fn next_push(&mut self) -> Option<Frame> {
+        let arriving = self.queued()?;
+        let first = self.waiting.pop_front()?.write;
+        let (frame, writes, bytes, large) = match first.weight() {
+            bytes if bytes > PUSH_MAX_BYTES => (Frame::LargeWrite(arriving), 1, bytes, Some(first)),
+            _ => {
+                let (batch, bytes) = self.take_batch(first, arriving);
+                let writes = batch.writes.len();
+                (Frame::Push(batch), writes, bytes, None)
+            }
         };
-        let (mut bytes, mut last) = (0, first.previous_timestamp);
-        while let Some(pushed) = self.waiting.front() {
-            let (id, weight) = (pushed.write.id(), pushed.write.weight());
-            bytes += weight;
-            let full =
-                batch.writes.len() >= self.limits.batch_writes || bytes > self.limits.batch_bytes;
-            let follows = id.writer == batch.writer && pushed.previous_timestamp == last;
-            if !follows || full && !batch.writes.is_empty() {
+        self.waiting_bytes -= bytes;
+        self.in_flight_writes += writes;
+        self.in_flight_bytes += bytes;
+        self.unrequested += 1;
+        self.in_flight.push_back(InFlight {
+            writes,
+            bytes,
+            large,
+        });
+        Some(frame)
+    }
+
+    /// Returns `first` with the queued writes that directly follow it, and their total weight.
+    fn take_batch(&mut self, first: Write, arriving: ArrivingWrites) -> (WriteBatch, usize) {
+        let room = self.limits.bytes - self.in_flight_bytes;
+        let bytes_max = self.limits.batch_bytes.min(PUSH_MAX_BYTES).min(room);
+        let (mut bytes, mut last) = (first.weight(), first.id());
+        let mut writes = vec![first];
+        while let Some(next) = self.waiting.front() {
+            let (id, weight) = (next.write.id(), next.write.weight());
+            let follows = id.writer == last.writer && next.previous_timestamp == last.timestamp;
+            if !follows || writes.len() >= self.limits.batch_writes || bytes + weight > bytes_max {
                 break;
             }
-            last = id.timestamp;
-            self.waiting_bytes -= weight;
-            batch
-                .writes
-                .extend(self.waiting.pop_front().map(|pushed| pushed.write));
+            (bytes, last) = (bytes + weight, id);
+            writes.extend(self.waiting.pop_front().map(|pushed| pushed.write));
         }
-        self.in_flight = batch.writes.len();
-        Some(batch)
+        let batch = WriteBatch {
+            writer: last.writer,
+            previous_timestamp: arriving.previous_timestamp,
+            writes,
+        };
+        (batch, bytes)
     }
 
-    /// Marks the batch in flight as delivered, so that the next one can be taken.
-    pub fn acknowledge(&mut self) {
-        self.in_flight = 0;
+    /// Removes the oldest `pushes` from the window.
+    ///
+    /// # Errors
+    /// [`WireError::Inconsistent`] if `pushes` is 0, or more than are in flight; nothing was changed.
+    pub fn acknowledge(&mut self, pushes: usize) -> Result<(), WireError> {
+        if !(1..=self.in_flight.len()).contains(&pushes) {
+            return Err(WireError::Inconsistent("an acknowledgement without a push"));
+        }
+        for push in self.in_flight.drain(..pushes) {
+            self.in_flight_writes -= push.writes;
+            self.in_flight_bytes -= push.bytes;
+        }
+        self.unrequested = self.unrequested.min(self.in_flight.len());
+        Ok(())
     }
 
-    /// Drops all queued writes and abandons the batch in flight.
-    pub fn clear(&mut self) {
+    /// Returns the large write with this ID, if it has been announced and not acknowledged.
+    pub fn announced(&self, id: WriteId) -> Option<&Write> {
+        let mut large = self.in_flight.iter().filter_map(|push| push.large.as_ref());
+        large.find(|write| write.id() == id)
+    }
+
+    /// Returns the start of the writes that have not been sent yet.
+    pub fn queued(&self) -> Option<ArrivingWrites> {
+        self.waiting.front().map(|first| ArrivingWrites {
+            first: first.write.id(),
+            previous_timestamp: first.previous_timestamp,
+        })
+    }
+
+    /// Drops the writes that have not been sent yet.
+    pub fn drop_waiting(&mut self) {
         self.waiting.clear();
         self.waiting_bytes = 0;
-        self.in_flight = 0;
+    }
+
+    /// Returns the number of pushes that await their acknowledgement.
+    pub fn pushes_in_flight(&self) -> usize {
+        self.in_flight.len()
     }
 
     /// Returns the number of writes that are queued or in flight.
     pub fn len(&self) -> usize {
-        self.waiting.len() + self.in_flight
+        self.waiting.len() + self.in_flight_writes
     }
 
     /// True if no write is queued or in flight.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::id::timestamp::Timestamp;
-    use crate::core::testing::write_after;
-
-    fn outbox() -> Outbox {
-        Outbox::new(OutboxLimits {
-            writes: 4,
-            bytes: 1 << 20,
-            batch_writes: 3,
-            batch_bytes: 1 << 20,
-        })
-    }
-
-    fn pushed(n: u16, ms: u64, after: u64) -> PushedWrite {
-        PushedWrite {
-            write: write_after(n, ms, &[]),
-            previous_timestamp: Timestamp::from_ms(after),
-        }
-    }
-
-    fn timestamps(batch: Option<WriteBatch>) -> Vec<u64> {
-        let writes = batch
-            .into_iter()
-            .flat_map(|batch| batch.validate().unwrap().writes);
-        writes.map(|write| write.id().timestamp.ms()).collect()
-    }
-
-    #[test]
-    fn writes_queued_while_a_batch_is_in_flight_form_the_next_batch() {
-        let mut outbox = outbox();
-        outbox.push(pushed(1, 2, 1)).unwrap();
-        assert_eq!(timestamps(outbox.next_batch()), [2]);
-        for ms in 3..=6 {
-            outbox.push(pushed(1, ms, ms - 1)).unwrap();
-        }
-        assert_eq!(outbox.next_batch(), None);
-        outbox.acknowledge();
-        assert_eq!(timestamps(outbox.next_batch()), [3, 4, 5]);
-        assert_eq!(outbox.len(), 4);
-    }
-
-    #[test]
-    fn a_batch_has_consecutive_writes_of_one_writer() {
-        let mut outbox = outbox();
-        for write in [pushed(1, 2, 1), pushed(1, 4, 3), pushed(2, 5, 4)] {
-            outbox.push(write).unwrap();
-        }
-        for expected in [2, 4, 5] {
-            assert_eq!(timestamps(outbox.next_batch()), [expected]);
-            outbox.acknowledge();
-        }
-        assert!(outbox.is_empty());
-    }
-
-    #[test]
-    fn an_outbox_that_overflows_is_emptied() {
-        let mut outbox = outbox();
-        for ms in 1..=4 {
-            outbox.push(pushed(1, ms, 0)).unwrap();
-        }
-        assert_eq!(outbox.push(pushed(1, 5, 0)), Err(OutboxOverflow));
-        assert!(outbox.is_empty() && outbox.next_batch().is_none());
-    }
-
-    #[test]
-    fn a_write_larger_than_the_batch_limit_is_sent_alone() {
-        let mut outbox = outbox();
-        outbox.limits.batch_bytes = 1;
-        outbox.push(pushed(1, 2, 1)).unwrap();
-        outbox.push(pushed(1, 3, 2)).unwrap();
-        assert_eq!(timestamps(outbox.next_batch()), [2]);
     }
 }

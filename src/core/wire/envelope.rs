@@ -16,6 +16,7 @@ mod recent;
 #[cfg(test)]
 mod tests;
 
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::recent::{Direction, RecentRejections, RejectedPeer};
@@ -34,7 +35,7 @@ const ADDRESS_MAX_BYTES: usize = 253 + 6;
 pub const ENVELOPE_MAX_BYTES: usize = 2 + 3 * 2 + CLUSTER_MAX_BYTES + 2 * ADDRESS_MAX_BYTES;
 
 /// A node's cluster name and address, as they appear in an envelope.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EnvelopeIdentity {
     /// The cluster's name. Empty if the cluster has none.
     cluster: String,
@@ -93,6 +94,11 @@ impl EnvelopeIdentity {
         }
     }
 
+    /// Returns the node's address.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Wraps a payload that this node sends to `receiver`.
     pub fn seal(&self, receiver: Address, payload: &[u8]) -> Vec<u8> {
         let fields = [&self.cluster, &self.address, &receiver.to_string()];
@@ -134,6 +140,29 @@ impl EnvelopeIdentity {
 }
 
 impl Rejection {
+    /// Returns the rejection of a message that `sender` meant for the address `intended` and that
+    /// has `reached` a node, or `None` if that is the right node.
+    ///
+    /// # Errors
+    /// [`WireError::Malformed`] if a name is too long or contains a control character.
+    pub fn find(
+        sender: &EnvelopeIdentity,
+        intended: &str,
+        reached: &EnvelopeIdentity,
+    ) -> Result<Option<Self>, WireError> {
+        let checked = |it: &EnvelopeIdentity| {
+            EnvelopeIdentity::from_fields(it.cluster.as_bytes(), it.address.as_bytes())
+        };
+        let rejection = Self {
+            sender: checked(sender)?,
+            intended: text(intended.as_bytes(), ADDRESS_MAX_BYTES)?,
+            reached: checked(reached)?,
+        };
+        let is_rejected =
+            rejection.reason() == RejectionReason::Cluster || intended != reached.address;
+        Ok(is_rejected.then_some(rejection))
+    }
+
     /// Returns why the message was rejected. If both the cluster and the receiver were wrong, the
     /// reason is the cluster.
     pub fn reason(&self) -> RejectionReason {

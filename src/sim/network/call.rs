@@ -47,10 +47,6 @@ impl Exchange {
 
     async fn complete(&self, progressed: &Cell<Instant>) -> Result<Bytes, CallError> {
         let (from, to, state) = (self.from, self.to, &self.network.0);
-        if self.call == Call::Heartbeat {
-            let mut state = state.borrow_mut();
-            state.heartbeats.insert(from, self.body.clone());
-        }
         if self.call != Call::Forward && state.borrow_mut().roll_duplicate() {
             actix_rt::spawn(self.clone().duplicate());
         }

@@ -28,7 +28,7 @@ use causet::messages::causality::{
     PeerReported, PersistTick, ReadStatus, RepairFetched,
 };
 use causet::messages::mailbox::Mail;
-use causet::messages::peers::{FetchRepair, PushWrite, SendHeartbeat};
+use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
     AcknowledgePush, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage,
     ComputeDigest, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
@@ -55,7 +55,7 @@ sum_of_messages! {
 
 sum_of_messages! {
     /// The messages to `Broadcaster`.
-    ToBroadcaster: PushWrite, SendHeartbeat, FetchRepair
+    ToBroadcaster: PushWrite, ExpeditePushes, SendHeartbeat, FetchRepair
 }
 
 sum_of_messages! {
@@ -161,6 +161,7 @@ impl Setup {
             compute_digest: periodic_mailbox.edge(),
             persist_tick,
             push_write: broadcaster_mailbox.edge(),
+            expedite_pushes: broadcaster_mailbox.edge(),
             send_heartbeat: broadcaster_mailbox.edge(),
             fetch_repair: broadcaster_mailbox.edge(),
             bootstrap_changed: view_mailbox.edge(),
@@ -429,7 +430,8 @@ impl Harness {
     /// Takes the heartbeats that the actor has sent.
     pub(super) fn heartbeats(&self) -> Vec<Heartbeat> {
         let sent = take!(self.broadcaster, ToBroadcaster::SendHeartbeat);
-        let decode = |sent: &SendHeartbeat| wire::decode(&sent.heartbeat).unwrap();
+        // The encoding leaves out the stable part of each clock, as a link does.
+        let decode = |sent: &SendHeartbeat| wire::decode(&wire::encode(&sent.heartbeat)).unwrap();
         sent.iter().map(decode).collect()
     }
 

@@ -206,8 +206,8 @@ fn a_forgotten_member_learns_of_the_decision_and_is_a_member_again_in_a_later_ge
         view.run_until(10_000, |view| view.members() == addresses(&[1, 2]))
             .await;
 
-        let response = view.heartbeat(identity(3), outdated).await;
-        let cluster = ClusterState::clone(&response.cluster.unwrap());
+        view.heartbeat(identity(3), outdated).await;
+        let cluster = ClusterState::clone(&std::sync::Arc::new(view.cluster()));
         assert!(cluster.is_forgotten(member(3), generation(3)));
         assert!(view.reports.borrow().is_empty());
 

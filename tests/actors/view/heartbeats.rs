@@ -1,15 +1,12 @@
 //! Tests how `View` merges the cluster state that peers send in heartbeats and heartbeat responses.
 
-use std::sync::Arc;
-
 use causet::core::membership::cluster::ClusterState;
 use causet::core::membership::swim::Identity;
 use causet::core::sharding::map::ShardMap;
-use causet::messages::view::ClusterReported;
 
 use super::{Fixture, WALL_MS, heartbeat, links_to};
 use crate::builders::{address, addresses, generation, identity, member, restarted};
-use crate::support::{in_virtual_time, pass};
+use crate::support::in_virtual_time;
 
 #[test]
 fn a_members_heartbeat_is_passed_to_causality_and_reported_to_the_broadcaster() {
@@ -20,26 +17,6 @@ fn a_members_heartbeat_is_passed_to_causality_and_reported_to_the_broadcaster() 
             panic!("expected exactly one PeerReported");
         };
         assert_eq!(*reported.heartbeat, heartbeat(identity(2), view.cluster()));
-        let [received] = view.heartbeats.take()[..] else {
-            panic!("expected exactly one HeartbeatReceived");
-        };
-        assert_eq!(
-            (received.from, received.generation),
-            (address(2), generation(2))
-        );
-    });
-}
-
-#[test]
-fn the_response_includes_the_cluster_state_only_if_the_senders_differs() {
-    in_virtual_time(async {
-        let view = Fixture::of(3).await;
-        let outdated = view.cluster();
-        let response = view.heartbeat(identity(2), outdated.clone()).await;
-        assert_eq!((response.from, response.cluster), (identity(1), None));
-        view.remove(3).await;
-        let response = view.heartbeat(identity(2), outdated).await;
-        assert_eq!(response.cluster.as_deref(), Some(&view.cluster()));
     });
 }
 
@@ -62,8 +39,8 @@ fn a_heartbeat_from_a_superseded_generation_gets_a_response_but_does_not_reach_c
         let outdated = view.cluster();
         view.heartbeat(restarted(2), outdated.clone()).await;
         assert_eq!(view.reports.take().len(), 1);
-        let response = view.heartbeat(identity(2), outdated).await;
-        assert!(response.cluster.unwrap().has_ended(identity(2)));
+        view.heartbeat(identity(2), outdated).await;
+        assert!(view.cluster().has_ended(identity(2)));
         assert!(view.reports.borrow().is_empty());
     });
 }
@@ -81,35 +58,14 @@ fn a_removal_mark_in_a_heartbeat_removes_this_node() {
 }
 
 #[test]
-fn the_cluster_state_in_a_peers_response_is_merged() {
-    in_virtual_time(async {
-        let view = Fixture::of(3).await;
-        let mut cluster = view.cluster();
-        cluster.set_removal_mark(member(3), generation(3), true, WALL_MS);
-        view.actor.tell(ClusterReported {
-            from: identity(2),
-            cluster: Arc::new(cluster.clone()),
-        });
-        pass(1).await;
-        assert_eq!(view.cluster(), cluster);
-        assert_eq!(
-            view.latest_links(),
-            [(address(2), false), (address(3), true)]
-        );
-        assert!(view.reports.borrow().is_empty() && view.heartbeats.borrow().is_empty());
-    });
-}
-
-#[test]
 fn a_superseded_node_takes_a_later_generation_and_its_peers_learn_it() {
     in_virtual_time(async {
         let mut view = Fixture::of(3).await;
         let mut cluster = view.cluster();
         cluster.record_generation(member(1), restarted(1).generation);
-        let response = view.heartbeat(identity(2), cluster).await;
+        view.heartbeat(identity(2), cluster).await;
         let renewed = view.membership().generation;
         assert!(renewed > restarted(1).generation);
-        assert_eq!(response.from.generation, renewed);
         let up = (Identity::new(address(1), renewed), true);
         let all_know = |view: &Fixture| {
             let mut peers = view.peers.values();

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use causet::core::id::Address;
+use causet::core::membership::liveness::{Contact, LinkStatus};
 use causet::core::membership::swim::Identity;
 use causet::core::membership::view::MembershipConfig;
 use causet::messages::lifecycle::Halt;
-use causet::messages::view::{
-    AddOutcome, DatagramReceived, Leave, ReachabilityChanged, RemoveOutcome,
-};
+use causet::messages::peers::LinkChanged;
+use causet::messages::view::{AddOutcome, DatagramReceived, Leave, RemoveOutcome};
 
 use super::{CONFIG, Fixture, Setup, links_to};
 use crate::builders::{address, addresses, generation, member};
@@ -24,7 +24,16 @@ impl Fixture {
 
     async fn set_reachable(&self, node: u8, reachable: bool) {
         let peer = address(node);
-        self.actor.tell(ReachabilityChanged { peer, reachable });
+        let contact = if reachable {
+            Contact::Steady
+        } else {
+            Contact::Absent
+        };
+        let status = Some(LinkStatus {
+            contact,
+            ..LinkStatus::default()
+        });
+        self.actor.tell(LinkChanged { peer, status });
         pass(1).await;
     }
 }

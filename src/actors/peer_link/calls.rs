@@ -1,0 +1,129 @@
+//! The calls that a link makes beside its connection: for repair pages, and for large writes.
+
+use std::time::Duration;
+
+use actix::fut::ActorFutureExt;
+use actix::{AsyncContext, Context, Handler, WrapFuture};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::PeerLink;
+use crate::core::causality::write::Write;
+use crate::core::id::Address;
+use crate::core::id::writer::{Generation, WriteId};
+use crate::core::wire::{self, RepairResponse, WriteRequest};
+use crate::messages::causality::RepairFetched;
+use crate::messages::mailbox::Mail;
+use crate::messages::peers::{FetchRepair, ReadLargeWrite};
+use crate::transport::Call;
+
+impl PeerLink {
+    /// Calls the peer, and returns the decoded response or a description of the failure.
+    fn call<M: Serialize, A: DeserializeOwned>(
+        &self,
+        call: Call,
+        message: &M,
+    ) -> impl Future<Output = Result<A, String>> + use<M, A> {
+        let allowance = Duration::from_millis(self.link.round_trip().allowance_ms());
+        let timeout = self.parts.config.call_timeout + allowance;
+        let body = wire::encode(message).into();
+        let response = self.parts.transport.call(self.peer, call, body, timeout);
+        let metrics = self.parts.metrics.clone();
+        async move {
+            let bytes = response.await.map_err(|error| error.to_string())?;
+            wire::decode(&bytes).map_err(|error| {
+                let malformed = &metrics.peer_messages_malformed;
+                malformed.with_label_values(&[call.name()]).inc();
+                error.to_string()
+            })
+        }
+    }
+
+    /// Fetches a large write that the peer has announced. `from` is this node's address.
+    pub(super) fn fetch_write(
+        &self,
+        from: Address,
+        id: WriteId,
+    ) -> impl Future<Output = Option<Write>> + use<> {
+        let (peer, call) = (
+            self.peer,
+            self.call(Call::Write, &WriteRequest { from, id }),
+        );
+        async move {
+            call.await.unwrap_or_else(|error| {
+                log::info!("cannot fetch a large write from {peer}: {error}");
+                None
+            })
+        }
+    }
+
+    /// Sends a repair request to the peer, and reports the result to `Causality`. If the link is
+    /// broken or too recently restored, reports an empty result without sending.
+    fn fetch_repair(&mut self, fetch: &FetchRepair, ctx: &mut Context<Self>) {
+        let sent_at = self.now();
+        let request_id = (fetch.request.from.generation, fetch.request.number);
+        if !self.link.may_repair(sent_at) {
+            return self.report_repair(request_id, Ok(None));
+        }
+        self.pending_repairs.insert(request_id);
+        let call = self.call(Call::Join, &fetch.request).into_actor(self);
+        ctx.spawn(call.map(move |response, actor, _| {
+            actor.count_call_progress();
+            let result = match response {
+                _ if actor.link.had_long_outage_since(sent_at, actor.now()) => {
+                    Err("the link had a long outage during the request".to_owned())
+                }
+                Ok(RepairResponse::Refused(refusal)) => Err(format!("{refusal:?}")),
+                other => other.map(Some),
+            };
+            actor.pending_repairs.remove(&request_id);
+            actor.report_repair(request_id, result);
+        }));
+    }
+
+    /// Reports the repairs in progress as failed. `Causality` waits for the result of each.
+    pub(super) fn abandon_repairs(&mut self) {
+        for request_id in std::mem::take(&mut self.pending_repairs) {
+            self.report_repair(request_id, Err("the link has stopped".to_owned()));
+        }
+    }
+
+    fn report_repair(
+        &self,
+        request_id: (Generation, u64),
+        result: Result<Option<RepairResponse>, String>,
+    ) {
+        self.parts.edges.repair_fetched.tell(RepairFetched {
+            from: self.peer,
+            request_id,
+            result,
+        });
+    }
+
+    /// Counts the bytes of responses as signs of life. On a slow path they can fill a queue, in
+    /// which the peer's heartbeats then wait.
+    pub(super) fn count_call_progress(&mut self) {
+        if let Some(at) = self.parts.transport.last_response_bytes(self.peer) {
+            self.link.record_bytes(self.parts.uptime.at(at));
+        }
+    }
+}
+
+impl Handler<Mail<FetchRepair>> for PeerLink {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<FetchRepair>, ctx: &mut Context<Self>) {
+        self.fetch_repair(&mail.open(), ctx);
+    }
+}
+
+impl Handler<Mail<ReadLargeWrite>> for PeerLink {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ReadLargeWrite>, _: &mut Context<Self>) {
+        let ReadLargeWrite { request, reply } = mail.open();
+        let outbox = self.connection.as_ref().map(|it| &it.session.outbox);
+        let write = outbox.and_then(|outbox| outbox.announced(request.id));
+        let _ = reply.send(write.cloned());
+    }
+}

@@ -1,0 +1,155 @@
+//! Moves bytes between a link's socket and its [`LinkSession`], and collects the results of the
+//! deliveries and calls that the session has started.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::future::LocalBoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::oneshot;
+
+use crate::core::causality::write::Write;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::replication::link::Link;
+use crate::core::replication::session::{LinkSession, Reception};
+use crate::core::wire::{PushRefusal, PushResponse, WireError};
+use crate::messages::mailbox::Reply;
+use crate::transport::LinkStream;
+
+/// The most bytes that a link reads before the other actors get their turn.
+const READ_BYTES: usize = 64 << 10;
+
+thread_local! {
+    /// The links of a node take turns on one thread, so they can share one buffer.
+    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
+}
+
+/// The reason why a connection ends.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Ending {
+    #[error("the peer has been silent for {0} ms")]
+    Silent(u64),
+    #[error("the peer has closed the connection")]
+    Closed,
+    #[error("the peer is shutting down")]
+    Goodbye,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Malformed(#[from] WireError),
+}
+
+/// An open connection, with everything that ends when it does.
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) session: LinkSession,
+    stream: Box<dyn LinkStream>,
+    /// The responses to the peer's pushes that are still awaited, oldest first.
+    responses: VecDeque<(Writer, oneshot::Receiver<PushResponse>)>,
+    fetches: FuturesUnordered<LocalBoxFuture<'static, (WriteId, Option<Write>)>>,
+}
+
+impl Connection {
+    pub(super) fn new(session: LinkSession, stream: Box<dyn LinkStream>) -> Self {
+        Self {
+            session,
+            stream,
+            responses: VecDeque::new(),
+            fetches: FuturesUnordered::new(),
+        }
+    }
+
+    /// Returns the channel for the response to the next push of `writer`.
+    pub(super) fn expect_response(&mut self, writer: Writer) -> Reply<PushResponse> {
+        let (reply, response) = oneshot::channel();
+        self.responses.push_back((writer, response));
+        reply
+    }
+
+    /// Runs the call that fetches the large write `id`.
+    pub(super) fn fetch(
+        &mut self,
+        id: WriteId,
+        call: impl Future<Output = Option<Write>> + 'static,
+    ) {
+        let fetch = call.map(move |write| (id, write));
+        self.fetches.push(fetch.boxed_local());
+    }
+
+    /// Reads from the socket, and passes the bytes to the session.
+    pub(super) fn read(
+        &mut self,
+        link: &mut Link,
+        reception: Reception<'_>,
+        context: &mut Context<'_>,
+    ) -> Result<(), Ending> {
+        READ_BUFFER.with_borrow_mut(|buffer| {
+            let mut total = 0;
+            while total < READ_BYTES {
+                let mut read = ReadBuf::new(buffer);
+                if Pin::new(&mut self.stream)
+                    .poll_read(context, &mut read)?
+                    .is_pending()
+                {
+                    return Ok(());
+                }
+                if read.filled().is_empty() {
+                    return Err(Ending::Closed);
+                }
+                total += read.filled().len();
+                self.session.receive(read.filled(), link, reception)?;
+            }
+            context.waker().wake_by_ref();
+            Ok(())
+        })
+    }
+
+    /// Passes finished calls and responses to the session. Returns true if a call has finished, so
+    /// that the session may have new effects.
+    pub(super) fn collect_results(&mut self, context: &mut Context<'_>) -> bool {
+        while let Some((writer, response)) = self.responses.front_mut()
+            && let Poll::Ready(response) = response.poll_unpin(context)
+        {
+            let stopped = PushResponse::Refused(PushRefusal::NotServing);
+            self.session
+                .inbox
+                .respond(*writer, response.unwrap_or(stopped));
+            self.responses.pop_front();
+        }
+        if self.fetches.is_empty() {
+            return false;
+        }
+        let Poll::Ready(Some((id, write))) = self.fetches.poll_next_unpin(context) else {
+            return false;
+        };
+        self.session.inbox.finish_fetch(id, write);
+        true
+    }
+
+    /// Writes the session's output to the socket, until either is exhausted.
+    pub(super) fn write(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        self.session.send_acknowledgements();
+        loop {
+            self.session.send_pushes();
+            let output = self.session.output();
+            if output.is_empty() {
+                return Ok(());
+            }
+            match Pin::new(&mut self.stream).poll_write(context, output)? {
+                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(count) => self.session.consume_output(count),
+                Poll::Pending => return Ok(()),
+            }
+        }
+    }
+
+    /// Closes the connection, and discards the bytes that it has not delivered.
+    pub(super) fn reset(self) {
+        self.stream.reset();
+    }
+}

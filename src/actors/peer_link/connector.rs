@@ -1,0 +1,191 @@
+//! Gets a link its connection: dials the peer, answers the peer's dial, and settles their race.
+//!
+//! Both ends reach the same connection by three rules:
+//! 1. A completed handshake cancels all others, and replaces the current connection.
+//! 2. A hello from a lower address cancels this node's own attempts.
+//! 3. The dialling node confirms only after rule 1, so it never confirms a cancelled attempt.
+//!
+//! TCP repeats an unanswered connection request only after a second or more. The connector
+//! therefore keeps two attempts: a patient one that is long enough for any distance, and a quick
+//! one that each new dial replaces. The quick one notices at once that a partition has healed.
+
+use std::io;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use tokio::time::timeout;
+
+use crate::core::Millis;
+use crate::core::id::Address;
+use crate::core::id::writer::Generation;
+use crate::core::wire::envelope::Rejection;
+use crate::core::wire::link::{Hello, HelloError};
+use crate::transport::handshake::{self, Established, HandshakeError, OfferedLink, STEP_TIMEOUT};
+use crate::transport::sealed::Sender;
+use crate::transport::{LinkStream, PeerTransport};
+
+/// The shortest time between two dials. It is just below the default heartbeat interval.
+const DIAL_GAP_MS: Millis = 200;
+
+type Attempt = LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>>;
+type Handshake = LocalBoxFuture<'static, Result<Established, ConnectFailure>>;
+
+/// The reason why an attempt has ended without a connection.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ConnectFailure {
+    #[error("it runs an older release, whose peer protocol is incompatible")]
+    OlderRelease,
+    #[error(transparent)]
+    Handshake(#[from] HandshakeError),
+}
+
+impl ConnectFailure {
+    /// True if the peer is a causet node, but shares no protocol version with this one.
+    pub(super) fn is_incompatibility(&self) -> bool {
+        matches!(
+            self,
+            Self::OlderRelease
+                | Self::Handshake(HandshakeError::Refused(HelloError::Incompatible(_)))
+        )
+    }
+
+    /// Returns the rejection if the connection has reached another node or cluster.
+    pub(super) fn rejection(&self) -> Option<&Rejection> {
+        match self {
+            Self::Handshake(HandshakeError::Refused(HelloError::Rejected(it))) => Some(it),
+            _ => None,
+        }
+    }
+}
+
+/// The attempts to connect to one peer.
+pub(super) struct Connector {
+    peer: Address,
+    transport: Rc<dyn PeerTransport>,
+    sender: Rc<dyn Sender>,
+    patient: Option<Attempt>,
+    quick: Option<Attempt>,
+    outbound: Option<Handshake>,
+    inbound: Option<Handshake>,
+    next_dial_at: Millis,
+}
+
+impl Connector {
+    pub(super) fn new(
+        peer: Address,
+        transport: Rc<dyn PeerTransport>,
+        sender: Rc<dyn Sender>,
+    ) -> Self {
+        Self {
+            peer,
+            transport,
+            sender,
+            patient: None,
+            quick: None,
+            outbound: None,
+            inbound: None,
+            next_dial_at: 0,
+        }
+    }
+
+    /// Opens a connection, unless one has been opened too recently or awaits the peer's hello.
+    pub(super) fn dial(&mut self, now: Millis) {
+        if now < self.next_dial_at || self.outbound.is_some() {
+            return;
+        }
+        self.next_dial_at = now + DIAL_GAP_MS;
+        let attempt = timeout(STEP_TIMEOUT, self.transport.connect(self.peer));
+        let attempt = Some(attempt.map(|result| result?).boxed_local());
+        match self.patient {
+            None => self.patient = attempt,
+            Some(_) => self.quick = attempt,
+        }
+    }
+
+    /// Answers the peer's hello. `own` is this node's address and generation.
+    pub(super) fn answer(&mut self, offered: OfferedLink, own: (Address, Generation)) {
+        if self.peer < own.0 {
+            self.cancel();
+        }
+        let handshake = offered.answer(self.hello(own.1));
+        self.inbound = Some(async { Ok(handshake.await?) }.boxed_local());
+    }
+
+    /// Abandons all attempts.
+    pub(super) fn cancel(&mut self) {
+        (self.patient, self.quick) = (None, None);
+        (self.outbound, self.inbound) = (None, None);
+    }
+
+    /// True if no attempt is in progress.
+    pub(super) fn is_idle(&self) -> bool {
+        self.patient.is_none() && self.quick.is_none() && !self.is_shaking_hands()
+    }
+
+    /// True if a connection is open and its handshake is in progress.
+    pub(super) fn is_shaking_hands(&self) -> bool {
+        self.outbound.is_some() || self.inbound.is_some()
+    }
+
+    /// Advances the attempts, and returns the result of the next one that ends. `generation` is
+    /// this node's.
+    pub(super) fn poll(
+        &mut self,
+        generation: Generation,
+        context: &mut Context<'_>,
+    ) -> Option<Result<Established, ConnectFailure>> {
+        let opened = take_ready(&mut self.patient, context);
+        match opened.or_else(|| take_ready(&mut self.quick, context)) {
+            Some(Ok(stream)) => {
+                (self.patient, self.quick) = (None, None);
+                self.outbound = Some(self.introduce(stream, generation));
+            }
+            Some(Err(error)) => return Some(Err(HandshakeError::Io(error).into())),
+            None => {}
+        }
+        let result = take_ready(&mut self.inbound, context);
+        let result = result.or_else(|| take_ready(&mut self.outbound, context))?;
+        if result.is_ok() {
+            self.cancel();
+        }
+        Some(result)
+    }
+
+    fn introduce(&self, stream: Box<dyn LinkStream>, generation: Generation) -> Handshake {
+        let (peer, transport) = (self.peer, self.transport.clone());
+        let handshake = handshake::introduce(stream, self.hello(generation));
+        Box::pin(async move {
+            let result = handshake.await;
+            if matches!(result, Err(HandshakeError::Refused(HelloError::Http)))
+                && timeout(STEP_TIMEOUT, transport.is_causet_node(peer)).await == Ok(true)
+            {
+                return Err(ConnectFailure::OlderRelease);
+            }
+            Ok(result?)
+        })
+    }
+
+    fn hello(&self, generation: Generation) -> Hello {
+        Hello::new(self.sender.identity(), generation, self.peer)
+    }
+}
+
+/// Polls the future in `slot`, if there is one. Once it has ended, empties the slot.
+fn take_ready<T>(
+    slot: &mut Option<LocalBoxFuture<'static, T>>,
+    context: &mut Context<'_>,
+) -> Option<T> {
+    let Poll::Ready(output) = slot.as_mut()?.poll_unpin(context) else {
+        return None;
+    };
+    *slot = None;
+    Some(output)
+}
+
+impl std::fmt::Debug for Connector {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Connector").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,145 @@
+//! Reports the state of one link: to the other actors, in the metrics, and in the log.
+
+use prometheus::{Gauge, IntCounter, IntGauge};
+
+use super::connection::Ending;
+use super::connector::ConnectFailure;
+use super::{PeerLinkEdges, PeerLinkParts};
+use crate::core::id::Address;
+use crate::core::membership::liveness::{Contact, LinkStatus};
+use crate::core::replication::link::LinkChange;
+use crate::core::wire::link::HelloError;
+use crate::messages::peers::LinkChanged;
+use crate::metrics::{Metrics, as_gauge};
+use crate::transport::handshake::HandshakeError;
+
+/// The `kind` label of malformed bytes on a link.
+const MALFORMED_KIND: &str = "link";
+
+/// The reports about the link to one peer.
+#[derive(Debug)]
+pub(super) struct Reporter {
+    /// The peer's address, which is also the label of its metrics.
+    peer: Address,
+    edges: PeerLinkEdges,
+    metrics: Metrics,
+    state: IntGauge,
+    round_trip: Gauge,
+    outbox_writes: IntGauge,
+    breaks: IntCounter,
+    /// The status that the other actors were last told.
+    reported: LinkStatus,
+    /// The last failure that was logged as an error. Its repetitions are not logged.
+    logged_failure: Option<String>,
+}
+
+impl Reporter {
+    pub(super) fn new(peer: Address, parts: &PeerLinkParts) -> Self {
+        let (metrics, label) = (&parts.metrics, [peer.to_string()]);
+        Self {
+            peer,
+            edges: parts.edges.clone(),
+            state: metrics.link_state.with_label_values(&label),
+            round_trip: metrics.link_round_trip.with_label_values(&label),
+            outbox_writes: metrics.outbox_writes.with_label_values(&label),
+            breaks: metrics.link_breaks.with_label_values(&label),
+            metrics: metrics.clone(),
+            reported: LinkStatus::default(),
+            logged_failure: None,
+        }
+    }
+
+    /// Tells `View` and `Causality` the link's status, if it has changed noticeably.
+    pub(super) fn report_status(&mut self, status: LinkStatus) {
+        if status.resembles(&self.reported) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.reported, status).contact;
+        self.state.set(match status.contact {
+            Contact::Steady => 2,
+            Contact::Settling => 1,
+            Contact::Pending | Contact::Absent | Contact::Incompatible | Contact::Left => 0,
+        });
+        let (incompatible, label) = (&self.metrics.peer_incompatible, [self.peer.to_string()]);
+        match (before, status.contact) {
+            (_, Contact::Incompatible) => incompatible.with_label_values(&label).set(1),
+            (Contact::Incompatible, _) => drop(incompatible.remove_label_values(&label)),
+            (Contact::Settling, Contact::Steady) => log::info!("link to {} is steady", self.peer),
+            _ => {}
+        }
+        self.announce(Some(status));
+    }
+
+    /// Tells `View` and `Causality` that the link has stopped.
+    pub(super) fn report_stop(&self) {
+        self.announce(None);
+    }
+
+    fn announce(&self, status: Option<LinkStatus>) {
+        let peer = self.peer;
+        for edge in &self.edges.link_changed {
+            edge.tell(LinkChanged { peer, status });
+        }
+    }
+
+    pub(super) fn set_round_trip(&self, micros: u64) {
+        let seconds = std::time::Duration::from_micros(micros).as_secs_f64();
+        self.round_trip.set(seconds);
+    }
+
+    pub(super) fn set_backlog(&self, writes: usize) {
+        self.outbox_writes.set(as_gauge(writes));
+    }
+
+    pub(super) fn count_pushes(&self, result: &str, pushes: usize) {
+        let labels = [&self.peer.to_string(), result];
+        let counter = self.metrics.pushes.with_label_values(&labels);
+        counter.inc_by(pushes as u64);
+    }
+
+    pub(super) fn report_overflow(&self) {
+        let peer = self.peer.to_string();
+        log::info!("outbox for {peer} overflowed; a repair will deliver the dropped writes");
+        let overflows = &self.metrics.outbox_overflows;
+        overflows.with_label_values(&[peer]).inc();
+    }
+
+    pub(super) fn report_connection(&mut self, change: LinkChange) {
+        self.logged_failure = None;
+        let peer = self.peer;
+        match change {
+            LinkChange::Replaced => log::info!("link to {peer} has a new connection"),
+            LinkChange::Fresh => log::info!("link to {peer} is up"),
+            LinkChange::Recovered(outage) => {
+                log::info!("link to {peer} responds again after {outage} ms");
+            }
+        }
+    }
+
+    pub(super) fn report_ending(&self, ending: &Ending) {
+        self.breaks.inc();
+        if let Ending::Malformed(error) = ending {
+            let malformed = &self.metrics.peer_messages_malformed;
+            malformed.with_label_values(&[MALFORMED_KIND]).inc();
+            log::warn!("closed the link to {}: {error}", self.peer);
+        } else {
+            log::info!("link to {} is broken: {ending}", self.peer);
+        }
+    }
+
+    /// Logs a failed attempt to connect. A failure that needs an operator is logged once.
+    pub(super) fn report_failure(&mut self, failure: &ConnectFailure) {
+        let peer = self.peer;
+        let message = match failure {
+            ConnectFailure::Handshake(
+                HandshakeError::Io(_) | HandshakeError::Refused(HelloError::Rejected(_)),
+            ) => return log::debug!("cannot connect to {peer}: {failure}"),
+            _ if failure.is_incompatibility() => format!("{peer} is incompatible: {failure}"),
+            _ => format!("{peer} is not a causet node, or has this node's address: {failure}"),
+        };
+        if self.logged_failure.as_ref() != Some(&message) {
+            log::error!("{message}");
+            self.logged_failure = Some(message);
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! The bytes on a link, the persistent connection between two nodes (protocol §5).
+//!
+//! A link begins with a [`Hello`] in each direction and the dialling node's [`CONFIRMATION`]. Each
+//! direction then carries [`Frame`]s: a length (four bytes, big-endian), followed by the frame in
+//! postcard format. Frames carry no version, because the hellos have settled it.
+//!
+//! A frame is at most [`FRAME_MAX_BYTES`] long. After any error the receiver must close the
+//! connection, because it can no longer find the start of the next frame.
+
+mod heartbeat;
+mod hello;
+
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+
+pub use self::heartbeat::{ClusterTable, EncodedHeartbeat};
+pub use self::hello::{Hello, HelloError, LINK_FIRST_BYTE, VersionRange};
+use super::{ArrivingWrites, PushResponse, WireError, WriteBatch, decode_exactly};
+use crate::core::id::writer::Writer;
+use crate::core::membership::liveness::LivenessReport;
+
+/// The byte with which the dialling node accepts the other node's hello.
+pub const CONFIRMATION: u8 = 1;
+
+/// The maximum length of a frame. It leaves room for the cluster state of thousands of members.
+pub const FRAME_MAX_BYTES: usize = 1 << 20;
+
+/// The maximum [weight](crate::core::causality::write::Write::weight) of the writes in one frame. A
+/// heavier write is announced and then fetched by a call, so that no heartbeat waits behind it.
+pub const PUSH_MAX_BYTES: usize = 256 << 10;
+
+/// The maximum number of pushes that may await their acknowledgement. At this limit the sender
+/// queues its writes, and later sends them in larger batches.
+pub const PUSH_WINDOW: usize = 4_096;
+
+/// Between nodes of a large cluster that share no slots, only one in this many heartbeats is sent.
+pub const SLOW_STRIDE: u8 = 4;
+
+const LENGTH_BYTES: usize = 4;
+
+/// One message on a link.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Frame {
+    /// The sender's encoded cluster state. It applies to all later heartbeats on this connection,
+    /// and is sent again only when it has changed.
+    Table(Bytes),
+    /// The sender's progress, and the timing of the link.
+    Heartbeat(HeartbeatFrame),
+    /// The members that the sender hears. It is sent again only when it has changed.
+    Liveness(Arc<LivenessReport>),
+    /// A push of new writes.
+    Push(WriteBatch),
+    /// A push of one large write, which the receiver fetches by a call.
+    LargeWrite(ArrivingWrites),
+    /// Asks the receiver to acknowledge the pushes so far without waiting for its next heartbeat.
+    AcknowledgementRequest,
+    /// The response to one or more pushes.
+    Acknowledgement(Acknowledgement),
+    /// The sender is shutting down. No frame follows.
+    Goodbye,
+}
+
+/// The contents of a [`Frame::Heartbeat`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeartbeatFrame {
+    /// The sender's uptime in microseconds.
+    pub sent_at_us: u64,
+    /// The `sent_at_us` of the receiver's latest heartbeat, plus the time for which the sender has
+    /// held it. The receiver subtracts it from its own uptime to get the round trip. `None` if no
+    /// heartbeat has arrived since the last echo.
+    pub echo_us: Option<u64>,
+    /// The next heartbeat follows within this many heartbeat intervals: 1 to [`SLOW_STRIDE`].
+    pub stride: u8,
+    /// The writes that still wait in the sender's outbox, and that this heartbeat has overtaken.
+    pub queued: Option<ArrivingWrites>,
+    /// The part that is the same for all peers; see [`ClusterTable::decode_heartbeat`].
+    pub progress: Bytes,
+}
+
+/// The response to the oldest pushes that had none yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Acknowledgement {
+    /// The number of pushes; at least 1.
+    pub pushes: usize,
+    /// The writer of all these pushes.
+    pub writer: Writer,
+    /// The response to the last of them. Either all were admitted, or all were refused.
+    pub response: PushResponse,
+}
+
+impl Frame {
+    /// Appends the frame and its length to `output`.
+    ///
+    /// # Panics
+    /// If the frame cannot be serialized, which never happens.
+    pub fn encode(&self, output: &mut Vec<u8>) {
+        let start = output.len();
+        output.extend([0; LENGTH_BYTES]);
+        postcard::to_io(self, &mut *output).expect("frames are always serializable");
+        let length = u32::try_from(output.len() - start - LENGTH_BYTES).unwrap_or(u32::MAX);
+        output[start..start + LENGTH_BYTES].copy_from_slice(&length.to_be_bytes());
+    }
+}
+
+/// Splits a stream of bytes into frames. It holds at most one incomplete frame, and allocates only
+/// for bytes that have arrived.
+#[derive(Debug, Default)]
+pub struct FrameDecoder {
+    buffer: BytesMut,
+}
+
+impl FrameDecoder {
+    /// Appends received bytes.
+    pub fn extend(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
+    }
+
+    /// Returns the next frame, or `None` if it has not arrived completely.
+    ///
+    /// # Errors
+    /// [`WireError::Malformed`] if the frame is too long or does not decode.
+    pub fn next_frame(&mut self) -> Result<Option<Frame>, WireError> {
+        let Some((length, rest)) = self.buffer.split_first_chunk::<LENGTH_BYTES>() else {
+            return Ok(None);
+        };
+        let length = u32::from_be_bytes(*length) as usize;
+        if length > FRAME_MAX_BYTES {
+            let detail = format!("a frame of {length} bytes; the limit is {FRAME_MAX_BYTES}");
+            return Err(WireError::Malformed(detail));
+        }
+        let Some(bytes) = rest.get(..length) else {
+            return Ok(None);
+        };
+        let frame = decode_exactly(bytes)?;
+        self.buffer.advance(LENGTH_BYTES + length);
+        Ok(Some(frame))
+    }
+}

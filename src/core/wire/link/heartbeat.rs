@@ -1,0 +1,208 @@
+//! The compact form in which a link sends a [`Heartbeat`].
+//!
+//! The cluster state and each watermark have one entry for every member. Sent in full between all
+//! pairs, they would make the traffic of an idle cluster grow with the cube of its size. A link
+//! therefore sends the cluster state only when it has changed. A watermark that has the same
+//! timestamp for all members of that state, as it normally does, is sent as that one timestamp.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::core::causality::clock::Watermark;
+use crate::core::causality::losses::HistoryBounds;
+use crate::core::causality::range_state::{Coverage, RangeState};
+use crate::core::causality::vector_clock::VectorClock;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::Member;
+use crate::core::membership::cluster::{ClusterState, NodeIdentity};
+use crate::core::sharding::placement::SLOTS;
+use crate::core::sharding::slots::SlotSet;
+use crate::core::wire::{
+    Digest, Heartbeat, ProgressReport, ServingStatus, WireError, decode_exactly,
+};
+
+/// A cluster state together with its encoding. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct ClusterTable {
+    cluster: Arc<ClusterState>,
+    /// The known members of `cluster`, sorted.
+    members: Arc<[Member]>,
+    bytes: Bytes,
+}
+
+/// A heartbeat that is encoded once for all links.
+#[derive(Debug, Clone)]
+pub struct EncodedHeartbeat {
+    /// The sender.
+    pub from: NodeIdentity,
+    /// The sender's cluster state.
+    pub table: ClusterTable,
+    /// The rest of the heartbeat, encoded relative to `table`.
+    pub progress: Bytes,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PackedHeartbeat {
+    from: NodeIdentity,
+    status: ServingStatus,
+    wall_ms: u64,
+    raw_wall_ms: u64,
+    closed_timestamp: Timestamp,
+    watermark: PackedWatermark,
+    range_states: Vec<PackedRangeState>,
+    ready: bool,
+    digest: Option<Digest>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PackedRangeState {
+    slots: SlotSet,
+    clock: VectorClock,
+    watermark: PackedWatermark,
+    gc_horizon: PackedWatermark,
+    bootstrapped: bool,
+    history: HistoryBounds,
+}
+
+#[derive(Serialize, Deserialize)]
+enum PackedWatermark {
+    /// Every known member of the table has this timestamp, and there is no other entry.
+    Uniform(Timestamp),
+    Listed(Watermark),
+}
+
+impl ClusterTable {
+    /// Encodes a cluster state.
+    pub fn new(cluster: Arc<ClusterState>) -> Self {
+        Self::with_bytes(encode(&cluster), cluster)
+    }
+
+    /// Decodes a peer's table. If it equals `own`, as it normally does, shares the memory of `own`
+    /// and decodes nothing.
+    ///
+    /// # Errors
+    /// [`WireError::Malformed`] if the bytes are not a cluster state.
+    pub fn decode(bytes: Bytes, own: &Self) -> Result<Self, WireError> {
+        if bytes == own.bytes {
+            return Ok(own.clone());
+        }
+        let cluster = decode_exactly(&bytes)?;
+        Ok(Self::with_bytes(bytes, cluster))
+    }
+
+    fn with_bytes(bytes: Bytes, cluster: Arc<ClusterState>) -> Self {
+        Self {
+            members: cluster.known_members().collect(),
+            cluster,
+            bytes,
+        }
+    }
+
+    /// Returns the cluster state.
+    pub fn cluster(&self) -> &Arc<ClusterState> {
+        &self.cluster
+    }
+
+    /// Returns the encoded cluster state.
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// Encodes a heartbeat whose cluster state is this table.
+    pub fn encode_heartbeat(&self, heartbeat: &Heartbeat) -> EncodedHeartbeat {
+        debug_assert!(heartbeat.cluster == self.cluster, "the table is outdated");
+        let report = &heartbeat.report;
+        let pack_state = |state: &RangeState| PackedRangeState {
+            slots: state.slots.clone(),
+            clock: state.coverage.clock.clone(),
+            watermark: self.pack(&state.coverage.watermark),
+            gc_horizon: self.pack(&state.gc_horizon),
+            bootstrapped: state.bootstrapped,
+            history: state.history,
+        };
+        let packed = PackedHeartbeat {
+            from: heartbeat.from,
+            status: report.status,
+            wall_ms: report.wall_ms,
+            raw_wall_ms: heartbeat.raw_wall_ms,
+            closed_timestamp: report.closed_timestamp,
+            watermark: self.pack(&report.watermark),
+            range_states: report.range_states.iter().map(pack_state).collect(),
+            ready: report.ready,
+            digest: heartbeat.digest,
+        };
+        EncodedHeartbeat {
+            from: heartbeat.from,
+            table: self.clone(),
+            progress: encode(&packed),
+        }
+    }
+
+    /// Decodes the `progress` of an [`EncodedHeartbeat`] whose cluster state is this table.
+    ///
+    /// # Errors
+    /// [`WireError`] if the bytes are not a valid heartbeat.
+    pub fn decode_heartbeat(&self, progress: &[u8]) -> Result<Heartbeat, WireError> {
+        let packed: PackedHeartbeat = decode_exactly(progress)?;
+        if packed.range_states.len() > usize::from(SLOTS) {
+            return Err(WireError::Inconsistent("more range states than slots"));
+        }
+        let range_states = packed.range_states.into_iter();
+        let range_states = range_states.map(|state| self.unpack_state(state));
+        let report = ProgressReport {
+            status: packed.status,
+            wall_ms: packed.wall_ms,
+            closed_timestamp: packed.closed_timestamp,
+            watermark: self.unpack(packed.watermark)?,
+            range_states: range_states.collect::<Result<_, _>>()?,
+            ready: packed.ready,
+        };
+        Ok(Heartbeat {
+            from: packed.from,
+            cluster: self.cluster.clone(),
+            report: Arc::new(report),
+            raw_wall_ms: packed.raw_wall_ms,
+            digest: packed.digest,
+        })
+    }
+
+    fn unpack_state(&self, state: PackedRangeState) -> Result<RangeState, WireError> {
+        Ok(RangeState {
+            slots: state.slots,
+            coverage: Coverage {
+                watermark: self.unpack(state.watermark)?,
+                clock: state.clock,
+            },
+            gc_horizon: self.unpack(state.gc_horizon)?,
+            bootstrapped: state.bootstrapped,
+            history: state.history,
+        })
+    }
+
+    fn pack(&self, watermark: &Watermark) -> PackedWatermark {
+        let timestamp = watermark.highest();
+        let uniform = self.members.iter().map(|member| (*member, timestamp));
+        if !watermark.is_empty() && watermark.iter().eq(uniform) {
+            PackedWatermark::Uniform(timestamp)
+        } else {
+            PackedWatermark::Listed(watermark.clone())
+        }
+    }
+
+    fn unpack(&self, watermark: PackedWatermark) -> Result<Watermark, WireError> {
+        match watermark {
+            PackedWatermark::Listed(watermark) => Ok(watermark),
+            PackedWatermark::Uniform(timestamp) => {
+                let entries: Vec<_> = self.members.iter().map(|it| (*it, timestamp)).collect();
+                Watermark::try_from(entries).map_err(|it| WireError::Malformed(it.to_string()))
+            }
+        }
+    }
+}
+
+fn encode(value: &impl Serialize) -> Bytes {
+    let bytes = postcard::to_stdvec(value).expect("heartbeats are always serializable");
+    bytes.into()
+}

@@ -1,0 +1,188 @@
+//! The hello: the first message of a link in each direction.
+//!
+//! A hello is a fixed preface, a length (two bytes, big-endian), and its fields in postcard format.
+//! This layout is the same in every protocol version, and later versions may only append fields.
+//! Two releases can therefore always find out whether they have a version in common.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::core::id::Address;
+use crate::core::id::writer::Generation;
+use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
+use crate::core::wire::{PROTOCOL, WireError};
+
+/// The first byte that either end sends on a link. No HTTP request or TLS record starts with it.
+pub const LINK_FIRST_BYTE: u8 = 0xC5;
+
+const PREFACE: [u8; 7] = [LINK_FIRST_BYTE, b'c', b'a', b'u', b's', b'e', b't'];
+
+/// The maximum length of a hello's fields. Today's fields need at most 610 bytes.
+const FIELDS_MAX_BYTES: usize = 4_096;
+
+/// The protocol versions that a node can speak. A link uses the latest version of both nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionRange {
+    /// The oldest version.
+    pub oldest: u8,
+    /// The latest version.
+    pub latest: u8,
+}
+
+impl VersionRange {
+    /// The versions of this release.
+    pub const SUPPORTED: Self = Self {
+        oldest: PROTOCOL,
+        latest: PROTOCOL,
+    };
+
+    /// Returns the latest version in both ranges, if there is one.
+    pub fn negotiate(self, other: Self) -> Option<u8> {
+        let latest = self.latest.min(other.latest);
+        (latest >= self.oldest.max(other.oldest)).then_some(latest)
+    }
+}
+
+impl fmt::Display for VersionRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.oldest == self.latest {
+            write!(f, "version {}", self.latest)
+        } else {
+            write!(f, "versions {} to {}", self.oldest, self.latest)
+        }
+    }
+}
+
+/// The reason why a handshake was refused; nothing was changed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HelloError {
+    /// The other end answered in HTTP. It is a release without links, or not a causet node.
+    #[error("it answers in HTTP")]
+    Http,
+    /// The two nodes have no protocol version in common.
+    #[error("it speaks protocol {0}, and this node {ours}", ours = VersionRange::SUPPORTED)]
+    Incompatible(VersionRange),
+    /// The connection reached another node or cluster than it was meant for.
+    #[error("{0}")]
+    Rejected(Box<Rejection>),
+    /// The bytes are not a hello.
+    #[error(transparent)]
+    Malformed(#[from] WireError),
+}
+
+/// Names the two ends of a link. The accepting node answers every well-formed hello with its own,
+/// even if it then closes the connection, so that the dialling node learns the reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hello {
+    /// The protocol versions that the sender can speak.
+    pub versions: VersionRange,
+    /// The sender's cluster and address.
+    pub sender: EnvelopeIdentity,
+    /// The sender's generation; `UNKNOWN` in a refusal.
+    pub generation: Generation,
+    /// The address of the intended receiver.
+    pub receiver: String,
+}
+
+impl Hello {
+    /// The length of the preface and the length field.
+    pub const HEAD_BYTES: usize = PREFACE.len() + 2;
+
+    /// Returns the hello that this node sends to `receiver`.
+    pub fn new(own: &EnvelopeIdentity, generation: Generation, receiver: Address) -> Self {
+        Self {
+            versions: VersionRange::SUPPORTED,
+            sender: own.clone(),
+            generation,
+            receiver: receiver.to_string(),
+        }
+    }
+
+    /// Returns the hello with which this node refuses `self`.
+    #[must_use]
+    pub fn refusal(&self, own: &EnvelopeIdentity) -> Self {
+        Self {
+            versions: VersionRange::SUPPORTED,
+            sender: own.clone(),
+            generation: Generation::UNKNOWN,
+            receiver: self.sender.address().to_owned(),
+        }
+    }
+
+    /// Returns the head and the fields.
+    ///
+    /// # Panics
+    /// If the hello cannot be serialized, which never happens.
+    pub fn encode(&self) -> Vec<u8> {
+        let fields = postcard::to_stdvec(self).expect("a hello is always serializable");
+        let length = u16::try_from(fields.len()).unwrap_or(u16::MAX);
+        [&PREFACE[..], &length.to_be_bytes(), &fields].concat()
+    }
+
+    /// Returns the length of the fields that follow `head`.
+    ///
+    /// # Errors
+    /// [`HelloError`] if the preface is wrong or the length exceeds its limit.
+    pub fn fields_length(head: &[u8; Self::HEAD_BYTES]) -> Result<usize, HelloError> {
+        let [preface @ .., high, low] = *head;
+        let length = usize::from(u16::from_be_bytes([high, low]));
+        if head.starts_with(b"HTTP/") {
+            Err(HelloError::Http)
+        } else if preface != PREFACE || length > FIELDS_MAX_BYTES {
+            Err(WireError::Malformed("not the start of a link".to_owned()).into())
+        } else {
+            Ok(length)
+        }
+    }
+
+    /// Decodes the fields, and ignores any that a later version has appended.
+    ///
+    /// # Errors
+    /// [`WireError::Malformed`] if the fields do not decode.
+    pub fn decode(fields: &[u8]) -> Result<Self, WireError> {
+        postcard::from_bytes(fields).map_err(|error| WireError::Malformed(error.to_string()))
+    }
+
+    /// Checks the hello of a node that has dialled this one, and returns that node's address.
+    ///
+    /// # Errors
+    /// [`HelloError`] if this node must refuse the connection.
+    pub fn check_request(&self, own: &EnvelopeIdentity) -> Result<Address, HelloError> {
+        self.check(&self.sender, &self.receiver, own)?;
+        let sender = self.sender.address().parse::<Address>();
+        let sender = sender.map_err(|error| WireError::Malformed(error.to_string()))?;
+        if sender.to_string() == own.address() {
+            return Err(WireError::FromOwnAddress(sender).into());
+        }
+        Ok(sender)
+    }
+
+    /// Checks the answer to `request`, which this node has sent.
+    ///
+    /// # Errors
+    /// [`HelloError`] if the other node has refused the connection.
+    pub fn check_answer(&self, request: &Self) -> Result<(), HelloError> {
+        self.check(&request.sender, &request.receiver, &self.sender)?;
+        if self.generation == Generation::UNKNOWN {
+            return Err(WireError::Inconsistent("a refusal without a reason").into());
+        }
+        Ok(())
+    }
+
+    /// Checks the identities first: the versions of an unrelated node do not matter.
+    fn check(
+        &self,
+        dialler: &EnvelopeIdentity,
+        intended: &str,
+        reached: &EnvelopeIdentity,
+    ) -> Result<(), HelloError> {
+        if let Some(rejection) = Rejection::find(dialler, intended, reached)? {
+            return Err(HelloError::Rejected(Box::new(rejection)));
+        }
+        let version = VersionRange::SUPPORTED.negotiate(self.versions);
+        version
+            .map(drop)
+            .ok_or(HelloError::Incompatible(self.versions))
+    }
+}

@@ -1,0 +1,139 @@
+//! The handshake of a link: a hello in each direction, then the dialling node's confirmation.
+//!
+//! The confirmation proves that the dialling node still wants the connection. Without it, a hello
+//! that a partition has delayed could replace a working connection with an abandoned one. Each end
+//! also measures one round trip, so the link's first deadline already fits the distance.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout};
+
+use super::LinkStream;
+use crate::core::id::Address;
+use crate::core::id::writer::Generation;
+use crate::core::wire::WireError;
+use crate::core::wire::envelope::EnvelopeIdentity;
+use crate::core::wire::link::{CONFIRMATION, Hello, HelloError};
+
+/// The time for each step of a handshake: a round trip of 600 ms and two retransmissions.
+pub const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The reason why a handshake failed. Its connection is closed, and nothing else was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum HandshakeError {
+    /// The connection could not be opened, has closed, or was silent for too long.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// One of the two nodes has refused the other.
+    #[error(transparent)]
+    Refused(#[from] HelloError),
+}
+
+/// A connection whose hello this node has read and accepted, but not answered yet.
+#[derive(Debug)]
+pub struct OfferedLink {
+    /// The node that has dialled.
+    pub peer: Address,
+    generation: Generation,
+    stream: Box<dyn LinkStream>,
+}
+
+/// A connection whose handshake has ended.
+#[derive(Debug)]
+pub struct Established {
+    /// The connection.
+    pub stream: Box<dyn LinkStream>,
+    /// The peer's generation.
+    pub generation: Generation,
+    /// The round trip that the handshake took.
+    pub round_trip: Duration,
+    /// True if this node has dialled. It must then send the confirmation as its first byte.
+    pub has_dialled: bool,
+}
+
+/// Sends `hello` on a connection that this node has opened, and checks the answer.
+///
+/// # Errors
+/// [`HandshakeError`] if no acceptable answer arrives in time.
+pub async fn introduce(
+    mut stream: Box<dyn LinkStream>,
+    hello: Hello,
+) -> Result<Established, HandshakeError> {
+    let started = Instant::now();
+    let exchange = async {
+        stream.write_all(&hello.encode()).await?;
+        read_hello(&mut stream).await
+    };
+    let answer = within_deadline(exchange).await?;
+    answer.check_answer(&hello)?;
+    Ok(Established {
+        stream,
+        generation: answer.generation,
+        round_trip: started.elapsed(),
+        has_dialled: true,
+    })
+}
+
+impl OfferedLink {
+    /// Reads and checks the hello on a connection that another node has opened.
+    ///
+    /// # Errors
+    /// [`HandshakeError`] if no acceptable hello arrives in time. A well-formed hello is answered
+    /// before the connection closes.
+    pub async fn read(
+        mut stream: Box<dyn LinkStream>,
+        own: &EnvelopeIdentity,
+    ) -> Result<Self, HandshakeError> {
+        let hello = within_deadline(read_hello(&mut stream)).await?;
+        match hello.check_request(own) {
+            Ok(peer) => Ok(Self {
+                peer,
+                generation: hello.generation,
+                stream,
+            }),
+            Err(error) => {
+                let refusal = hello.refusal(own).encode();
+                // The reason matters more than a failure to report it.
+                let _ = timeout(STEP_TIMEOUT, stream.write_all(&refusal)).await;
+                Err(error.into())
+            }
+        }
+    }
+
+    /// Answers with `hello`, and waits for the confirmation.
+    ///
+    /// # Errors
+    /// [`HandshakeError`] if the confirmation does not arrive in time.
+    pub async fn answer(mut self, hello: Hello) -> Result<Established, HandshakeError> {
+        let started = Instant::now();
+        let exchange = async {
+            self.stream.write_all(&hello.encode()).await?;
+            Ok(self.stream.read_u8().await?)
+        };
+        if within_deadline(exchange).await? != CONFIRMATION {
+            return Err(HelloError::from(WireError::Inconsistent("no confirmation")).into());
+        }
+        Ok(Established {
+            stream: self.stream,
+            generation: self.generation,
+            round_trip: started.elapsed(),
+            has_dialled: false,
+        })
+    }
+}
+
+async fn read_hello(stream: &mut Box<dyn LinkStream>) -> Result<Hello, HandshakeError> {
+    let mut head = [0; Hello::HEAD_BYTES];
+    stream.read_exact(&mut head).await?;
+    let mut fields = vec![0; Hello::fields_length(&head)?];
+    stream.read_exact(&mut fields).await?;
+    Ok(Hello::decode(&fields).map_err(HelloError::from)?)
+}
+
+async fn within_deadline<T>(
+    step: impl Future<Output = Result<T, HandshakeError>>,
+) -> Result<T, HandshakeError> {
+    timeout(STEP_TIMEOUT, step).await.map_err(io::Error::from)?
+}
