@@ -43,8 +43,9 @@ fn replica() -> Replica {
     let config = ReplicaConfig {
         margin_ms: 0,
         bootstrap_ms: 0,
+        pending_max_ms: 0,
         silence_ms: 0,
-        repair_timeout_ms: 0,
+        handoff_hold_ms: 0,
         max_drift_ms: 60_000,
         clock_page_entries: 1,
         buffer: BufferLimits {

@@ -146,7 +146,7 @@ impl Node {
             disk: initial.disk.clone(),
             persisted: graph.to_causality(),
             page_limits: PageLimits {
-                bytes: settings.replication.batch_max_bytes / 4,
+                bytes: settings.replication.batch_max_bytes / PageLimits::ENLARGEMENT_MAX,
             },
             bytes_max: limits.store_max_bytes,
             tombstones_max: limits.tombstones_max,

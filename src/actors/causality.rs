@@ -166,6 +166,7 @@ pub struct Causality {
     /// The peers that have applied the same writes as this node but hold different values, as last
     /// reported in the metrics.
     differing_peers: BTreeSet<Member>,
+    reported: peers::Reported,
     waiters: Waiters,
     /// Requests that wait for a write to reach a number of replicas.
     copy_waiters: Vec<AwaitCopies>,
@@ -226,6 +227,7 @@ impl Causality {
             parking: ParkingLot::new(parts.config.parked_max),
             awaiting_time: Vec::new(),
             differing_peers: BTreeSet::new(),
+            reported: peers::Reported::default(),
             waiters: Waiters::default(),
             copy_waiters: Vec::new(),
             removed: false,

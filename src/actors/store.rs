@@ -259,9 +259,11 @@ impl Handler<Mail<ReadPage>> for Store {
         let ReadPage {
             ranges,
             merge_mark,
+            page_bytes,
             reply,
         } = mail.open();
-        let mut page = self.versions.read_page(ranges, self.parts.page_limits);
+        let limits = self.parts.page_limits.granting(page_bytes);
+        let mut page = self.versions.read_page(ranges, limits);
         page.merge_mark = merge_mark;
         let _ = reply.send(RepairResponse::Page(page));
     }

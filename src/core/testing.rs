@@ -18,8 +18,9 @@ use crate::core::wire::{Heartbeat, ServingStatus, WriteBatch};
 pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 0,
     bootstrap_ms: 10,
+    pending_max_ms: 10,
     silence_ms: 10,
-    repair_timeout_ms: 10,
+    handoff_hold_ms: 10,
     max_drift_ms: 60_000,
     clock_page_entries: 2,
     buffer: BufferLimits {

@@ -269,8 +269,10 @@ pub struct WriteRequest {
 pub struct RepairRequest {
     /// The requesting node.
     pub from: NodeIdentity,
-    /// The request's sequence number. The requester discards responses to earlier requests.
+    /// The request's sequence number. The requester matches the response to the request by it.
     pub number: u64,
+    /// The wanted size of the page, which the peer caps. `None` asks for the peer's default.
+    pub page_bytes: Option<usize>,
     /// The requested data.
     pub query: RepairQuery,
 }

@@ -43,6 +43,9 @@ pub(super) enum ApiError {
     MalformedShardCount(Option<String>),
     MalformedForget,
     MalformedPeerMessage(String),
+    /// The replica is starting and needs an operator's help. Only `/ready` may use this variant,
+    /// because clients take a `"detail"` in a 503 to mean that their write may have been applied.
+    CannotStart(String),
     Service(#[from] ServiceError),
 }
 
@@ -108,6 +111,7 @@ impl ApiError {
             Self::BodyTooLarge { limit_bytes } => body.limit_bytes = Some(limit_bytes),
             Self::BodyIncomplete(detail)
             | Self::MalformedQuery(detail)
+            | Self::CannotStart(detail)
             | Self::MalformedPeerMessage(detail) => body.detail = Some(detail),
             Self::MalformedAddress(detail) | Self::MalformedShardCount(detail) => {
                 body.detail = detail;
@@ -147,6 +151,7 @@ impl ApiError {
             Self::MalformedShardCount(_) => (BAD_REQUEST, "shard-count is missing or malformed"),
             Self::MalformedForget => (BAD_REQUEST, "forget is malformed"),
             Self::MalformedPeerMessage(_) => (BAD_REQUEST, "Peer message is not understood"),
+            Self::CannotStart(_) => service_status_and_text(&ServiceError::Starting),
             Self::Service(error) => service_status_and_text(error),
         }
     }

@@ -119,6 +119,8 @@ pub struct ReadPage {
     /// The time at which it became necessary for the owners to merge, that is, to compare all their
     /// data. Zero if no merge is pending. `Store` passes this time on to the peer.
     pub merge_mark: Timestamp,
+    /// The page size that the peer wants; `None` for the default.
+    pub page_bytes: Option<usize>,
     /// Delivers the page to the peer.
     pub reply: Reply<RepairResponse>,
 }

@@ -71,8 +71,9 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
         replica: ReplicaConfig {
             margin_ms: MARGIN_MS,
             bootstrap_ms: replication.bootstrap_ms,
+            pending_max_ms: replication.bootstrap_ms,
             silence_ms: replication.link_break_ms,
-            repair_timeout_ms: replication.call_timeout_ms,
+            handoff_hold_ms: replication.call_timeout_ms,
             max_drift_ms: limits.max_drift_ms,
             clock_page_entries: (replication.batch_max_bytes / 256).max(1),
             buffer: BufferLimits {

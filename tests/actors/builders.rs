@@ -131,6 +131,7 @@ pub(crate) fn fetch_repair(peer: u8) -> FetchRepair {
         request: RepairRequest {
             from: identity(1),
             number: 7,
+            page_bytes: None,
             query: RepairQuery::Writes {
                 ranges: Vec::new(),
                 full: false,

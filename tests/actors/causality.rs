@@ -19,6 +19,7 @@ mod fixtures;
 mod garbage;
 mod harness;
 mod lifecycle;
+mod links;
 mod merging;
 mod parking;
 mod persistence;

@@ -8,6 +8,7 @@ use causet::core::Millis;
 use causet::core::causality::buffer::BufferLimits;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
+use causet::core::membership::liveness::LinkStatus;
 use causet::core::replication::replica::{RepairOutcome, RepairPlan, Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::store::{PageLimits, Store};
@@ -30,8 +31,9 @@ pub(crate) type Outgoing = (Member, Message);
 pub(crate) const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 60,
     bootstrap_ms: 200,
+    pending_max_ms: 200,
     silence_ms: SILENCE_MS,
-    repair_timeout_ms: 150,
+    handoff_hold_ms: 150,
     max_drift_ms: 60_000,
     clock_page_entries: 4,
     buffer: BufferLimits {
@@ -51,6 +53,9 @@ pub(crate) struct Node {
     /// When each peer's last heartbeat arrived.
     last_heard: BTreeMap<Member, Millis>,
     page: PageLimits,
+    /// The number and the deadline of each repair request that may still be in flight. A real link
+    /// fails a request that makes no progress.
+    repair_deadlines: Vec<(u64, Millis)>,
     /// How often the node has switched to a new generation while it was running. A generation
     /// normally identifies one run of a node.
     pub(crate) renewals: u64,
@@ -65,7 +70,16 @@ impl Node {
         now: Millis,
     ) -> Self {
         let cluster = ClusterState::new(own, generation, view, map);
-        let replica = Replica::new(own, generation, Arc::new(cluster.clone()), CONFIG, now);
+        let mut replica = Replica::new(own, generation, Arc::new(cluster.clone()), CONFIG, now);
+        // Half of all generations take their peers to be distant, and so repair with several
+        // requests at a time.
+        let link = LinkStatus {
+            round_trip_ms: 15 * (generation.as_u64() % 2),
+            ..LinkStatus::default()
+        };
+        for peer in view {
+            replica.set_link(*peer, Some(link));
+        }
         Self {
             own,
             generation,
@@ -74,6 +88,7 @@ impl Node {
             store: Store::default(),
             last_heard: BTreeMap::new(),
             page: PageLimits { bytes: page_bytes },
+            repair_deadlines: Vec::new(),
             renewals: 0,
         }
     }
@@ -135,11 +150,17 @@ impl Node {
     }
 
     fn repair_request(&mut self, now: Millis) -> Vec<Outgoing> {
-        let repair = self.replica.next_repair(now);
-        repair
-            .into_iter()
-            .map(|(peer, request)| (peer, Message::RepairRequest(request)))
-            .collect()
+        for (number, _) in (self.repair_deadlines).extract_if(.., |(_, at)| *at <= now) {
+            self.replica.receive_repair(number, None, now);
+        }
+        let mut sent = Vec::new();
+        while let Some((peer, request)) = self.replica.next_repair(now) {
+            // Some requests outlast the slowest message, so that very old pages are applied too.
+            let patience_ms = if request.number % 8 == 0 { 650 } else { 150 };
+            (self.repair_deadlines).push((request.number, now + patience_ms));
+            sent.push((peer, Message::RepairRequest(request)));
+        }
+        sent
     }
 
     /// Merges a peer's membership state into this node's. Returns false if the message is outdated
@@ -199,9 +220,10 @@ impl Node {
             }
             Message::RepairRequest(request) => {
                 let (to, number) = (request.from, request.number);
+                let limits = self.page.granting(request.page_bytes);
                 let response = match self.replica.plan_repair(request, now) {
                     RepairPlan::ReadPage(queries) => {
-                        let mut page = self.store.read_page(queries, self.page);
+                        let mut page = self.store.read_page(queries, limits);
                         page.merge_mark = self.replica.pending_merge().unwrap_or_default();
                         RepairResponse::Page(page)
                     }

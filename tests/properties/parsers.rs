@@ -36,8 +36,9 @@ use crate::strategies::{any_write, member, writer};
 const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 2_000,
     bootstrap_ms: 500,
+    pending_max_ms: 500,
     silence_ms: 750,
-    repair_timeout_ms: 2_000,
+    handoff_hold_ms: 2_000,
     max_drift_ms: 60_000,
     clock_page_entries: 100,
     buffer: BufferLimits {
@@ -73,6 +74,7 @@ fn messages() -> Vec<Vec<u8>> {
     let request = RepairRequest {
         from: replica.identity(),
         number: 1,
+        page_bytes: None,
         query: RepairQuery::Writes {
             ranges: Vec::new(),
             full: false,

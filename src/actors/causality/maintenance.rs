@@ -2,6 +2,7 @@
 //! cluster.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use actix::{Context, Handler};
 
@@ -56,6 +57,7 @@ impl Causality {
         self.report_differences();
         self.report_clock_overruled(wall);
         self.update_gc_gauges(wall.ms);
+        self.update_lag_gauges(wall.ms);
         self.check_tombstone_limit();
         self.update_buffer_gauges();
         self.release_parked();
@@ -81,6 +83,25 @@ impl Causality {
             }
             self.gc_blocker = blocker;
         }
+    }
+
+    /// Updates the replication lag of the peers that get this node's writes, and drops the series
+    /// of those that no longer do.
+    fn update_lag_gauges(&mut self, wall_ms: u64) {
+        let (peers, now) = (self.shard_peers.iter().copied(), self.now());
+        let lags_ms = (self.replica).measure_lags(peers.map(Member::new), wall_ms, now);
+        let (gauge, series) = (
+            &self.parts.metrics.replication_lag,
+            &mut self.reported.lag_series,
+        );
+        for former in series.iter().filter(|peer| !lags_ms.contains_key(peer)) {
+            let _ = gauge.remove_label_values(&[&former.to_string()]);
+        }
+        for (peer, lag_ms) in &lags_ms {
+            let seconds = Duration::from_millis(*lag_ms).as_secs_f64();
+            gauge.with_label_values(&[&peer.to_string()]).set(seconds);
+        }
+        *series = lags_ms.into_keys().collect();
     }
 
     /// Asks `View` to stop waiting for a down member if two conditions hold: the store has reached

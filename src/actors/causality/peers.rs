@@ -1,5 +1,7 @@
 //! Handles the writes and heartbeats that peers send.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use actix::{Context, Handler};
 
 use super::Causality;
@@ -11,6 +13,17 @@ use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::peers::{LinkChanged, PushesDelayed};
 use crate::messages::store::{AcknowledgePush, ApplyWrites};
 use crate::metrics::as_gauge;
+
+/// The facts about peers that the log and the metrics already show.
+#[derive(Debug, Default)]
+pub(super) struct Reported {
+    /// For each peer, the most that its wall clock has been ahead, in milliseconds.
+    pub(super) clock_ahead_ms: BTreeMap<Member, u64>,
+    /// The peers that have a series in the gauge of the replication lag.
+    pub(super) lag_series: BTreeSet<Member>,
+    /// The incompatible members that keep this node from starting.
+    pub(super) bootstrap_blockers: BTreeSet<Member>,
+}
 
 impl Causality {
     /// Returns why this node currently refuses writes that peers push, or `None` if it accepts
@@ -76,6 +89,8 @@ impl Handler<Mail<LinkChanged>> for Causality {
     fn handle(&mut self, mail: Mail<LinkChanged>, _: &mut Context<Self>) {
         let LinkChanged { peer, status } = mail.open();
         self.replica.set_link(Member::new(peer), status);
+        // A peer's series are dropped when its link stops.
+        self.reported.clock_ahead_ms.remove(&Member::new(peer));
     }
 }
 
@@ -94,14 +109,15 @@ impl Handler<Mail<PeerReported>> for Causality {
     fn handle(&mut self, mail: Mail<PeerReported>, ctx: &mut Context<Self>) {
         let heartbeat = mail.open().heartbeat;
         self.update_clock_gauges(heartbeat.from.member, heartbeat.raw_wall_ms);
+        let shares_slots = self.replica.shares_slots(&heartbeat.report);
         self.replica.receive_heartbeat(heartbeat, self.now());
         if !self.awaiting_time.is_empty() {
             self.check_deadlines(ctx);
         }
-        if !self.copy_waiters.is_empty() {
+        if shares_slots || !self.reported_bootstrapped {
             self.update_copy_waiters();
+            self.start_repair();
         }
-        self.start_repair();
         self.answer_waiters();
     }
 }

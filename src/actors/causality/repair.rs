@@ -8,21 +8,21 @@ use crate::core::causality::write::Write;
 use crate::core::id::writer::Member;
 use crate::core::replication::replica::{RepairOutcome, RepairPlan};
 use crate::core::store::StoreSummary;
-use crate::core::wire::{RepairPage, RepairRefusal, RepairResponse};
+use crate::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairResponse};
 use crate::messages::causality::{
     DigestReport, ExportSnapshot, ReadDigest, ReadRepair, RepairFetched,
 };
-use crate::messages::mailbox::Mail;
+use crate::messages::mailbox::{Mail, Reply};
 use crate::messages::peers::FetchRepair;
 use crate::messages::store::{ApplyPage, ReadPage, ReadSnapshot, ReadSummary};
 
 impl Causality {
-    /// Sends a repair request to a peer, if one is needed and none is in flight.
+    /// Sends the repair requests that are due, as far as those in flight leave room.
     pub(super) fn start_repair(&mut self) {
         if self.removed || self.stopping {
             return;
         }
-        if let Some((member, request)) = self.replica.next_repair(self.now()) {
+        while let Some((member, request)) = self.replica.next_repair(self.now()) {
             let peer = member.address();
             log::debug!("requesting a repair from {peer}");
             let fetch = FetchRepair { peer, request };
@@ -30,6 +30,33 @@ impl Causality {
         }
         // The bootstrap also ends if no peer with data has been found in time.
         self.report_bootstrap_state();
+        self.log_bootstrap_blockers();
+    }
+
+    /// Logs each member that has begun to keep this node from starting.
+    fn log_bootstrap_blockers(&mut self) {
+        let blockers = self.replica.bootstrap_blockers();
+        for peer in blockers.difference(&self.reported.bootstrap_blockers) {
+            log::warn!(
+                "waiting for the data of {peer}, which runs an incompatible protocol version; \
+                 this node stays not ready rather than start empty"
+            );
+        }
+        self.reported.bootstrap_blockers.clone_from(blockers);
+    }
+
+    /// Answers a peer's repair request, or passes it on to `Store`.
+    fn serve_repair(&mut self, request: RepairRequest, reply: Reply<RepairResponse>) {
+        let page_bytes = request.page_bytes;
+        match self.replica.plan_repair(request, self.now()) {
+            RepairPlan::ReadPage(ranges) => self.parts.edges.read_page.tell(ReadPage {
+                ranges,
+                merge_mark: self.replica.pending_merge().unwrap_or_default(),
+                page_bytes,
+                reply,
+            }),
+            RepairPlan::Respond(response) => drop(reply.send(response)),
+        }
     }
 
     /// Processes the result of a repair request. After a success the next request follows at once.
@@ -101,14 +128,7 @@ impl Handler<Mail<ReadRepair>> for Causality {
         if !self.parts.edges.read_page.has_room() {
             return drop(reply.send(RepairResponse::Refused(RepairRefusal::Busy)));
         }
-        match self.replica.plan_repair(request, self.now()) {
-            RepairPlan::ReadPage(ranges) => self.parts.edges.read_page.tell(ReadPage {
-                ranges,
-                merge_mark: self.replica.pending_merge().unwrap_or_default(),
-                reply,
-            }),
-            RepairPlan::Respond(response) => drop(reply.send(response)),
-        }
+        self.serve_repair(request, reply);
     }
 }
 

@@ -74,8 +74,13 @@ impl Causality {
 
     /// Records the largest amount by which a peer's wall clock has been ahead of this node's. Logs
     /// a warning when that amount first exceeds `max-drift-ms`.
-    pub(super) fn update_clock_gauges(&self, peer: Member, peer_wall_ms: u64) {
+    pub(super) fn update_clock_gauges(&mut self, peer: Member, peer_wall_ms: u64) {
         let ahead = peer_wall_ms.saturating_sub(self.parts.wall.now_ms());
+        let reported = &mut self.reported.clock_ahead_ms;
+        if reported.get(&peer).is_some_and(|most| ahead <= *most) {
+            return;
+        }
+        reported.insert(peer, ahead);
         let (peer, metrics) = (peer.to_string(), &self.parts.metrics);
         let seconds = metrics.clock_ahead.with_label_values(&[&peer]);
         let millis = metrics.clock_ahead_ms.with_label_values(&[&peer]);

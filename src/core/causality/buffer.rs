@@ -116,6 +116,16 @@ impl CausalBuffer {
         self.queues.get(&writer)?.front()
     }
 
+    /// Returns the writers that have buffered writes.
+    pub fn writers(&self) -> impl Iterator<Item = Writer> {
+        self.queues.keys().copied()
+    }
+
+    /// Returns the buffered writes of `writer` in the order of their arrival.
+    pub fn queue(&self, writer: Writer) -> impl Iterator<Item = &PushedWrite> {
+        self.queues.get(&writer).into_iter().flatten()
+    }
+
     /// Returns the number of buffered writes.
     pub fn writes(&self) -> usize {
         self.writes

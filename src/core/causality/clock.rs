@@ -83,6 +83,22 @@ impl<K: Copy + Ord> TimestampMap<K> {
         self.combine(other, Timestamp::min)
     }
 
+    /// Replaces this map by its [`meet`](Self::meet) with `other`. Allocates nothing if both have
+    /// the same keys.
+    pub fn lower_to(&mut self, other: &Self) {
+        let mut has_same_keys = self.0.len() == other.0.len();
+        for (ours, theirs) in self.0.iter_mut().zip(&other.0) {
+            if ours.0 == theirs.0 {
+                ours.1 = ours.1.min(theirs.1);
+            } else {
+                has_same_keys = false;
+            }
+        }
+        if !has_same_keys {
+            *self = self.meet(other);
+        }
+    }
+
     /// Returns a map in which each key has the timestamp that `choose` picks from its entries in
     /// the two maps. Makes one pass over both maps.
     fn combine(&self, other: &Self, choose: fn(Timestamp, Timestamp) -> Timestamp) -> Self {
@@ -210,6 +226,12 @@ mod tests {
         assert_eq!(a.meet(&b), clock(&[(4, 1), (6, 1)]));
         assert_eq!(a.meet(&a), a);
         assert!(a.meet(&Clock::default()).is_empty());
+        let same_keys = clock(&[(1, 1), (4, 5), (6, 2)]);
+        for other in [b, same_keys, clock(&[(1, 2)]), Clock::default()] {
+            let mut lowered = a.clone();
+            lowered.lower_to(&other);
+            assert_eq!(lowered, a.meet(&other));
+        }
     }
 
     #[test]

@@ -130,12 +130,13 @@ impl ClockVote {
         self.verdict = None;
     }
 
-    /// Sets the members whose clocks are compared. `members` includes this node. Discards the clock
-    /// readings that are too old or that came from other nodes.
+    /// Sets the members whose clocks are compared. `members` is sorted and includes this node.
+    /// Discards the clock readings that are too old or that came from other nodes.
     pub fn set_members(&mut self, members: &[Member], now: Millis) {
+        debug_assert!(members.is_sorted());
         self.members = members.len();
         self.samples.retain(|peer, sample| {
-            members.contains(peer) && now - sample.received_at < SAMPLE_MAX_AGE_MS
+            members.binary_search(peer).is_ok() && now - sample.received_at < SAMPLE_MAX_AGE_MS
         });
         self.verdict = None;
     }

@@ -14,27 +14,34 @@
 //! Values live in the store, and membership is decided elsewhere and passed to
 //! [`Replica::set_cluster`]. Each submodule implements one part of the protocol on [`Replica`].
 
+mod bootstrap;
 mod checkpoint;
 mod clients;
 mod copies;
 mod digests;
+mod lag;
 mod links;
 mod maintenance;
 mod member_progress;
 mod merging;
+mod missing;
 mod pushes;
 mod repair;
+mod requests;
 mod short_wait;
 mod stable_clocks;
 #[cfg(test)]
 mod tests;
 mod time;
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::digests::Comparisons;
-use self::repair::RepairInFlight;
+use self::lag::Lag;
+use self::repair::is_current;
+use self::requests::Requests;
 use self::stable_clocks::StableClocks;
 use crate::core::Millis;
 use crate::core::causality::buffer::{BufferLimits, CausalBuffer};
@@ -45,7 +52,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, ShardRange, Writer};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::membership::liveness::LinkStatus;
-use crate::core::replication::stability::{PeerReports, StabilityTracker};
+use crate::core::replication::stability::StabilityTracker;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::slot_counters::SlotCounters;
 use crate::core::wire::{ArrivingWrites, Heartbeat, ProgressReport, ServingStatus};
@@ -63,14 +70,18 @@ pub use self::repair::{RepairOutcome, RepairPlan};
 pub struct ReplicaConfig {
     /// Limits how late a pushed write may arrive. The replica drops pushed writes at or below its
     /// closed timestamp, and keeps that timestamp this far behind the slowest member's wall clock.
+    /// Distant peers add a few round trips to the margin.
     pub margin_ms: u64,
     /// How long a node looks for a peer from which to copy its new slots. If it finds none in this
     /// time, the slots start empty.
     pub bootstrap_ms: Millis,
-    /// A peer counts as unreachable once it has sent no heartbeat for this long.
+    /// The longer limit that replaces `bootstrap_ms` while the link to a member is still pending.
+    pub pending_max_ms: Millis,
+    /// A peer counts as unreachable once it has sent no heartbeat for this long, or for as long as
+    /// its link may be silent if that is longer.
     pub silence_ms: Millis,
-    /// How long a repair request waits for its response. A later response is discarded.
-    pub repair_timeout_ms: Millis,
+    /// How long after a peer's repair request the node keeps all slots that it no longer owns.
+    pub handoff_hold_ms: Millis,
     /// Two nodes' wall clocks count as agreeing if they differ by at most this much.
     pub max_drift_ms: u64,
     /// The maximum number of vector clock entries in one response; at least 1. Peers fetch the
@@ -136,16 +147,16 @@ pub struct Replica {
     /// When the node started or its slots last changed. From this time, the node waits
     /// `bootstrap_ms` for a peer from which to copy new slots.
     bootstrap_started_at: Millis,
-    repair_in_flight: Option<RepairInFlight>,
-    /// The sequence number of the latest repair request. The number also selects the peer to ask,
-    /// so that the suitable peers take turns.
-    repair_number: u64,
+    bootstrap_blockers: BTreeSet<Member>,
+    requests: Requests,
     /// When this node last received a repair request. The node does not drop slots that it no
     /// longer owns while that repair may still be reading them.
     last_repair_served_at: Option<Millis>,
     /// For each peer, the writer and timestamp of the latest write that this node pushed and the
     /// peer acknowledged.
     push_acks: BTreeMap<Member, (Writer, Timestamp)>,
+    /// The peers that lacked some of this node's writes at the last tick.
+    lags: BTreeMap<Member, Lag>,
     /// The progress report from the latest durable checkpoint. Heartbeats carry this report. `None`
     /// if the node has no data directory.
     persisted_report: Option<Arc<ProgressReport>>,
@@ -188,10 +199,11 @@ impl Replica {
             range_slots: BTreeMap::new(),
             is_acknowledged: false,
             bootstrap_started_at: now,
-            repair_in_flight: None,
-            repair_number: generation.wall_ms() % 1_024,
+            bootstrap_blockers: BTreeSet::new(),
+            requests: Requests::numbered_after(generation.wall_ms() % 1_024),
             last_repair_served_at: None,
             push_acks: BTreeMap::new(),
+            lags: BTreeMap::new(),
             persisted_report: None,
             slot_counters: SlotCounters::new(
                 u32::try_from(generation.wall_ms() & 0xffff_ffff).unwrap_or(0),
@@ -211,7 +223,8 @@ impl Replica {
     pub fn renew(&mut self, generation: Generation) {
         debug_assert!(generation > self.generation, "generations only grow");
         (self.generation, self.next_writer_generation) = (generation, generation);
-        (self.writer, self.repair_in_flight) = (None, None);
+        self.writer = None;
+        self.requests.cancel(|_| true);
         self.update_writer();
     }
 
@@ -238,11 +251,14 @@ impl Replica {
         }
         let agreed = self.cluster.agrees_with(&cluster);
         self.comparisons.prune(self.own, &self.cluster, &cluster);
+        // A peer that has restarted may have lost the writes that it acknowledged.
+        self.push_acks.retain(|peer, _| {
+            cluster.is_member(*peer) && cluster.generation(*peer) == self.cluster.generation(*peer)
+        });
+        self.requests.cancel(|it| !is_current(&cluster, it.peer));
         self.cluster = cluster;
         self.update_voters(now);
         self.stability.retain_members(&self.cluster);
-        self.push_acks
-            .retain(|member, _| self.cluster.is_member(*member));
         let owned = self.cluster.slots_of(self.own);
         let held = self.range_states.slots();
         if owned != held {
@@ -253,8 +269,8 @@ impl Replica {
             self.range_states.add_slots(&owned);
             self.bootstrap_started_at = now;
             self.has_foreign_writers = true;
-            // The request in flight was made for the old set of slots.
-            self.repair_in_flight = None;
+            // The requests in flight were made for the old set of slots.
+            self.requests.cancel(|_| true);
         }
         self.update_writer();
         if !agreed || !owned.difference(&held).is_empty() {
@@ -267,7 +283,7 @@ impl Replica {
     pub fn receive_heartbeat(&mut self, mut heartbeat: Arc<Heartbeat>, now: Millis) {
         // The watermark must not wait for a report whose clocks this replica cannot read.
         let is_resolved = self.resolve_heartbeat(&mut heartbeat, now);
-        let agrees = is_resolved && heartbeat.cluster.agrees_with(&self.cluster);
+        let agrees = is_resolved && self.stability.agrees(&heartbeat, &self.cluster);
         let from = heartbeat.from.member;
         self.clock_vote.record(from, heartbeat.raw_wall_ms, now);
         if let Some(digest) = heartbeat.digest {
@@ -281,11 +297,8 @@ impl Replica {
         self.stability.record_heartbeat(heartbeat, now, agrees);
     }
 
-    /// Returns the reports of the members whose last heartbeat is more recent than `silence_ms`.
-    fn reachable(&self, now: Millis) -> impl Iterator<Item = &PeerReports> {
-        let members = self.cluster.members();
-        let reports = members.filter_map(|member| self.stability.peer(member, &self.cluster));
-        reports.filter(move |reports| now - reports.received_at < self.config.silence_ms)
+    fn other_members(&self) -> impl Iterator<Item = Member> {
+        self.cluster.members().filter(|member| *member != self.own)
     }
 
     /// True once the node may serve reads and writes. It must have copied all slots that the active

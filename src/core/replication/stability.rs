@@ -5,7 +5,7 @@
 //! member is down. An advance cannot be undone. A report therefore counts only if its sender has
 //! the same membership state and shard map as this node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::core::Millis;
@@ -36,6 +36,8 @@ pub struct PeerReports {
     pub previous: Option<Arc<ProgressReport>>,
     /// The latest report that the peer sent while it had the same membership state as this node.
     agreed: Option<Arc<ProgressReport>>,
+    /// The membership state that came with `agreed`.
+    agreed_cluster: Option<Arc<ClusterState>>,
     /// The report whose writes this node is trying to catch up with. The target stays fixed until
     /// this node has all of those writes. The watermark can therefore advance even if this node
     /// always lags behind the peer's latest report.
@@ -54,21 +56,33 @@ impl StabilityTracker {
         }
     }
 
+    /// True if the sender of `heartbeat` has the same membership state as this node. Takes constant
+    /// time if the heartbeat shares its state with the sender's last one that agreed.
+    pub fn agrees(&self, heartbeat: &Heartbeat, cluster: &ClusterState) -> bool {
+        let reports = self.peers.get(&heartbeat.from.member);
+        let agreed = reports.and_then(|reports| reports.agreed_cluster.as_ref());
+        agreed.is_some_and(|agreed| Arc::ptr_eq(agreed, &heartbeat.cluster))
+            || heartbeat.cluster.agrees_with(cluster)
+    }
+
     /// Records a peer's heartbeat. `agrees` tells whether the peer has the same membership state as
     /// this node. If it does not, the heartbeat cannot advance any watermark.
     pub fn record_heartbeat(&mut self, heartbeat: Arc<Heartbeat>, now: Millis, agrees: bool) {
         let from = heartbeat.from;
         let report = heartbeat.report.clone();
-        let known = self.peers.remove(&from.member);
-        let known = known.filter(|known| known.latest.from.generation == from.generation);
-        let mut reports = known.unwrap_or_else(|| PeerReports {
+        let first = || PeerReports {
             latest: heartbeat.clone(),
             received_at: now,
             previous: None,
             agreed: None,
+            agreed_cluster: None,
             target: None,
             covered_upto: Timestamp::ZERO,
-        });
+        };
+        let reports = self.peers.entry(from.member).or_insert_with(first);
+        if reports.latest.from.generation != from.generation {
+            *reports = first();
+        }
         // Ignore a heartbeat that a later one has overtaken.
         if reports.latest.report.closed_timestamp <= report.closed_timestamp {
             reports.previous = Some(reports.latest.report.clone());
@@ -77,9 +91,9 @@ impl StabilityTracker {
             if agrees {
                 reports.target.get_or_insert_with(|| report.clone());
                 reports.agreed = Some(report);
+                reports.agreed_cluster = Some(reports.latest.cluster.clone());
             }
         }
-        self.peers.insert(from.member, reports);
     }
 
     /// Prevents the reports received so far from advancing any watermark. Call this when the
@@ -87,6 +101,7 @@ impl StabilityTracker {
     pub fn reset_agreement(&mut self) {
         for reports in self.peers.values_mut() {
             (reports.agreed, reports.target, reports.covered_upto) = (None, None, Timestamp::ZERO);
+            reports.agreed_cluster = None;
         }
     }
 
@@ -138,10 +153,10 @@ impl StabilityTracker {
         let (own, mut least) = own;
         for member in cluster.members().filter(|member| *member != own) {
             let report = self.peers.get(&member).and_then(|it| it.agreed.as_deref());
-            least = match report {
-                Some(report) => least.meet(&report.watermark),
-                None => Watermark::default(),
-            };
+            match report {
+                Some(report) => least.lower_to(&report.watermark),
+                None => return &self.stable,
+            }
         }
         self.stable.merge(&least);
         &self.stable
@@ -156,15 +171,6 @@ impl StabilityTracker {
     pub fn slowest_clock_ms(&self) -> Option<u64> {
         let reports = self.peers.values();
         reports.map(|reports| reports.latest.report.wall_ms).min()
-    }
-
-    /// Returns the peers whose latest heartbeat arrived at or after `since`.
-    pub fn peers_heard_since(&self, since: Millis) -> BTreeSet<Member> {
-        let recent = self
-            .peers
-            .iter()
-            .filter(|(_, reports)| reports.received_at >= since);
-        recent.map(|(member, _)| *member).collect()
     }
 }
 
@@ -279,8 +285,16 @@ mod tests {
         tracker.record_heartbeat(heartbeat(2, 200, 0), 10, true);
         tracker.record_heartbeat(heartbeat(2, 100, 0), 20, true);
         assert_eq!(tracker.slowest_clock_ms(), Some(200));
-        assert_eq!(tracker.peers_heard_since(10), [member(2)].into());
-        assert!(tracker.peers_heard_since(11).is_empty());
+        assert_eq!(tracker.peers[&member(2)].received_at, 10);
+    }
+
+    #[test]
+    fn an_unchanged_membership_state_is_compared_again_after_the_own_one_has_changed() {
+        let (mut tracker, heartbeat) = (StabilityTracker::default(), heartbeat(2, 100, 0));
+        tracker.record_heartbeat(heartbeat.clone(), 0, true);
+        assert!(tracker.agrees(&heartbeat, &heartbeat.cluster));
+        tracker.reset_agreement();
+        assert!(!tracker.agrees(&heartbeat, replica(1, &[2, 3]).cluster()));
     }
 
     #[test]

@@ -71,6 +71,17 @@ pub struct PageLimits {
 }
 
 impl PageLimits {
+    /// A peer may ask for a page of up to this many times the default size.
+    pub const ENLARGEMENT_MAX: usize = 4;
+
+    /// Returns the limits of a page for which a peer wants `bytes`. `self` is the default.
+    #[must_use]
+    pub fn granting(self, bytes: Option<usize>) -> Self {
+        let largest = self.bytes.saturating_mul(Self::ENLARGEMENT_MAX);
+        let bytes = bytes.map_or(self.bytes, |bytes| bytes.min(largest).max(1));
+        Self { bytes }
+    }
+
     /// Returns how many versions the store may examine before it ends a page. The limit keeps a
     /// repair from blocking other actors on the same thread for long.
     fn versions_max(self) -> usize {

@@ -290,3 +290,10 @@ fn a_snapshot_does_not_see_later_writes() {
     let lines: String = snapshot.lines(1).collect();
     assert_eq!(lines, "{\"key\":\"k1\",\"value\":1,\"expires\":1.020}\n");
 }
+
+#[test]
+fn a_peer_gets_the_page_size_that_it_wants_within_limits() {
+    let wanted = [None, Some(0), Some(30), Some(400), Some(usize::MAX)];
+    let granted = wanted.map(|bytes| PageLimits { bytes: 100 }.granting(bytes).bytes);
+    assert_eq!(granted, [100, 1, 30, 400, 400]);
+}

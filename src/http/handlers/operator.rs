@@ -13,7 +13,7 @@ use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response::{self, CHUNK_BYTES};
 use crate::metrics::as_gauge;
-use crate::service::admin;
+use crate::service::{ServiceError, admin};
 
 /// `GET /health`: succeeds whenever the process is running.
 pub(in crate::http) async fn health(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
@@ -22,7 +22,13 @@ pub(in crate::http) async fn health(_: &Request<'_>) -> Result<HttpResponse, Api
 
 /// `GET /ready`: succeeds if the node is currently serving clients.
 pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    admin::check_ready(request.handle()).await?;
+    let readiness = admin::check_ready(request.handle()).await;
+    if readiness == Err(ServiceError::Starting)
+        && let Some(reason) = admin::why_not_started(request.handle()).await
+    {
+        return Err(ApiError::CannotStart(reason));
+    }
+    readiness?;
     Ok(response::json(
         StatusCode::OK,
         &json!({ "status": "ready" }),

@@ -103,7 +103,9 @@ fn the_gauges_name_a_member_for_as_long_as_it_is_down() {
 
         node.set_down(&[]).await;
         pass(CONFIG.heartbeat_ms).await;
-        assert!(!metrics.to_text().contains(&label));
+        let text = metrics.to_text();
+        let mut series = text.lines().filter(|line| line.contains(&label));
+        assert!(series.all(|line| line.starts_with("causet_replication_lag_seconds")));
     });
 }
 

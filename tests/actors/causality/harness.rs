@@ -68,8 +68,9 @@ pub(super) const CONFIG: CausalityConfig = CausalityConfig {
     replica: ReplicaConfig {
         margin_ms: 2_000,
         bootstrap_ms: 500,
+        pending_max_ms: 500,
         silence_ms: 500,
-        repair_timeout_ms: 2_000,
+        handoff_hold_ms: 2_000,
         max_drift_ms: 60_000,
         clock_page_entries: 100,
         buffer: BufferLimits {

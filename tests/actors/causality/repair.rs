@@ -39,6 +39,7 @@ pub(super) async fn request_repair(
             generation: generation(2),
         },
         number: 1,
+        page_bytes: Some(1_000),
         query,
     };
     let response = node.actor.request(|reply| ReadRepair { request, reply });
@@ -215,15 +216,16 @@ fn lists_and_exports_are_refused_during_a_repair_but_reads_are_not() {
 }
 
 #[test]
-fn a_response_after_the_repair_timeout_is_discarded() {
+fn a_response_is_used_however_long_it_takes() {
     in_virtual_time(async {
         let node = Harness::serving().await;
         let fetch = node.provoke_repair(2, &[id(2, 1)]).await;
-        pass(CONFIG.replica.repair_timeout_ms).await;
+        node.hear_for(120, &[2], &[id(2, 1)]).await;
+        assert!(node.fetches().is_empty());
         let page = node.page(2, &[id(2, 1)], vec![write(id(2, 1), &[])]);
         node.answer_repair(&fetch, page).await;
-        assert!(node.store.borrow().is_empty());
-        assert_eq!(repairs(&node, "failed"), 1);
+        assert_eq!(take!(node.store, ToStore::ApplyPage).len(), 1);
+        assert_eq!(repairs(&node, "failed"), 0);
     });
 }
 
@@ -275,6 +277,7 @@ fn a_peers_request_is_passed_to_the_store_with_the_clock_of_that_moment() {
 
         let read = only(take!(node.store, ToStore::ReadPage));
         assert_eq!(read.merge_mark, Timestamp::ZERO);
+        assert_eq!(read.page_bytes, Some(1_000));
         let range = only(read.ranges);
         let own_clock = &range.range_state.coverage.clock;
         assert!(own_clock.covers(&earlier) && !own_clock.covers(&later));

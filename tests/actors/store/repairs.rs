@@ -63,6 +63,7 @@ impl Fixture {
         let response = self.actor.ask(|reply| ReadPage {
             ranges: vec![query],
             merge_mark: at(77),
+            page_bytes: None,
             reply,
         });
         match response.await {

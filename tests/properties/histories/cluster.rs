@@ -36,8 +36,9 @@ const KEYS: [&str; 3] = ["a", "b", "c"];
 const CONFIG: ReplicaConfig = ReplicaConfig {
     margin_ms: 0,
     bootstrap_ms: 0,
+    pending_max_ms: 0,
     silence_ms: 10,
-    repair_timeout_ms: 10,
+    handoff_hold_ms: 10,
     max_drift_ms: 60_000,
     clock_page_entries: 4,
     buffer: BufferLimits {

@@ -117,7 +117,12 @@ impl Replica {
         }
         comparisons.differing.insert(peer);
         let started_at = comparisons.repair_started_at.get(&peer);
-        if started_at.is_none_or(|at| now - at >= REPAIR_EVERY_MS) {
+        // A repair over a slow link may take longer than the interval, and must not start over.
+        let is_running = self
+            .full_repairs
+            .get(&peer)
+            .is_some_and(|it| !it.is_empty());
+        if !is_running && started_at.is_none_or(|at| now - at >= REPAIR_EVERY_MS) {
             comparisons.repair_started_at.insert(peer, now);
             self.full_repairs.insert(peer, self.range_states.slots());
         }

@@ -59,7 +59,9 @@ impl Replica {
         self.raise_horizons();
         self.compact_clocks();
         self.register_own_clocks(now);
-        self.stable_clocks.prune(now);
+        // A page names the stable clocks of the time when it was read, however long it travels.
+        let oldest_request = self.requests.oldest_sent_at();
+        self.stable_clocks.prune(oldest_request.unwrap_or(now));
         let recent = self
             .held_states()
             .flat_map(|it| it.coverage.clock.recent().iter());
@@ -186,7 +188,7 @@ impl Replica {
     /// new owners are reachable and have all its writes. Nothing is dropped while a peer's repair
     /// request may still be reading from the store.
     fn release_handoff_copies(&mut self, now: Millis) -> SlotSet {
-        let may_be_in_progress = |served_at| now - served_at < self.config.repair_timeout_ms;
+        let may_be_in_progress = |served_at| now - served_at < self.config.handoff_hold_ms;
         let mut released = self.handoff_copies.slots();
         if released.is_empty() || self.last_repair_served_at.is_some_and(may_be_in_progress) {
             return SlotSet::empty();
@@ -195,10 +197,7 @@ impl Replica {
         for owner in self.cluster.members() {
             let owned = self.cluster.newest_map().slots_of(owner);
             assigned = assigned.union(&owned);
-            let reports = self.stability.peer(owner, &self.cluster);
-            let reports =
-                reports.filter(|reports| now - reports.received_at < self.config.silence_ms);
-            let missing = match reports {
+            let missing = match self.reachable_peer(owner, now) {
                 Some(reports) => self.handoff_slots_missing_at(reports),
                 None => released.clone(),
             };

@@ -20,6 +20,8 @@ pub struct MemberProgress {
     pub map: Option<MapId>,
     /// True once the member has copied all slots that its newest shard map assigns to it.
     pub ready: bool,
+    /// True if this node cannot start because the member shares no protocol version with it.
+    pub blocks_bootstrap: bool,
 }
 
 impl Replica {
@@ -82,6 +84,7 @@ impl Replica {
                 up: self.up.contains(&member),
                 map,
                 ready,
+                blocks_bootstrap: self.bootstrap_blockers.contains(&member),
             }
         };
         let is_listed = |member: &Member| *member == self.own || self.cluster.is_member(*member);

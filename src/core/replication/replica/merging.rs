@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Replica;
 use super::repair::bootstrapped_slots;
+use super::requests::Purpose;
 use crate::core::Millis;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
@@ -98,7 +99,7 @@ impl Replica {
             let others = self.cluster.members().filter(|it| *it != self.own);
             self.full_repairs = others.map(|owner| (owner, own.clone())).collect();
             // A page in flight was read before the mark became stable, so it must not count.
-            self.repair_in_flight = None;
+            self.requests.cancel(|it| it.purpose == Purpose::Compare);
         }
         false
     }

@@ -99,10 +99,18 @@ impl Replica {
 /// True if `range_state` is not waiting for any dependency of the write. Only dependencies in the
 /// write's own shard range count.
 fn has_causes(range_state: &RangeState, write: &Write) -> bool {
+    awaited_causes(range_state, write).next().is_none()
+}
+
+/// Returns the dependencies in the write's own shard range for which `range_state` is waiting.
+pub(super) fn awaited_causes(
+    range_state: &RangeState,
+    write: &Write,
+) -> impl Iterator<Item = WriteId> {
     let range = write.id().writer.range;
     let causes = write.version.deps.clock.iter();
-    let mut causes = causes.filter(|(writer, _)| writer.range == range);
-    causes.all(|(writer, timestamp)| !range_state.coverage.awaits(&WriteId { timestamp, writer }))
+    let causes = causes.map(|(writer, timestamp)| WriteId { timestamp, writer });
+    causes.filter(move |cause| cause.writer.range == range && range_state.coverage.awaits(cause))
 }
 
 #[cfg(test)]

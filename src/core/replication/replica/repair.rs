@@ -2,39 +2,30 @@
 //! §4).
 //!
 //! A replica uses repairs to copy its initial data or new slots, and to catch up after a partition
-//! or a lost push. Repairs also spread old data that returns to the cluster. One request is in
-//! flight at a time. A response holds all missing writes for the first of the requested slots, as
-//! many slots as fit. The replica applies it at once and then requests the remaining slots.
+//! or a lost push. Repairs also spread old data that returns to the cluster. A response holds all
+//! missing writes for the first of the requested slots, as many slots as fit. The replica applies
+//! it at once and then requests the remaining slots.
+//!
+//! A request has no time limit here. The caller must report the end of every request, and fails one
+//! that makes no progress.
 //!
 //! A replica never applies a write that its clock covers, so a deleted value cannot return.
 
 use super::Replica;
+use super::requests::{Purpose, Request, Source};
 use crate::core::Millis;
-use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Generation, Member};
+use crate::core::id::writer::Member;
+use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::replication::stability::PeerReports;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::PageQuery;
 use crate::core::wire::{
-    RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse, RequestedRange,
+    ProgressReport, RepairPage, RepairQuery, RepairRefusal, RepairRequest, RepairResponse,
+    RequestedRange,
 };
-
-/// A repair request that is in flight.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct RepairInFlight {
-    peer: Member,
-    /// The generation (run) of the peer when the request was sent. The replica discards the
-    /// response if that run has ended since.
-    generation: Generation,
-    sent_at: Millis,
-    number: u64,
-    /// True if the request compares the whole content of slots, false if it asks only for missing
-    /// writes.
-    is_scheduled: bool,
-}
 
 /// How a replica responds to a repair request.
 #[derive(Debug)]
@@ -49,8 +40,8 @@ pub enum RepairPlan {
 /// The result of processing the response to a repair request.
 #[derive(Debug)]
 pub enum RepairOutcome {
-    /// The request failed, or the response was ignored: it was late, a newer request was sent, or
-    /// the peer has begun a later generation (run).
+    /// The request failed, or the response was ignored: the request was abandoned, or the peer has
+    /// begun a later generation (run).
     Discarded,
     /// The replica needs more of the peer's vector clock before it can fetch writes. The caller may
     /// send the next request at once.
@@ -62,43 +53,67 @@ pub enum RepairOutcome {
 
 impl Replica {
     /// Returns the peer to ask for missing data, and the request to send. Returns `None` if no
-    /// repair is needed or a request is already in flight.
+    /// repair is needed or enough requests are in flight. Call it until it returns `None`.
     pub fn next_repair(&mut self, now: Millis) -> Option<(Member, RepairRequest)> {
-        let is_pending =
-            |in_flight: RepairInFlight| now - in_flight.sent_at < self.config.repair_timeout_ms;
-        if self.repair_in_flight.is_some_and(is_pending) {
+        if self.requests.room() == 0 {
             return None;
         }
-        self.repair_in_flight = None;
-        let (peer, query) = self.next_clock_query().or_else(|| self.next_query(now))?;
-        self.repair_number += 1;
-        self.repair_in_flight = Some(RepairInFlight {
-            peer,
-            generation: self.cluster.generation(peer),
-            sent_at: now,
-            number: self.repair_number,
-            is_scheduled: matches!(query, RepairQuery::Writes { full: true, .. }),
-        });
+        if self.requests.is_idle() {
+            self.give_up_bootstrap(now);
+        }
+        let next = self.next_writes_query(now);
+        let (source, query) = next.or_else(|| self.next_clock_source())?;
+        let peer = NodeIdentity {
+            member: source.peer,
+            generation: self.cluster.generation(source.peer),
+        };
+        let from = self.identity();
+        let sent = self
+            .requests
+            .send((peer, source.purpose), source.slots, now);
         let request = RepairRequest {
-            from: self.identity(),
-            number: self.repair_number,
+            from,
+            number: sent.number,
+            page_bytes: sent.page_bytes(),
             query,
         };
-        Some((peer, request))
+        Some((source.peer, request))
     }
 
-    fn next_query(&mut self, now: Millis) -> Option<(Member, RepairQuery)> {
-        let missing = self.repair_source(now);
-        let full = missing.is_none();
-        let (peer, slots) =
-            missing.or_else(|| self.pick_peer(now, |it| self.full_repair_slots(it)))?;
-        let reports = self.stability.peer(peer, &self.cluster)?;
-        if let Some(unknown) = self.unknown_clock(reports) {
-            self.begin_clock_fetch(peer, unknown.coverage.clock.stable().id());
-            return self.next_clock_query();
+    /// Returns the next query for writes, with its peer and slots. Returns `None` also if a part of
+    /// the peer's clock must be fetched first.
+    fn next_writes_query(&mut self, now: Millis) -> Option<(Source, RepairQuery)> {
+        if self.stable_clocks.is_fetching() {
+            return None;
         }
-        let ranges = self.requested_ranges(&slots, reports);
-        (!ranges.is_empty()).then_some((peer, RepairQuery::Writes { ranges, full }))
+        let Some(mut source) = self.repair_source(now) else {
+            self.requests.reset_turns();
+            return None;
+        };
+        let reports = self.stability.peer(source.peer, &self.cluster)?;
+        if let Some(unknown) = self.unknown_clock(reports) {
+            self.begin_clock_fetch(source.peer, unknown.coverage.clock.stable().id());
+            return None;
+        }
+        let round_trip_ms = self.link(source.peer).round_trip_ms;
+        source.slots = self.requests.claim(&source, round_trip_ms)?;
+        let ranges = self.requested_ranges(&source.slots, reports);
+        let full = source.purpose == Purpose::Compare;
+        (!ranges.is_empty()).then_some((source, RepairQuery::Writes { ranges, full }))
+    }
+
+    /// Returns the next query for clock entries, once no other request is in flight.
+    fn next_clock_source(&mut self) -> Option<(Source, RepairQuery)> {
+        if !self.requests.is_idle() {
+            return None;
+        }
+        let (peer, query) = self.next_clock_query()?;
+        let source = Source {
+            peer,
+            purpose: Purpose::CatchUp,
+            slots: SlotSet::empty(),
+        };
+        Some((source, query))
     }
 
     /// Returns this replica's vector clocks for `slots`, to send in a repair request. A message
@@ -122,75 +137,55 @@ impl Replica {
     /// may then hold a write whose dependency has not yet arrived in another slot.
     pub fn is_repairing(&self) -> bool {
         let is_split = self.range_states.iter().nth(1).is_some();
-        self.repair_in_flight
-            .is_some_and(|it| !it.is_scheduled || is_split)
+        let mut in_flight = self.requests.in_flight().iter();
+        in_flight.any(|request| request.purpose != Purpose::Compare || is_split)
     }
 
-    /// Picks a peer from which to fetch missing writes or missing vector clock entries. Returns the
-    /// peer and the slots to request from it.
-    fn repair_source(&mut self, now: Millis) -> Option<(Member, SlotSet)> {
-        let unbootstrapped = self.unbootstrapped_slots();
-        let has_waited = now - self.bootstrap_started_at >= self.config.bootstrap_ms;
-        let is_alone = || {
-            let since = now.saturating_sub(self.config.silence_ms);
-            self.stability.peers_heard_since(since).is_empty()
-        };
-        // The node has moved to a new address with all its data, and no peer is reachable that
-        // could acknowledge it.
-        if !self.is_acknowledged && unbootstrapped.is_empty() && has_waited && is_alone() {
-            self.is_acknowledged = true;
-        }
-        if !unbootstrapped.is_empty() {
-            if let Some(source) = self.pick_peer(now, |it| {
-                bootstrapped_slots(it).intersection(&unbootstrapped)
-            }) {
-                return Some(source);
-            }
-            if has_waited {
-                // No reachable peer has these slots, so they start empty.
-                self.range_states.mark_bootstrapped(&unbootstrapped);
-                self.is_acknowledged = true;
-            }
-        }
-        self.pick_peer(now, |reports| match self.unknown_clock(reports) {
-            Some(range_state) => range_state.slots.clone(),
-            // Writes in the previous heartbeat cannot be in flight any more: their push was lost.
-            None => {
-                self.missing_slots(reports.previous.as_ref().map_or(&[], |it| &it.range_states))
-            }
+    /// True if the sender of `report` holds slots that this node owns. No other report can lead to
+    /// a repair.
+    pub fn shares_slots(&self, report: &ProgressReport) -> bool {
+        let mut own = self.range_states.iter();
+        own.any(|own| (report.range_states.iter()).any(|it| it.slots.intersects(&own.slots)))
+    }
+
+    /// Returns the most urgent repair that is due.
+    fn repair_source(&self, now: Millis) -> Option<Source> {
+        let reachable = self.reachable(now);
+        let peers: Vec<_> = reachable
+            .filter(|it| self.shares_slots(&it.latest.report))
+            .collect();
+        let purposes = [Purpose::Bootstrap, Purpose::CatchUp, Purpose::Compare];
+        purposes.into_iter().find_map(|purpose| {
+            let sources = peers.iter().filter_map(|reports| {
+                let (peer, slots) = (reports.latest.from.member, self.due(purpose, reports, now));
+                let source = Source {
+                    peer,
+                    purpose,
+                    slots,
+                };
+                (!source.slots.is_empty()).then(|| (source, self.link(peer).round_trip_ms))
+            });
+            self.requests.choose(sources.collect())
         })
+    }
+
+    /// Returns the slots to request from `peer` for this purpose.
+    fn due(&self, purpose: Purpose, peer: &PeerReports, now: Millis) -> SlotSet {
+        match purpose {
+            Purpose::Bootstrap => {
+                bootstrapped_slots(peer).intersection(&self.unbootstrapped_slots())
+            }
+            Purpose::CatchUp => match self.unknown_clock(peer) {
+                Some(range_state) => range_state.slots.clone(),
+                None => self.missing_slots(peer, now),
+            },
+            Purpose::Compare => self.full_repair_slots(peer),
+        }
     }
 
     pub(super) fn unbootstrapped_slots(&self) -> SlotSet {
         self.range_states
             .slots_where(|range_state| !range_state.bootstrapped)
-    }
-
-    /// Returns the slots in which a peer has data that this replica lacks. `theirs` is the state
-    /// that the peer has reported.
-    fn missing_slots(&self, theirs: &[RangeState]) -> SlotSet {
-        let mut missing = SlotSet::empty();
-        for theirs in self.resolved(theirs) {
-            for own in self.range_states.iter().filter(|it| !it.includes(&theirs)) {
-                missing = missing.union(&own.slots.intersection(&theirs.slots));
-            }
-        }
-        missing
-    }
-
-    /// Picks a reachable peer for which `slots_of` is not empty, and returns it with those slots.
-    /// Successive requests take such peers in turn.
-    fn pick_peer(
-        &self,
-        now: Millis,
-        slots_of: impl Fn(&PeerReports) -> SlotSet,
-    ) -> Option<(Member, SlotSet)> {
-        let reachable = self.reachable(now);
-        let slots = reachable.map(|reports| (reports.latest.from.member, slots_of(reports)));
-        let mut sources: Vec<_> = slots.filter(|(_, slots)| !slots.is_empty()).collect();
-        let count = u64::try_from(sources.len()).ok()?;
-        let at = usize::try_from(self.repair_number.checked_rem(count)?).ok()?;
-        Some(sources.swap_remove(at))
     }
 
     /// Decides how to respond to a peer's repair request.
@@ -227,36 +222,32 @@ impl Replica {
         response: Option<RepairResponse>,
         now: Millis,
     ) -> RepairOutcome {
-        let Some(in_flight) = self
-            .repair_in_flight
-            .take_if(|in_flight| in_flight.number == number)
-        else {
+        let Some(request) = self.requests.take(number) else {
             return RepairOutcome::Discarded;
         };
-        let RepairInFlight {
-            peer, generation, ..
-        } = in_flight;
-        let is_late = now - in_flight.sent_at >= self.config.repair_timeout_ms;
-        let is_current =
-            self.cluster.is_member(peer) && self.cluster.generation(peer) == generation;
-        match response.filter(|_| !is_late && is_current) {
-            Some(RepairResponse::Page(page)) => self.apply_page(page, in_flight, now),
+        let outcome = match response.filter(|_| is_current(&self.cluster, request.peer)) {
+            Some(RepairResponse::Page(page)) => self.apply_page(page, &request, now),
             Some(RepairResponse::Clock(entries)) => self.receive_clock_page(&entries, now),
             Some(RepairResponse::Refused(_)) | None => RepairOutcome::Discarded,
+        };
+        if matches!(outcome, RepairOutcome::Discarded) {
+            self.requests.end_turn(request.peer.member, now);
         }
+        outcome
     }
 
     fn apply_page(
         &mut self,
         mut page: RepairPage,
-        in_flight: RepairInFlight,
+        request: &Request,
         now: Millis,
     ) -> RepairOutcome {
+        let peer = request.peer.member;
         for part in &mut page.parts {
             let clock = &mut part.range_state.coverage.clock;
             if !self.resolve(clock, now) {
                 // The peer's stable part has changed since its last heartbeat.
-                self.begin_clock_fetch(in_flight.peer, clock.stable().id());
+                self.begin_clock_fetch(peer, clock.stable().id());
                 return RepairOutcome::ClockFetch;
             }
         }
@@ -269,17 +260,27 @@ impl Replica {
         let timestamps = page.writes.iter().map(|write| write.id().timestamp);
         self.hlc = timestamps.fold(self.hlc, Timestamp::max);
         self.update_merge_mark(&page, now);
+        let mut repaired = SlotSet::empty();
         for part in &page.parts {
             self.range_states.merge(&part.range_state);
-            if in_flight.is_scheduled {
-                self.record_full_repair(in_flight.peer, &part.range_state.slots);
-            }
+            repaired = repaired.union(&part.range_state.slots);
         }
+        if request.purpose == Purpose::Compare {
+            self.record_full_repair(peer, &repaired);
+        }
+        let round_trip_ms = self.link(peer).round_trip_ms;
+        (self.requests).record_page(request, &repaired, round_trip_ms, now);
         self.has_foreign_writers = true;
         self.comparisons.discard_own_digest();
         self.slot_counters.increment_all();
         RepairOutcome::Apply(page, self.release_buffered())
     }
+}
+
+/// True if `peer` is still a member in this generation. The response of an ended generation may
+/// hold writes that the cluster no longer waits for.
+pub(super) fn is_current(cluster: &ClusterState, peer: NodeIdentity) -> bool {
+    cluster.is_member(peer.member) && cluster.generation(peer.member) == peer.generation
 }
 
 /// Returns the slots for which a peer has finished copying its initial data.

@@ -52,9 +52,14 @@ impl StableClocks {
         self.known.insert(stable.id(), (stable.clone(), now));
     }
 
-    pub(super) fn prune(&mut self, now: Millis) {
-        self.known
-            .retain(|_, (_, used_at)| now - *used_at < UNUSED_MAX_MS);
+    /// Drops the parts that had long been unused at the time `as_of`.
+    pub(super) fn prune(&mut self, as_of: Millis) {
+        (self.known).retain(|_, (_, used_at)| as_of < *used_at + UNUSED_MAX_MS);
+    }
+
+    /// True if a request for clock entries is due.
+    pub(super) fn is_fetching(&self) -> bool {
+        self.fetch.as_ref().is_some_and(|fetch| fetch.may_continue)
     }
 }
 

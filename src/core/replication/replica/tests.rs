@@ -2,6 +2,10 @@
 //! decode the messages. As in production, a receiver therefore gets only the ID of a vector clock's
 //! stable part.
 
+mod bootstrap;
+mod distance;
+mod lag;
+mod missing;
 mod time;
 
 use super::*;
@@ -11,12 +15,15 @@ use crate::core::causality::write::{Content, Value};
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
 use crate::core::membership::cluster::ForgetDecision;
+use crate::core::membership::liveness::Contact;
 use crate::core::sharding::placement::slot_of;
 use crate::core::store::{PageLimits, Store};
 use crate::core::testing::{
     CONFIG, batch, heartbeat, member, replica, wall, write_after, write_id,
 };
-use crate::core::wire::{Digest, RepairPage, RepairQuery, RepairResponse, decode, encode};
+use crate::core::wire::{
+    Digest, RepairPage, RepairQuery, RepairRequest, RepairResponse, decode, encode,
+};
 
 /// A replica and its store. The tests use one value for both its monotonic time and its wall time.
 struct Node {
@@ -93,22 +100,34 @@ impl Node {
     ) -> Option<RepairQuery> {
         let (receiver, request) = self.replica.next_repair(now)?;
         assert_eq!(receiver, peer.replica.own);
-        let response = match peer.replica.plan_repair(round_trip(&request), now) {
+        let response = peer.respond(&request, limits, now);
+        self.finish_repair(request.number, response, now);
+        Some(request.query)
+    }
+
+    fn respond(
+        &mut self,
+        request: &RepairRequest,
+        limits: PageLimits,
+        now: Millis,
+    ) -> RepairResponse {
+        round_trip(&match self.replica.plan_repair(round_trip(request), now) {
             RepairPlan::Respond(response) => response,
             RepairPlan::ReadPage(queries) => RepairResponse::Page(RepairPage {
-                merge_mark: peer.replica.pending_merge().unwrap_or_default(),
-                ..peer.store.read_page(queries, limits)
+                merge_mark: self.replica.pending_merge().unwrap_or_default(),
+                ..(self.store).read_page(queries, limits.granting(request.page_bytes))
             }),
-        };
-        let outcome =
-            (self.replica).receive_repair(request.number, Some(round_trip(&response)), now);
+        })
+    }
+
+    fn finish_repair(&mut self, number: u64, response: RepairResponse, now: Millis) {
+        let outcome = self.replica.receive_repair(number, Some(response), now);
         if let RepairOutcome::Apply(page, released) = outcome {
             self.store.apply_page(page);
             for write in released {
                 self.store.apply(write);
             }
         }
-        Some(request.query)
     }
 
     /// Receives two heartbeats from `peer`, then requests repairs from `peer` until none is due.
@@ -133,6 +152,16 @@ impl Node {
         self.replica.renew(generation);
         (self.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), now);
     }
+}
+
+/// Sets the link to member `n`. The link may be silent for ten round trips.
+fn connect(replica: &mut Replica, n: u16, contact: Contact, round_trip_ms: u64) {
+    let status = LinkStatus {
+        contact,
+        round_trip_ms,
+        silence_ms: 10 * round_trip_ms,
+    };
+    replica.set_link(member(n), Some(status));
 }
 
 fn forget_decision() -> ForgetDecision {
@@ -413,13 +442,11 @@ fn a_repair_releases_the_buffered_writes_that_waited_for_it() {
 }
 
 #[test]
-fn a_repair_response_after_the_timeout_is_discarded() {
+fn a_repair_has_no_time_limit() {
     let (mut newcomer, number) = repairing();
-    assert!(!is_used(
-        &mut newcomer,
-        number,
-        20 + CONFIG.repair_timeout_ms
-    ));
+    assert_eq!(newcomer.next_repair(30_000), None);
+    assert!(!newcomer.is_bootstrapped());
+    assert!(is_used(&mut newcomer, number, 30_000));
 }
 
 #[test]

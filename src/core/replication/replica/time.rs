@@ -11,6 +11,9 @@ use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 
+/// The round trips that the closed timestamp's margin allows for retransmissions of a push.
+const MARGIN_ROUND_TRIPS: u64 = 4;
+
 impl Replica {
     /// Returns the wall time that this node should use. This is `raw_ms`, the reading of its own
     /// clock, unless a majority of the members agrees on a very different time.
@@ -51,25 +54,32 @@ impl Replica {
         plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
     }
 
-    /// Advances the closed timestamp to the slowest member's wall time minus `margin_ms`. This node
-    /// makes no more writes at or below that timestamp, and can never lower it. The function
-    /// therefore does nothing unless a majority supports `wall` or every peer has reported its
-    /// time.
+    /// Advances the closed timestamp as far as the clocks and the links allow. This node makes no
+    /// more writes at or below that timestamp, and can never lower it. The function therefore does
+    /// nothing unless a majority supports `wall` or every peer has reported its time.
     pub(super) fn advance_closed_timestamp(&mut self, wall: WallTime) {
-        let mut others = self.cluster.members().filter(|it| *it != self.own);
         let is_checked = match wall.support {
             TimeSupport::Majority => true,
             TimeSupport::OwnClock => {
-                others.all(|it| self.stability.peer(it, &self.cluster).is_some())
+                (self.stability).all(self.other_members(), &self.cluster, |_| true)
             }
             TimeSupport::Pending => false,
         };
         if is_checked {
-            let closed = self
-                .slowest_clock_ms(wall.ms)
-                .saturating_sub(self.config.margin_ms);
-            self.closed_timestamp = self.closed_timestamp.max(Timestamp::from_ms(closed));
+            let closed = Timestamp::from_ms(self.closable_ms(wall.ms));
+            self.closed_timestamp = self.closed_timestamp.max(closed);
         }
+    }
+
+    /// Returns the slowest member's wall time minus the margin, or less if that would make a
+    /// delayed push too late.
+    fn closable_ms(&self, wall_ms: u64) -> u64 {
+        let distance_ms = MARGIN_ROUND_TRIPS.saturating_mul(self.largest_round_trip_ms());
+        let margin_ms = self.config.margin_ms.saturating_add(distance_ms);
+        let by_clocks = self.slowest_clock_ms(wall_ms).saturating_sub(margin_ms);
+        let delayed = self.arriving.values().map(|it| it.first.timestamp);
+        let open = delayed.filter(|first| *first > self.closed_timestamp);
+        (open.map(|first| first.ms().saturating_sub(1))).fold(by_clocks, u64::min)
     }
 
     /// Returns the minimum of `own_ms` and the wall time that each peer last reported. Peers that
