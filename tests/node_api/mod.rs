@@ -14,6 +14,8 @@ mod connections;
 mod crashes;
 mod dependencies;
 mod disk;
+#[cfg(target_os = "linux")]
+mod distance;
 mod dns;
 mod errors;
 mod expiry;

@@ -25,6 +25,8 @@ pub(crate) mod slots;
 mod sockets;
 pub(crate) mod tools;
 pub(crate) mod waiting;
+#[cfg(target_os = "linux")]
+pub(crate) mod wan;
 
 pub(crate) use cluster::Cluster;
 pub(crate) use http::{Connection, Request, Response};

@@ -1,10 +1,10 @@
 //! Runs child processes, captures their output, and kills them when their test ends.
 
-use std::fs;
 use std::io::{self, PipeReader, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Once;
 use std::time::Duration;
+use std::{env, fs};
 
 pub(crate) use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
@@ -16,12 +16,27 @@ use super::waiting::eventually;
 /// The deadline for a command to finish, or to print an expected text.
 pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns a `causet` command that inherits neither environment variables nor standard input.
+/// Returns a `causet` command that inherits neither environment variables nor standard input. The
+/// variable `CAUSET_TEST_BINARY` replaces the program with another build.
 pub(crate) fn causet(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_causet"));
+    let built = || env!("CARGO_BIN_EXE_causet").into();
+    let mut command = Command::new(env::var_os("CAUSET_TEST_BINARY").unwrap_or_else(built));
     command.args(arguments).stdin(Stdio::null());
     command.env_clear().env("RUST_BACKTRACE", "1");
     command
+}
+
+/// Returns a command that runs `command` through `launcher`, a program with arguments such as
+/// `nice -n 5`. `command` must come from [`causet`]. An empty launcher changes nothing.
+pub(crate) fn launched_by(launcher: &[String], command: Command) -> Command {
+    let Some((program, arguments)) = launcher.split_first() else {
+        return command;
+    };
+    let (mut outer, variables) = (Command::new(program), command.get_envs());
+    outer.env_clear().stdin(Stdio::null()).args(arguments);
+    outer.envs(variables.filter_map(|(name, value)| Some((name, value?))));
+    outer.arg(command.get_program()).args(command.get_args());
+    outer
 }
 
 /// Runs `command` until it exits.

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::http::{self, Connection, Request, Response};
 use super::metadata::Metadata;
 use super::metrics::Metrics;
-use super::process::{Finished, Process, Signal, causet, run};
+use super::process::{Finished, Process, Signal, causet, launched_by, run};
 use super::waiting::{TIMEOUT, eventually};
 use super::{ports, requests};
 
@@ -23,6 +23,7 @@ pub(crate) struct ReplicaBuilder {
     view: Option<String>,
     flags: Vec<String>,
     variables: Vec<(String, String)>,
+    launcher: Vec<String>,
 }
 
 impl ReplicaBuilder {
@@ -34,6 +35,7 @@ impl ReplicaBuilder {
             view: None,
             flags: Vec::new(),
             variables: Vec::new(),
+            launcher: Vec::new(),
         }
     }
 
@@ -62,6 +64,12 @@ impl ReplicaBuilder {
         for &(name, value) in variables {
             self.variables.push((name.to_owned(), value.to_owned()));
         }
+        self
+    }
+
+    /// Starts the replica through a launcher; see [`launched_by`].
+    pub(crate) fn launcher(mut self, launcher: Vec<String>) -> Self {
+        self.launcher = launcher;
         self
     }
 
@@ -98,7 +106,7 @@ impl ReplicaBuilder {
             command.arg(format!("--listen={listen}"));
         }
         command.args(&self.flags);
-        command
+        launched_by(&self.launcher, command)
     }
 }
 
@@ -163,13 +171,9 @@ impl Replica {
 
     /// Restarts the replica with a limit of about 100 KB on the size of its files.
     pub(crate) fn restart_with_small_files(&mut self) {
-        let (replica, mut shell) = (self.builder.command(), Command::new("/bin/sh"));
-        let variables = replica.get_envs();
-        shell.env_clear().stdin(Stdio::null());
-        shell.envs(variables.filter_map(|(name, value)| Some((name, value?))));
-        shell.args(["-c", r#"trap '' XFSZ; ulimit -f 200; exec "$0" "$@""#]);
-        shell.arg(replica.get_program()).args(replica.get_args());
-        self.respawn(shell);
+        let script = r#"trap '' XFSZ; ulimit -f 200; exec "$0" "$@""#;
+        let shell = ["/bin/sh", "-c", script].map(str::to_owned);
+        self.respawn(launched_by(&shell, self.builder.command()));
     }
 
     /// Restarts the replica with new values for these settings.

@@ -1,0 +1,140 @@
+//! The thread that carries IPv4 packets between the tun devices.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+use std::thread::{self, JoinHandle};
+use std::time::Instant;
+
+use tappers::Tun;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{LocalSet, spawn_local};
+
+use super::path::{Direction, Path};
+use crate::support::waiting::now;
+
+/// The default MTU of a tun device, which is that of Ethernet.
+const PACKET_MAX_BYTES: usize = 1500;
+
+type Device = Rc<AsyncFd<Tun>>;
+/// A packet with its arrival time.
+type InFlight = (Instant, Vec<u8>);
+/// The state and the packets in flight of each path that leaves a device, by destination.
+type Routes = BTreeMap<Ipv4Addr, (Direction, mpsc::UnboundedSender<InFlight>)>;
+
+/// A running relay. Dropping it ends the thread and removes the devices.
+#[derive(Debug)]
+pub(super) struct Relay {
+    isolated: watch::Sender<Option<Ipv4Addr>>,
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+}
+
+impl Relay {
+    /// Starts to relay along `paths`, which are keyed by source and destination. Partitions do not
+    /// affect the paths from and to `observer`.
+    pub(super) fn start(
+        devices: BTreeMap<Ipv4Addr, Tun>,
+        paths: BTreeMap<(Ipv4Addr, Ipv4Addr), Path>,
+        observer: Ipv4Addr,
+    ) -> Self {
+        let (isolated, isolation) = watch::channel(None);
+        let (stop, stopped) = oneshot::channel();
+        let thread = thread::spawn(move || {
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            let runtime = builder.enable_all().build().expect("a runtime");
+            LocalSet::new().block_on(&runtime, async {
+                let is_cut = move |ends: [Ipv4Addr; 2]| {
+                    let isolated = *isolation.borrow();
+                    !ends.contains(&observer) && isolated.is_some_and(|it| ends.contains(&it))
+                };
+                spawn_tasks(devices, &paths, &is_cut);
+                let _ = stopped.await;
+            });
+        });
+        Self {
+            isolated,
+            running: Some((stop, thread)),
+        }
+    }
+
+    /// Cuts the region with this address off from the others. `None` ends the partition.
+    pub(super) fn isolate(&self, address: Option<Ipv4Addr>) {
+        self.isolated.send_replace(address);
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+    }
+}
+
+/// Spawns a task for each device and for each direction of a path.
+fn spawn_tasks(
+    devices: BTreeMap<Ipv4Addr, Tun>,
+    paths: &BTreeMap<(Ipv4Addr, Ipv4Addr), Path>,
+    is_cut: &(impl Fn([Ipv4Addr; 2]) -> bool + Clone + 'static),
+) {
+    #[expect(
+        deprecated,
+        reason = "this is sound, because a `Tun` owns its descriptor"
+    )]
+    let register = |(address, tun)| (address, Rc::new(AsyncFd::new(tun).expect("a device")));
+    let devices: BTreeMap<Ipv4Addr, Device> = devices.into_iter().map(register).collect();
+    for (&source, device) in &devices {
+        let mut routes = Routes::new();
+        for (&(_, destination), &path) in paths.iter().filter(|(ends, _)| ends.0 == source) {
+            // The senders' TCP windows bound this channel.
+            let (sender, packets) = mpsc::unbounded_channel();
+            let direction = Direction::new(path, rand::random(), now());
+            routes.insert(destination, (direction, sender));
+            let is_cut = is_cut.clone();
+            let is_cut = move || is_cut([source, destination]);
+            spawn_local(deliver(packets, Rc::clone(&devices[&destination]), is_cut));
+        }
+        spawn_local(collect(Rc::clone(device), routes));
+    }
+}
+
+/// Puts each packet that leaves `device` on its path. Packets for other addresses are dropped.
+async fn collect(device: Device, mut routes: Routes) {
+    let mut buffer = [0; PACKET_MAX_BYTES];
+    loop {
+        let read = device.async_io(Interest::READABLE, |tun| tun.recv(&mut buffer));
+        let length = read.await.expect("a readable device");
+        let packet = &buffer[..length];
+        if let Some((direction, in_flight)) = destination(packet).and_then(|it| routes.get_mut(&it))
+            && let Some(arrival) = direction.send(length, now())
+        {
+            let _ = in_flight.send((arrival, packet.to_vec()));
+        }
+    }
+}
+
+/// Writes each packet to `device` at its arrival time, unless the path is cut at that time.
+async fn deliver(
+    mut packets: mpsc::UnboundedReceiver<InFlight>,
+    device: Device,
+    is_cut: impl Fn() -> bool,
+) {
+    while let Some((arrival, packet)) = packets.recv().await {
+        // The timer rounds up to a millisecond, which would delay the packets that are due.
+        if arrival > now() {
+            tokio::time::sleep_until(arrival.into()).await;
+        }
+        if !is_cut() {
+            device.get_ref().send(&packet).expect("a writable device");
+        }
+    }
+}
+
+/// Returns the destination of an IPv4 packet, or `None` for another protocol.
+fn destination(packet: &[u8]) -> Option<Ipv4Addr> {
+    let octets: [u8; 4] = packet.get(16..20)?.try_into().ok()?;
+    (packet[0] >> 4 == 4).then(|| octets.into())
+}
