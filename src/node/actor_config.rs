@@ -65,13 +65,17 @@ pub(super) fn connect_timeout_ms(replication: &ReplicationSettings) -> u64 {
 /// fetch that write. Both network delay and clock differences use up this time.
 const MARGIN_MS: u64 = 2_000;
 
+/// The longest time for which an empty node waits for a lookup of a member or a connection to it
+/// (contract §3), in milliseconds.
+const PENDING_MAX_MS: u64 = 3_000;
+
 pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
     let (replication, limits) = (&settings.replication, &settings.limits);
     CausalityConfig {
         replica: ReplicaConfig {
             margin_ms: MARGIN_MS,
             bootstrap_ms: replication.bootstrap_ms,
-            pending_max_ms: replication.bootstrap_ms,
+            pending_max_ms: PENDING_MAX_MS,
             silence_ms: replication.link_break_ms,
             handoff_hold_ms: replication.call_timeout_ms,
             max_drift_ms: limits.max_drift_ms,

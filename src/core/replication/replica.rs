@@ -75,7 +75,7 @@ pub struct ReplicaConfig {
     /// How long a node looks for a peer from which to copy its new slots. If it finds none in this
     /// time, the slots start empty.
     pub bootstrap_ms: Millis,
-    /// The longer limit that replaces `bootstrap_ms` while the link to a member is still pending.
+    /// Extends the wait of `bootstrap_ms` up to this time while a member's link is still pending.
     pub pending_max_ms: Millis,
     /// A peer counts as unreachable once it has sent no heartbeat for this long, or for as long as
     /// its link may be silent if that is longer.
