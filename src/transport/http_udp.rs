@@ -32,6 +32,10 @@ use crate::core::wire::envelope::Rejection;
 /// otherwise never shrink after a burst.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 
+/// Only a response of this size counts for `last_response_bytes`. Smaller ones cannot delay the
+/// link's heartbeats, and a steady stream of them must not hide that its connection is dead.
+const BULK_RESPONSE_BYTES: usize = 8 << 10;
+
 /// The default limit on the time to connect for a call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -187,7 +191,7 @@ impl Pool {
             bytes.extend_from_slice(&chunk);
             let now = progress.record_received();
             // Any other status may come from a server that is not the peer.
-            if status == StatusCode::OK {
+            if status == StatusCode::OK && bytes.len() >= BULK_RESPONSE_BYTES {
                 self.peer.lock().last_response_bytes = Some(now);
             }
         }

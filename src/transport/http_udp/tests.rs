@@ -123,17 +123,21 @@ async fn a_response_that_keeps_arriving_may_take_longer_than_the_timeout() {
     let (peer, to) = listening().await;
     let trickle = async {
         let (mut stream, _) = peer.accept().await.unwrap();
-        respond(&mut stream, "HTTP/1.1 200 OK\r\ncontent-length: 30\r\n\r\n").await;
+        respond(
+            &mut stream,
+            "HTTP/1.1 200 OK\r\ncontent-length: 30000\r\n\r\n",
+        )
+        .await;
         for _ in 0..30 {
             sleep(TIMEOUT / 20).await;
-            stream.write_all(b"x").await.unwrap();
+            stream.write_all(&[0; 1_000]).await.unwrap();
         }
     };
-    let transport = HttpUdp::new(Dialer::default(), 30);
+    let transport = HttpUdp::new(Dialer::default(), 30_000);
     assert_eq!(transport.last_response_bytes(to), None);
     let start = Instant::now();
     let call = transport.call(to, Call::Forward, Bytes::new(), TIMEOUT);
-    assert_eq!(futures::join!(call, trickle).0.unwrap().len(), 30);
+    assert_eq!(futures::join!(call, trickle).0.unwrap().len(), 30_000);
     assert!(transport.last_response_bytes(to) > Some(start + TIMEOUT));
 }
 
@@ -191,6 +195,7 @@ async fn a_connection_is_reused_until_any_transport_of_the_process_disconnects()
         let call = || worker.call(to, Call::Forward, Bytes::new(), TIMEOUT * 15);
         assert_eq!(call().await.unwrap(), "1");
         assert_eq!(call().await.unwrap(), "1");
+        assert_eq!(actors.last_response_bytes(to), None, "only small responses");
         actors.disconnect(to);
         assert_eq!(call().await.unwrap(), "2");
     };
