@@ -167,7 +167,7 @@ impl Default for ReplicationSettings {
     }
 }
 
-/// The settings that control failure detection (SWIM), and how long the cluster waits for a member
+/// The settings that control failure detection, and how long the cluster waits for a member
 /// that is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipSettings {

@@ -214,6 +214,9 @@ impl Metrics {
         let families = families.expect("the names are valid and distinct");
         let version = env!("CARGO_PKG_VERSION");
         families.build.with_label_values(&[version]).set(1);
+        // Nothing counts this series, but dashboards for earlier releases may read it.
+        let malformed = &families.peer_messages_malformed;
+        malformed.with_label_values(&["swim"]).reset();
         Self(Arc::new(families))
     }
 

@@ -1,7 +1,7 @@
 //! Assembles a node: creates its actors, connects them, and starts and stops them in order.
 //!
 //! [`Node::start`] builds a node on any [`PeerTransport`]. The simulator therefore runs the same
-//! actors as [`serve()`], which uses HTTP and UDP. This is the only module that knows all actors.
+//! actors as [`serve()`], which uses TCP. This is the only module that knows all actors.
 
 mod actor_config;
 mod graph;
@@ -17,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Actor, AsyncContext, Context};
-use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, oneshot};
@@ -36,7 +35,7 @@ use crate::actors::store::{Store, StoreParts};
 use crate::actors::view::{View, ViewParts};
 use crate::config::Settings;
 use crate::core::id::writer::Member;
-use crate::core::membership::swim::Identity;
+use crate::core::membership::cluster::NodeIdentity;
 use crate::core::membership::view::Membership;
 use crate::core::sharding::routing::Topology;
 use crate::core::store::PageLimits;
@@ -47,9 +46,9 @@ use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, MailboxDepth, Reply};
 use crate::messages::peers::SayGoodbye;
 use crate::messages::shared_value::SharedValue;
-use crate::messages::view::{DatagramReceived, Leave};
+use crate::messages::view::Leave;
 use crate::metrics::Metrics;
-use crate::service::{HandleParts, InboundDatagram, NodeHandle, Router};
+use crate::service::{HandleParts, NodeHandle, Router};
 use crate::time::{Uptime, WallClock};
 use crate::transport::{LinkStream, PeerTransport};
 
@@ -60,7 +59,7 @@ const GOODBYE_TIMEOUT: Duration = Duration::from_millis(100);
 /// A node's network, clock, randomness and disk. The simulator replaces all four.
 #[derive(Debug)]
 pub struct Environment {
-    /// The transport that carries calls and datagrams to peers.
+    /// The transport that carries calls and links to peers.
     pub transport: Rc<dyn PeerTransport>,
     /// The source of wall time.
     pub wall_clock: Arc<dyn WallClock>,
@@ -75,7 +74,6 @@ pub struct Environment {
 pub struct Node {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
-    datagrams: Edge<DatagramReceived>,
     drain: Edge<Drain>,
     links: LinkAcceptor,
     say_goodbye: Edge<SayGoodbye>,
@@ -173,8 +171,11 @@ impl Node {
         }));
         view.run(View::new(ViewParts {
             membership: Membership::new(
-                membership_config(settings.membership),
-                Identity::new(settings.address, initial.generation),
+                membership_config(settings),
+                NodeIdentity {
+                    member: own,
+                    generation: initial.generation,
+                },
                 &settings.view,
                 (initial.cluster.clone(), initial.previous_identity),
                 ChaCha8Rng::from_rng(&mut rng),
@@ -183,8 +184,9 @@ impl Node {
             topology,
             uptime,
             wall_clock: environment.wall_clock.clone(),
-            transport: transport.clone(),
             links_changed: graph.to_broadcaster(),
+            announce_liveness: graph.to_broadcaster(),
+            probe_peer: graph.to_broadcaster(),
             view_changed: graph.to_causality(),
             peer_reported: graph.to_causality(),
             metrics: metrics.clone(),
@@ -206,7 +208,6 @@ impl Node {
             say_goodbye: graph.to_broadcaster(),
             handle,
             transport,
-            datagrams: graph.to_view(),
             drain: graph.to_causality(),
             await_condition: graph.to_causality(),
             leave: graph.to_view(),
@@ -242,22 +243,6 @@ impl Node {
     /// it. Call this on the node's own thread.
     pub fn accept_link(&self, stream: Box<dyn LinkStream>) {
         self.links.accept(stream);
-    }
-
-    /// Passes an inbound datagram to the `View` actor, or drops it if that actor is overloaded. If
-    /// the datagram is meant for another node or cluster, returns a rejection for the caller to
-    /// send back.
-    pub fn receive_datagram(&self, bytes: &Bytes) -> Option<Bytes> {
-        match self.handle.open_datagram(bytes) {
-            InboundDatagram::Deliver(bytes) => {
-                if self.datagrams.offer(DatagramReceived { bytes }).is_err() {
-                    log::debug!("dropped a datagram: the view actor is overloaded or has stopped");
-                }
-                None
-            }
-            InboundDatagram::Respond(rejection) => Some(rejection),
-            InboundDatagram::Discard => None,
-        }
     }
 
     /// Shuts the node down gracefully. It refuses new and waiting client requests, waits up to

@@ -1,5 +1,5 @@
-//! `View`: the actor that owns the membership and the shard map. It detects failed peers with the
-//! SWIM protocol.
+//! `View`: the actor that owns the membership and the shard map. It detects failed peers from
+//! the status of the links and from the peers' reports.
 //!
 //! The logic is in [`Membership`]. The actor gives it the time, keeps a timer for its next
 //! deadline, and performs the effects that it returns, in order. The actor never waits for another
@@ -10,39 +10,35 @@
 //! (run) of a member. A heartbeat from an earlier run, or from a node that the cluster has stopped
 //! waiting for, therefore never advances a watermark.
 //!
-//! `View` sends the list of peers to `Broadcaster` and every membership change to `Causality`. It
-//! publishes the [`Topology`] that request routing reads.
+//! `View` sends the list of peers and this node's own report to `Broadcaster`, and every membership
+//! change to `Causality`. It publishes the [`SharedTopology`] that request routing reads.
 
 mod event_log;
 
-use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, SpawnHandle};
 
 use crate::core::Millis;
-use crate::core::id::Address;
-use crate::core::membership::swim::DatagramError;
 use crate::core::membership::view::{
     Membership, MembershipEffect, MembershipEvent, MembershipSnapshot, SenderState,
 };
-use crate::core::sharding::routing::Topology;
 use crate::messages::causality::PeerReported;
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail, Reply};
-use crate::messages::peers::{LinkChanged, LinksChanged, LivenessReported};
+use crate::messages::peers::{
+    AnnounceLiveness, LinkChanged, LinksChanged, LivenessReported, ProbePeer,
+};
 use crate::messages::view::{
-    AddMember, BootstrapChanged, ChangeMap, DatagramReceived, ForgetLongestDown, Leave, MapLearned,
-    MapReady, ReadView, ReceiveHeartbeat, RemoveMember, SharedTopology, ViewChanged,
+    AddMember, BootstrapChanged, ChangeMap, ForgetLongestDown, Leave, MapLearned, MapReady,
+    ReadView, ReceiveHeartbeat, RemoveMember, SharedTopology, ViewChanged,
 };
 use crate::metrics::Metrics;
 use crate::time::{Uptime, WallClock};
-use crate::transport::PeerTransport;
 
-/// The minimum time between two warnings of the same kind. It applies to warnings about rejected
-/// datagrams, and to warnings that the cluster cannot forget (stop waiting for) any down member.
+/// The minimum time between two warnings that the cluster cannot forget (stop waiting for) any down
+/// member.
 const WARNING_INTERVAL_MS: Millis = 60_000;
 
 /// The initial state and clocks of a [`View`], and its channels to the other actors.
@@ -57,10 +53,12 @@ pub struct ViewParts {
     /// The wall clock. The actor uses it to date new generations, new shard maps, and decisions to
     /// remove a member or to stop waiting for one.
     pub wall_clock: Arc<dyn WallClock>,
-    /// Sends SWIM datagrams.
-    pub transport: Rc<dyn PeerTransport>,
     /// To `Broadcaster`: the peers that need a link.
     pub links_changed: Edge<LinksChanged>,
+    /// To `Broadcaster`: this node's report on the other members.
+    pub announce_liveness: Edge<AnnounceLiveness>,
+    /// To `Broadcaster`: a forgotten node to dial.
+    pub probe_peer: Edge<ProbePeer>,
     /// To `Causality`: the membership has changed.
     pub view_changed: Edge<ViewChanged>,
     /// To `Causality`: the heartbeat of a current member.
@@ -69,19 +67,15 @@ pub struct ViewParts {
     pub metrics: Metrics,
 }
 
-/// The actor that owns the membership and the shard map. It announces this node to its peers as
+/// The actor that owns the membership and the shard map. It publishes the initial membership as
 /// soon as it starts.
 #[derive(Debug)]
 pub struct View {
     /// The peer list that was last sent to `Broadcaster`.
     sent_links: Option<LinksChanged>,
-    /// The peers that do not respond, as reported by their `PeerLink` actors.
-    unreachable: BTreeSet<Address>,
     /// The earliest uptime for the next warning that the cluster cannot forget (stop waiting for)
     /// any down member.
     next_blocked_log_at: Millis,
-    /// The uptime at which the next warning about rejected datagrams may be logged.
-    next_rejection_log_at: Millis,
     /// The timer for the membership's next deadline, as (firing time, handle). `None` if no timer
     /// is set.
     timer: Option<(Millis, SpawnHandle)>,
@@ -93,9 +87,7 @@ impl View {
     pub fn new(parts: ViewParts) -> Self {
         Self {
             sent_links: None,
-            unreachable: BTreeSet::new(),
             next_blocked_log_at: 0,
-            next_rejection_log_at: 0,
             timer: None,
             parts,
         }
@@ -118,55 +110,38 @@ impl View {
     fn perform(&mut self, effects: Vec<MembershipEffect>, ctx: &mut Context<Self>) {
         for effect in effects {
             match effect {
-                MembershipEffect::Send { to, bytes } => self.parts.transport.datagram(to, bytes),
+                MembershipEffect::Announce(report) => {
+                    self.parts
+                        .announce_liveness
+                        .tell(AnnounceLiveness { report });
+                }
+                MembershipEffect::Probe(peer) => self.parts.probe_peer.tell(ProbePeer { peer }),
                 MembershipEffect::Log(event) => self.record_event(event),
                 MembershipEffect::Changed(membership) => self.notify_neighbours(membership),
             }
         }
-        self.publish_topology();
         self.schedule_tick(ctx);
     }
 
-    /// Sends the new membership to `Causality`. If the list of peers has changed, also sends that
-    /// list to `Broadcaster`.
+    /// Sends the new membership to `Causality`, and updates the routing information. If the list of
+    /// peers has changed, also sends that list to `Broadcaster`.
     fn notify_neighbours(&mut self, membership: MembershipSnapshot) {
         let links = LinksChanged {
             links: membership.links.clone(),
         };
-        self.unreachable
-            .retain(|peer| links.links.iter().any(|(link, _)| link == peer));
         if self.sent_links.as_ref() != Some(&links) {
             self.sent_links = Some(links.clone());
             self.parts.links_changed.tell(links);
         }
         self.parts.view_changed.tell(ViewChanged { membership });
+        self.publish_topology();
     }
 
     /// Publishes the routing information if it has changed.
     fn publish_topology(&self) {
-        let view = self.parts.membership.view();
-        let unreachable = view.iter().filter(|peer| self.unreachable.contains(peer));
-        let published = self.parts.topology.get();
-        let current = Topology {
-            own_address: published.own_address,
-            map: self.parts.membership.cluster().active_map().clone(),
-            unreachable: unreachable.copied().collect(),
-            view,
-            round_trips_ms: published.round_trips_ms.clone(),
-        };
-        if *published != current {
+        let current = self.parts.membership.topology();
+        if *self.parts.topology.get() != current {
             self.parts.topology.set(current);
-        }
-    }
-
-    fn record_rejected_datagram(&mut self, error: &DatagramError, now: Millis) {
-        let malformed = &self.parts.metrics.peer_messages_malformed;
-        let rejected = malformed.with_label_values(&["swim"]);
-        rejected.inc();
-        if now >= self.next_rejection_log_at {
-            self.next_rejection_log_at = now + WARNING_INTERVAL_MS;
-            let total = rejected.get();
-            log::warn!("rejected {total} SWIM datagrams so far; latest reason: {error}");
         }
     }
 
@@ -251,18 +226,6 @@ impl Handler<Mail<RemoveMember>> for View {
     }
 }
 
-impl Handler<Mail<DatagramReceived>> for View {
-    type Result = ();
-
-    fn handle(&mut self, mail: Mail<DatagramReceived>, ctx: &mut Context<Self>) {
-        let now = self.parts.uptime.now();
-        match self.parts.membership.receive(&mail.open().bytes, now) {
-            Ok(effects) => self.perform(effects, ctx),
-            Err(error) => self.record_rejected_datagram(&error, now),
-        }
-    }
-}
-
 impl Handler<Mail<ReceiveHeartbeat>> for View {
     type Result = ();
 
@@ -274,9 +237,8 @@ impl Handler<Mail<ReceiveHeartbeat>> for View {
         let (sender, effects) = membership.merge_peer_state(from, &heartbeat.cluster, now, wall_ms);
         self.perform(effects, ctx);
         if sender == SenderState::Current {
-            self.parts.peer_reported.tell(PeerReported {
-                heartbeat: Arc::new(heartbeat),
-            });
+            let heartbeat = Arc::new(heartbeat);
+            self.parts.peer_reported.tell(PeerReported { heartbeat });
         }
     }
 }
@@ -330,13 +292,11 @@ impl Handler<Mail<ChangeMap>> for View {
 impl Handler<Mail<LinkChanged>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<LinkChanged>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<LinkChanged>, ctx: &mut Context<Self>) {
         let LinkChanged { peer, status } = mail.open();
-        if status.is_none_or(|status| status.contact.is_heard()) {
-            self.unreachable.remove(&peer);
-        } else {
-            self.unreachable.insert(peer);
-        }
+        let now = self.parts.uptime.now();
+        let effects = self.parts.membership.set_link(peer, status, now);
+        self.perform(effects, ctx);
         self.publish_topology();
     }
 }
@@ -344,7 +304,10 @@ impl Handler<Mail<LinkChanged>> for View {
 impl Handler<Mail<LivenessReported>> for View {
     type Result = ();
 
-    fn handle(&mut self, _: Mail<LivenessReported>, _: &mut Context<Self>) {}
+    fn handle(&mut self, mail: Mail<LivenessReported>, _: &mut Context<Self>) {
+        let LivenessReported { peer, report } = mail.open();
+        self.parts.membership.set_report(peer, report);
+    }
 }
 
 impl Handler<Mail<MapLearned>> for View {
@@ -361,8 +324,8 @@ impl Handler<Mail<Leave>> for View {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<Leave>, ctx: &mut Context<Self>) {
-        let effects = self.parts.membership.leave(self.parts.uptime.now());
-        self.perform(effects, ctx);
+        self.parts.membership.leave();
+        self.schedule_tick(ctx);
         respond(mail.open().reply, ());
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! - [`cluster`] is the replicated state: members, their generations, operators' decisions and the
 //!   shard maps. It travels with heartbeats and converges by merging.
-//! - [`swim`] is the failure detector, which runs over datagrams.
+//! - [`liveness`] is the evidence that a member is up: the status of links, and peers' reports.
 //! - [`view`] combines the two into this node's view, and handles requests to add, remove or forget
 //!   a member and to change the shard map.
 //!
@@ -13,5 +13,4 @@
 
 pub mod cluster;
 pub mod liveness;
-pub mod swim;
 pub mod view;

@@ -4,7 +4,7 @@
 //! travels in a [`Mail`], which counts towards the receiver's [`MailboxDepth`] from the moment it
 //! is sent until a handler opens it. There are two ways to send:
 //!
-//! - [`Edge::offer`] is for work that enters the node (HTTP requests, peer calls, datagrams). It
+//! - [`Edge::offer`] is for work that enters the node (HTTP requests, peer calls). It
 //!   fails while the mailbox is full.
 //! - [`Edge::tell`] is for messages between the node's actors. It ignores the limit.
 //!
@@ -126,7 +126,7 @@ impl<M: Send + 'static> Edge<M> {
     }
 
     /// Sends a message unless the mailbox is full. Use it for work from outside the node, such as
-    /// HTTP requests and datagrams.
+    /// HTTP requests.
     ///
     /// # Errors
     /// Fails if the mailbox is full or the actor has stopped; the message is dropped.

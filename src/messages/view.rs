@@ -1,7 +1,5 @@
 //! Messages to and from `View`, the actor that owns the membership and the shard map.
 
-use bytes::Bytes;
-
 use super::mailbox::Reply;
 use super::shared_value::SharedValue;
 use crate::core::Millis;
@@ -43,13 +41,6 @@ pub struct RemoveMember {
     pub reply: Reply<RemoveOutcome>,
 }
 
-/// Transport → `View`: a datagram of SWIM, the failure detection protocol, has arrived.
-#[derive(Debug)]
-pub struct DatagramReceived {
-    /// The datagram, not yet decoded or validated.
-    pub bytes: Bytes,
-}
-
 /// `PeerLink` → `View`: delivers a heartbeat. `View` merges the heartbeat's cluster state into
 /// its own. If the heartbeat comes from the current run of a member, `View` then forwards it to
 /// `Causality`.
@@ -86,11 +77,11 @@ pub struct MapReady {
     pub id: MapId,
 }
 
-/// Node → `View`: tells the peers that this node is leaving, so that they stop counting it as up at
-/// once. Afterwards `View` ignores datagrams and sends none.
+/// Node → `View`: this node is shutting down. Afterwards `View` ignores its peers, forgets no
+/// member automatically, and refuses to change the shard map.
 #[derive(Debug)]
 pub struct Leave {
-    /// Receives a reply once `View` has sent the peers its announcement that this node is leaving.
+    /// Receives a reply once `View` has recorded the shutdown.
     pub reply: Reply<()>,
 }
 

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use crate::actors::causality::CausalityConfig;
 use crate::actors::peer_link::PeerLinkConfig;
-use crate::config::{self, ReplicationSettings, Settings};
+use crate::config::{ReplicationSettings, Settings};
 use crate::core::causality::buffer::BufferLimits;
-use crate::core::membership::swim::Timing;
 use crate::core::membership::view::MembershipConfig;
 use crate::core::replication::cadence::CadenceRules;
 use crate::core::replication::link::LinkRules;
@@ -41,13 +40,11 @@ pub(super) fn cadence_rules(replication: &ReplicationSettings) -> CadenceRules {
     }
 }
 
-pub(super) fn membership_config(settings: config::MembershipSettings) -> MembershipConfig {
+pub(super) fn membership_config(settings: &Settings) -> MembershipConfig {
+    let (zone, settings) = (settings.zone.clone(), settings.membership);
     MembershipConfig {
-        timing: Timing {
-            probe_period_ms: settings.probe_period_ms,
-            probe_rtt_ms: settings.probe_rtt_ms,
-            suspicion_ms: settings.suspicion_ms,
-        },
+        zone,
+        suspicion_ms: settings.suspicion_ms,
         grace_ms: settings.startup_grace_ms,
         forget_after_ms: settings.forget_after_ms,
         members_max: settings.members_max,

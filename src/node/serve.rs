@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_server::Server;
-use bytes::Bytes;
-use tokio::net::UdpSocket;
 use tokio::sync::{mpsc, oneshot};
 
 use super::actor_config::{connect_timeout_ms, peer_message_max};
@@ -18,8 +16,6 @@ use super::{Environment, Node, listener, own_address};
 use crate::config::{Limits, Settings};
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
-use crate::core::membership::swim::DATAGRAM_MAX;
-use crate::core::wire::envelope::ENVELOPE_MAX_BYTES;
 use crate::disk::{self, DiskError, RecoveredState};
 use crate::http::{self, Acceptor, SharedState};
 use crate::service::{NodeHandle, Router};
@@ -35,10 +31,6 @@ const NEW_LINKS_MAX: usize = 256;
 
 /// The number of file descriptors reserved for uses other than client requests.
 const OTHER_FILES: usize = 512;
-
-/// The size of the receive buffer. It is one byte more than the longest valid datagram, so that a
-/// truncated datagram is rejected as too long.
-const DATAGRAM_BUFFER_BYTES: usize = DATAGRAM_MAX + ENVELOPE_MAX_BYTES + 1;
 
 /// The reason why a node could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -101,11 +93,8 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     let (disk_failed, disk_failure) = oneshot::channel();
     let recovered = open_disk(&settings, &dialer, disk_failed).await?;
     raise_open_files_limit(&settings.limits);
-    let (receiving, sending) = bind_udp(address).map_err(cannot_listen("UDP"))?;
     let environment = Environment {
-        transport: Rc::new(
-            HttpUdp::new(dialer.clone(), peer_message_max(&settings)).with_datagrams(sending),
-        ),
+        transport: Rc::new(HttpUdp::new(dialer.clone(), peer_message_max(&settings))),
         wall_clock: Arc::new(SystemClock),
         seed: rand::random(),
         recovered,
@@ -115,7 +104,6 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     log::info!("{} listens on {address}", settings.address);
     let server_handle = server.handle();
     let mut server = actix_rt::spawn(server);
-    let receiver = actix_rt::spawn(receive_datagrams(receiving, node.clone()));
     tokio::select! {
         biased;
         result = &mut server => {
@@ -126,7 +114,6 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
         () = stop => {}
     }
     node.stop().await;
-    receiver.abort();
     // Without a timeout, idle connections would hold up the graceful stop.
     let _ = tokio::time::timeout(LAST_RESPONSES, server_handle.stop(true)).await;
     Ok(())
@@ -205,34 +192,5 @@ fn raise_open_files_limit(limits: &Limits) {
         ),
         Ok(_) => {}
         Err(error) => log::warn!("cannot raise the limit on open files: {error}"),
-    }
-}
-
-/// Binds the UDP socket, and returns a handle for receiving and one for sending.
-///
-/// The sending handle is a `std` socket, not a Tokio one. Tokio treats a new socket as not writable
-/// until it has polled the socket, so the node's first datagrams would be dropped.
-fn bind_udp(address: SocketAddr) -> io::Result<(UdpSocket, std::net::UdpSocket)> {
-    let sending = std::net::UdpSocket::bind(address)?;
-    sending.set_nonblocking(true)?;
-    let receiving = UdpSocket::from_std(sending.try_clone()?)?;
-    Ok((receiving, sending))
-}
-
-async fn receive_datagrams(socket: UdpSocket, node: Rc<Node>) {
-    let mut buffer = vec![0; DATAGRAM_BUFFER_BYTES];
-    loop {
-        match socket.recv_from(&mut buffer).await {
-            Ok((length, source)) => {
-                let bytes = Bytes::copy_from_slice(&buffer[..length]);
-                if let Some(rejection) = node.receive_datagram(&bytes)
-                    && let Err(error) = socket.send_to(&rejection, source).await
-                {
-                    log::debug!("cannot send a datagram to {source}: {error}");
-                }
-            }
-            // The kernel reports here that an earlier outgoing datagram was not delivered.
-            Err(error) => log::debug!("a datagram was lost: {error}"),
-        }
     }
 }

@@ -4,11 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 
 use super::error::ServiceError;
-use super::identity::{IdentityCheck, InboundDatagram};
+use super::identity::IdentityCheck;
 use crate::config::Limits;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Write;
@@ -331,12 +330,6 @@ impl NodeHandle {
     /// Otherwise closes the connection and returns `None`.
     pub(crate) async fn open_link(&self, stream: Box<dyn LinkStream>) -> Option<OfferedLink> {
         self.identity.open_link(stream).await
-    }
-
-    /// Checks that an inbound datagram is meant for this node and cluster, and returns the action
-    /// to take.
-    pub(crate) fn open_datagram(&self, bytes: &Bytes) -> InboundDatagram {
-        self.identity.open_datagram(bytes)
     }
 
     /// Returns the node's metrics in the Prometheus text format.

@@ -4,8 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
-
 use super::error::PeerError;
 use super::log_limit::LogLimiter;
 use crate::core::wire::WireError;
@@ -19,17 +17,6 @@ use crate::transport::LinkStream;
 use crate::transport::handshake::{HandshakeError, OfferedLink};
 use crate::transport::sealed::Sender;
 
-/// The action to take for an inbound datagram.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum InboundDatagram {
-    /// Pass this payload to the membership protocol.
-    Deliver(Bytes),
-    /// Send this rejection back to the datagram's source.
-    Respond(Bytes),
-    /// Drop the datagram.
-    Discard,
-}
-
 /// Checks that peer messages are addressed to this node and its cluster. All clones share one
 /// record of rejected messages.
 #[derive(Debug, Clone)]
@@ -39,7 +26,6 @@ pub(super) struct IdentityCheck {
     uptime: Uptime,
     refused_link_log: LogLimiter,
     reports: Arc<Mutex<Reports>>,
-    malformed_datagram_log: LogLimiter,
 }
 
 #[derive(Debug, Default)]
@@ -57,7 +43,6 @@ impl IdentityCheck {
             uptime,
             refused_link_log: LogLimiter::new(uptime),
             reports: Arc::default(),
-            malformed_datagram_log: LogLimiter::new(uptime),
         }
     }
 
@@ -73,36 +58,6 @@ impl IdentityCheck {
                 Err(WireError::Inconsistent("a rejection in place of a call").into())
             }
         }
-    }
-
-    /// Checks that a datagram is meant for this node and cluster, and returns the action to take. A
-    /// malformed datagram is counted and discarded.
-    pub(super) fn open_datagram(&self, bytes: &Bytes) -> InboundDatagram {
-        self.try_open_datagram(bytes).unwrap_or_else(|error| {
-            let malformed = &self.metrics.peer_messages_malformed;
-            let malformed = malformed.with_label_values(&["swim"]);
-            malformed.inc();
-            if self.malformed_datagram_log.allows(None) {
-                let total = malformed.get();
-                log::warn!("dropped {total} malformed SWIM datagrams so far; last error: {error}");
-            }
-            InboundDatagram::Discard
-        })
-    }
-
-    fn try_open_datagram(&self, bytes: &Bytes) -> Result<InboundDatagram, WireError> {
-        Ok(match self.identity.open(bytes)? {
-            OpenedPacket::Accepted(payload) => InboundDatagram::Deliver(bytes.slice_ref(payload)),
-            OpenedPacket::Rejected(rejection) => {
-                self.report(&rejection, Direction::Inbound);
-                InboundDatagram::Respond(rejection.encode().into())
-            }
-            OpenedPacket::Returned(rejection) => {
-                self.note_returned(&rejection);
-                InboundDatagram::Discard
-            }
-            OpenedPacket::Stray => InboundDatagram::Discard,
-        })
     }
 
     /// Reads and checks the hello of an inbound link. Reports a refusal, and then returns `None`.

@@ -34,6 +34,5 @@ mod tests;
 pub use self::error::{PeerError, ServiceError};
 pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
-pub(crate) use self::identity::InboundDatagram;
 pub(crate) use self::log_limit::LogLimiter;
 pub use self::router::Router;

@@ -205,8 +205,6 @@ impl PeerTransport for FakePeers {
         }
     }
 
-    fn datagram(&self, _: Address, _: Bytes) {}
-
     fn disconnect(&self, _: Address) {}
 }
 

@@ -270,20 +270,6 @@ impl Network {
             tokio::time::sleep_until(resumes).await;
         }
     }
-
-    async fn send(self, from: Address, to: Address, bytes: Bytes) {
-        if !self.send_packet(from, to, "datagram").await {
-            return;
-        }
-        let Some(rejection) = self.node(to).and_then(|node| node.receive_datagram(&bytes)) else {
-            return;
-        };
-        if self.send_packet(to, from, "datagram").await {
-            let node = self.node(from);
-            let response = node.and_then(|node| node.receive_datagram(&rejection));
-            assert!(response.is_none(), "a rejection is never answered");
-        }
-    }
 }
 
 impl fmt::Debug for Network {

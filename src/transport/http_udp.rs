@@ -6,7 +6,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, UdpSocket};
 use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, io};
@@ -45,27 +44,8 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The body with which every release answers `GET /health`.
 pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 
-/// A host may have moved; a name is looked up again when so much time has passed.
-const LOOKED_UP_EVERY: Duration = Duration::from_secs(1);
-
-/// Where a host was found.
-#[derive(Debug, Clone, Copy)]
-struct Found {
-    ip: Option<SocketAddr>,
-    asked: Instant,
-}
-
-/// Datagrams may get lost; one that cannot be sent now is as good as lost.
-fn send(socket: &UdpSocket, bytes: &[u8], to: SocketAddr) {
-    if let Err(error) = socket.send_to(bytes, to) {
-        log::debug!("datagram to {to}: {error}");
-    }
-}
-
 /// The transport of one thread.
 pub struct HttpUdp {
-    socket: Option<Rc<UdpSocket>>,
-    found: Rc<RefCell<BTreeMap<Address, Found>>>,
     dialer: Dialer,
     redials: Redials<TcpStream>,
     pools: RefCell<BTreeMap<Address, Pool>>,
@@ -92,21 +72,12 @@ impl HttpUdp {
     /// Returns a transport whose calls fail if a response exceeds `response_max_bytes`.
     pub fn new(dialer: Dialer, response_max_bytes: usize) -> Self {
         Self {
-            socket: None,
-            found: Rc::default(),
             dialer,
             redials: Redials::new(),
             pools: RefCell::default(),
             response_max_bytes,
             connect_timeout: Rc::new(|_| CONNECT_TIMEOUT),
         }
-    }
-
-    /// Sends datagrams from `socket`, which does not block.
-    #[must_use]
-    pub fn with_datagrams(mut self, socket: UdpSocket) -> Self {
-        self.socket = Some(Rc::new(socket));
-        self
     }
 
     /// Makes a call fail with [`CallError::Unreachable`] if connecting to the peer, including any
@@ -264,38 +235,6 @@ impl PeerTransport for HttpUdp {
         tokio::time::timeout(HEALTH_TIMEOUT, exchange)
             .map(|body| matches!(body, Ok(Some(body)) if body == HEALTH_BODY))
             .boxed_local()
-    }
-
-    fn datagram(&self, to: Address, bytes: Bytes) {
-        let Some(socket) = &self.socket else {
-            return;
-        };
-        if let Some(ip) = to.socket() {
-            return send(socket, &bytes, ip);
-        }
-        let now = Instant::now();
-        let found = self.found.borrow().get(&to).copied();
-        if let Some(ip) = found.and_then(|found| found.ip) {
-            send(socket, &bytes, ip);
-        }
-        if found.is_none_or(|found| now - found.asked >= LOOKED_UP_EVERY) {
-            let ip = found.and_then(|found| found.ip);
-            self.found.borrow_mut().insert(to, Found { ip, asked: now });
-            let (socket, found) = (socket.clone(), self.found.clone());
-            let is_first = ip.is_none();
-            actix_rt::spawn(async move {
-                let looked_up = tokio::net::lookup_host(to.to_string()).await;
-                let Some(ip) = looked_up.ok().and_then(|mut ips| ips.next()) else {
-                    return log::debug!("no address is known for {to}");
-                };
-                let asked = Instant::now();
-                let ip = Some(ip);
-                found.borrow_mut().insert(to, Found { ip, asked });
-                if let Some(ip) = ip.filter(|_| is_first) {
-                    send(&socket, &bytes, ip);
-                }
-            });
-        }
     }
 
     fn disconnect(&self, to: Address) {

@@ -1,7 +1,7 @@
-//! How peers are reached: a call with an answer, a datagram without.
+//! How peers are reached: a call for each request, and a link for small, frequent messages.
 //!
 //! [`PeerTransport`] is the only gate to the network, so that whole clusters of the real actors can
-//! run over a simulated one. The node's own implementation is HTTP for calls and UDP for datagrams.
+//! run over a simulated one. The node's own implementation is HTTP for calls and TCP for links.
 
 pub mod dial;
 pub mod handshake;
@@ -127,9 +127,6 @@ pub trait PeerTransport: fmt::Debug {
         let _ = address;
         Box::pin(std::future::ready(false))
     }
-
-    /// Sends one datagram; loss is silent.
-    fn datagram(&self, to: Address, bytes: Bytes);
 
     /// Closes what is open towards `to`, so that the next call is a fresh attempt.
     fn disconnect(&self, to: Address);

@@ -1,4 +1,4 @@
-//! A transport that puts every outgoing call and datagram into an envelope.
+//! A transport that puts every outgoing call into an envelope.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -71,10 +71,6 @@ impl PeerTransport for SealedTransport {
 
     fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool> {
         self.inner.is_causet_node(address)
-    }
-
-    fn datagram(&self, to: Address, bytes: Bytes) {
-        self.inner.datagram(to, self.seal(to, &bytes));
     }
 
     fn disconnect(&self, to: Address) {

@@ -14,7 +14,6 @@ use tokio::sync::oneshot;
 
 #[derive(Debug, Default)]
 pub(crate) struct FakeTransport {
-    pub(crate) datagrams: RefCell<Vec<(Address, Bytes)>>,
     pub(crate) disconnects: RefCell<Vec<Address>>,
     pending: RefCell<Vec<PendingCall>>,
 }
@@ -90,10 +89,6 @@ impl PeerTransport for FakeTransport {
             }
         });
         Box::pin(async move { result.await.unwrap_or(Err(CallError::TimedOut(timeout))) })
-    }
-
-    fn datagram(&self, to: Address, bytes: Bytes) {
-        self.datagrams.borrow_mut().push((to, bytes));
     }
 
     fn disconnect(&self, peer: Address) {

@@ -1,32 +1,30 @@
-//! Tests of `View` alone, on node 1. Its peers are SWIM state machines that the test drives through
-//! a fake transport. Probes, which only record messages, replace `Broadcaster` and `Causality`.
+//! Tests of `View` alone, on node 1. The tests send the messages of its links. Probes, which only
+//! record messages, replace `Broadcaster` and `Causality`.
 
 mod forgetting;
 mod heartbeats;
+mod links;
 mod maps;
 mod members;
 
-use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::Actor;
-use bytes::Bytes;
 use causet::actors::view::{View, ViewParts};
 use causet::core::Millis;
 use causet::core::id::Address;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
-use causet::core::membership::swim::{Datagram, Identity, Swim, Timing};
+use causet::core::membership::liveness::{Contact, LinkStatus};
 use causet::core::membership::view::{Membership, MembershipConfig, MembershipSnapshot};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::routing::Topology;
 use causet::core::wire::Heartbeat;
 use causet::messages::causality::PeerReported;
-use causet::messages::peers::LinksChanged;
+use causet::messages::peers::{AnnounceLiveness, LinkChanged, LinksChanged, ProbePeer};
 use causet::messages::view::{
-    AddMember, AddOutcome, DatagramReceived, ReadView, ReceiveHeartbeat, RemoveMember,
-    RemoveOutcome, SharedTopology, ViewChanged,
+    AddMember, AddOutcome, ReadView, ReceiveHeartbeat, RemoveMember, RemoveOutcome, SharedTopology,
+    ViewChanged,
 };
 use causet::metrics::Metrics;
 use causet::time::Uptime;
@@ -34,15 +32,11 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use crate::builders::{address, addresses, generation, identity, member, report};
-use crate::fake_transport::FakeTransport;
 use crate::support::{Mailbox, Received, SetClock, pass, probe};
 
 const CONFIG: MembershipConfig = MembershipConfig {
-    timing: Timing {
-        probe_period_ms: 250,
-        probe_rtt_ms: 80,
-        suspicion_ms: 1_000,
-    },
+    zone: None,
+    suspicion_ms: 1_000,
     grace_ms: 10_000,
     forget_after_ms: 0,
     members_max: 128,
@@ -52,8 +46,7 @@ const CONFIG: MembershipConfig = MembershipConfig {
 /// every node.
 const WALL_MS: u64 = 1_000_000;
 
-/// The time between two exchanges of datagrams. It is well below the round-trip timeout of a SWIM
-/// probe.
+/// The time between two checks of a condition.
 const STEP_MS: Millis = 10;
 
 /// The initial state of the actor under test.
@@ -81,23 +74,21 @@ impl Setup {
         let members: Vec<Member> = (1..=self.size).map(member).collect();
         let view: Vec<Address> = (1..=self.size).map(address).collect();
         let cluster = ClusterState::new(member(1), generation(1), &members, self.map);
-        let own = Identity::new(address(1), generation(1));
         let (state, rng) = (
             (cluster, self.previous_identity),
             ChaCha8Rng::seed_from_u64(1),
         );
-        Membership::new(self.config, own, &view, state, rng, 0)
+        Membership::new(self.config, identity(1), &view, state, rng, 0)
     }
 }
 
-/// A running `View` with its transport, probes and simulated peers.
+/// A running `View` with its probes.
 struct Fixture {
     actor: Mailbox<View>,
     uptime: Uptime,
-    transport: Rc<FakeTransport>,
-    /// The peers that are running. Datagrams to other addresses are lost.
-    peers: BTreeMap<Address, Swim>,
     links: Received<LinksChanged>,
+    announcements: Received<AnnounceLiveness>,
+    probes: Received<ProbePeer>,
     changes: Received<ViewChanged>,
     reports: Received<PeerReported>,
     topology: SharedTopology,
@@ -115,9 +106,11 @@ impl Fixture {
             round_trips_ms: std::collections::BTreeMap::new(),
         });
         let (links_changed, links) = probe();
+        let (announce_liveness, announcements) = probe();
+        let (probe_peer, probes) = probe();
         let (view_changed, changes) = probe();
         let (peer_reported, reports) = probe();
-        let (transport, metrics) = (Rc::new(FakeTransport::default()), Metrics::new());
+        let metrics = Metrics::new();
         let (uptime, wall) = (Uptime::starting(), SetClock::default());
         wall.set(WALL_MS);
         let parts = ViewParts {
@@ -125,8 +118,9 @@ impl Fixture {
             topology: topology.clone(),
             uptime,
             wall_clock: Arc::new(wall),
-            transport: transport.clone(),
             links_changed,
+            announce_liveness,
+            probe_peer,
             view_changed,
             peer_reported,
             metrics: metrics.clone(),
@@ -134,9 +128,9 @@ impl Fixture {
         Self {
             actor: Mailbox::of(View::new(parts).start()),
             uptime,
-            transport,
-            peers: BTreeMap::new(),
             links,
+            announcements,
+            probes,
             changes,
             reports,
             topology,
@@ -144,15 +138,13 @@ impl Fixture {
         }
     }
 
-    /// Starts the actor and its peers. Waits until the actor has discovered each peer through SWIM
-    /// and received one heartbeat from it. Then discards the recorded messages that those
-    /// heartbeats caused.
+    /// Starts the actor, connects its peers, and delivers one heartbeat from each. Then discards
+    /// the heartbeats that reached `Causality`.
     async fn connected(setup: Setup) -> Self {
         let peers = 2..=setup.size;
-        let mut view = Self::start(setup);
-        view.peers = peers.clone().map(|it| (address(it), swim(it))).collect();
-        view.run_for(2_000).await;
+        let view = Self::start(setup);
         for peer in peers {
+            view.set_contact(peer, Contact::Steady).await;
             view.heartbeat(identity(peer), view.cluster()).await;
         }
         view.reports.take();
@@ -199,6 +191,20 @@ impl Fixture {
         pass(1).await;
     }
 
+    async fn set_link(&self, node: u8, status: Option<LinkStatus>) {
+        let peer = address(node);
+        self.actor.tell(LinkChanged { peer, status });
+        pass(1).await;
+    }
+
+    async fn set_contact(&self, node: u8, contact: Contact) {
+        let status = LinkStatus {
+            contact,
+            ..LinkStatus::default()
+        };
+        self.set_link(node, Some(status)).await;
+    }
+
     /// Returns the membership that `Causality` received last.
     fn membership(&self) -> MembershipSnapshot {
         self.changes.borrow().last().unwrap().membership.clone()
@@ -219,68 +225,21 @@ impl Fixture {
         self.links.borrow().last().unwrap().links.clone()
     }
 
-    /// Stops a peer, and advances time until the actor drops that peer from its view.
-    async fn crash(&mut self, node: u8) {
-        self.peers.remove(&address(node));
+    /// Breaks the link to a peer, and advances time until the actor drops that peer from its view.
+    async fn crash(&self, node: u8) {
+        self.set_contact(node, Contact::Absent).await;
         let is_gone = |view: &Self| !view.membership().view.contains(&address(node));
         self.run_until(5_000, is_gone).await;
     }
 
-    async fn run_for(&mut self, ms: Millis) {
-        let end = self.uptime.now() + ms;
-        while self.uptime.now() < end {
-            self.step().await;
-        }
-    }
-
     /// Runs until `condition` holds. Panics if that takes longer than `limit_ms`.
-    async fn run_until(&mut self, limit_ms: Millis, condition: impl Fn(&Self) -> bool) {
+    async fn run_until(&self, limit_ms: Millis, condition: impl Fn(&Self) -> bool) {
         let end = self.uptime.now() + limit_ms;
         while !condition(self) {
             assert!(self.uptime.now() < end, "not within {limit_ms} ms");
-            self.step().await;
+            pass(STEP_MS).await;
         }
     }
-
-    /// Delivers the actor's datagrams, runs the peers' timers, and advances time by one step.
-    async fn step(&mut self) {
-        for (to, bytes) in self.transport.datagrams.take() {
-            self.deliver(to, bytes);
-        }
-        for address in self.peers.keys().copied().collect::<Vec<_>>() {
-            self.peers
-                .get_mut(&address)
-                .unwrap()
-                .advance(self.uptime.now());
-            self.deliver_from(address);
-        }
-        pass(STEP_MS).await;
-    }
-
-    fn deliver(&mut self, to: Address, bytes: Bytes) {
-        if to == address(1) {
-            self.actor.tell(DatagramReceived { bytes });
-        } else if let Some(peer) = self.peers.get_mut(&to) {
-            let datagram = Datagram::parse(&bytes).unwrap();
-            peer.receive(&datagram, self.uptime.now()).unwrap();
-            self.deliver_from(to);
-        }
-    }
-
-    fn deliver_from(&mut self, peer: Address) {
-        for (to, bytes) in self.peers.get_mut(&peer).unwrap().take_datagrams() {
-            self.deliver(to, bytes);
-        }
-    }
-}
-
-fn swim(node: u8) -> Swim {
-    let identity = Identity::new(address(node), generation(node));
-    Swim::new(
-        identity,
-        CONFIG.timing,
-        ChaCha8Rng::seed_from_u64(node.into()),
-    )
 }
 
 fn heartbeat(from: NodeIdentity, cluster: ClusterState) -> Heartbeat {

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use bytes::Bytes;
 use causet::config::Settings;
 use causet::core::causality::metadata::Metadata;
 use causet::core::wire::envelope::EnvelopeIdentity;
@@ -137,22 +136,6 @@ fn a_forwarded_write_that_reaches_the_wrong_node_moves_on_to_the_next_owner() {
             .await;
         assert_eq!(status, 200);
         assert_eq!(cluster.forwards(0, "unreachable"), before + 1);
-    });
-}
-
-#[test]
-fn the_sender_of_a_refused_datagram_learns_why_and_does_not_respond() {
-    run(async {
-        let mut cluster = Cluster::start(2, 5);
-        cluster.isolate(0);
-        restart_alone(&mut cluster, 0, Some("prod"));
-        restart_alone(&mut cluster, 1, Some("staging"));
-        let (from, to) = (cluster.addresses[0], cluster.addresses[1]);
-        let datagram = Bytes::from(EnvelopeIdentity::new(Some("prod"), from).seal(to, b"ping"));
-        let rejection = cluster.nodes[1].receive_datagram(&datagram).unwrap();
-        assert_eq!(cluster.nodes[0].receive_datagram(&rejection), None);
-        assert_eq!(cluster.nodes[1].receive_datagram(&rejection), None);
-        assert_eq!(refusals(&cluster, 0), [series(to, "cluster", "staging")]);
     });
 }
 

@@ -47,7 +47,7 @@ fn writes_that_only_a_forgotten_node_has_are_noted_as_missing_in_time() {
 }
 
 #[test]
-fn a_node_returns_to_all_views_even_if_only_swim_knew_a_later_generation_of_it() {
+fn a_node_returns_to_all_views_even_if_a_later_generation_of_it_has_run() {
     for seed in [36_701_148, 36_900_288] {
         run_all(seed..seed + 1, Plan::with_lifecycle_faults);
     }

@@ -1,6 +1,6 @@
 //! GET, PUT and DELETE on `/view` (contract §3).
 
-use std::net::{TcpListener, UdpSocket};
+use std::net::TcpListener;
 use std::time::Duration;
 
 use serde_json::json;
@@ -24,13 +24,8 @@ fn every_view_of_a_cluster_has_all_replicas_sorted_numerically() {
 fn views_are_sorted_by_number_and_not_by_text() {
     let replica = Replica::start();
     // A port with four digits sorts before the test ports by number, but after them as text.
-    let bind = |port| {
-        Some((
-            TcpListener::bind(("127.0.0.9", port)).ok()?,
-            UdpSocket::bind(("127.0.0.9", port)).ok()?,
-        ))
-    };
-    let (listener, _socket) = (9_000..10_000).find_map(bind).expect("a free port");
+    let bind = |port| TcpListener::bind(("127.0.0.9", port)).ok();
+    let listener = (9_000..10_000).find_map(bind).expect("a free port");
     let low_port = listener.local_addr().unwrap().to_string();
     let high_port = format!("127.0.0.9:{}", ports::take());
     let high_ip = format!("127.0.0.10:{}", ports::take());

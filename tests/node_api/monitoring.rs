@@ -1,7 +1,5 @@
 //! Health, readiness, metrics, and the routes between replicas (contract §5).
 
-use std::net::UdpSocket;
-
 use crate::support::metrics::Metrics;
 use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, until};
 
@@ -148,21 +146,4 @@ fn malformed_peer_messages_change_nothing() {
         }
     }
     assert_eq!((replica.data_summary(), replica.view()), before);
-}
-
-#[test]
-fn malformed_datagrams_change_nothing() {
-    let replica = Replica::start();
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    for length in [0, 1, 7, 200, 1_400, 60_000] {
-        for byte in [0, 1, 0x7f, 0xff] {
-            socket
-                .send_to(&vec![byte; length], replica.address())
-                .unwrap();
-        }
-    }
-    replica
-        .put("k", "1", &Metadata::none())
-        .expect_result(201, "created");
-    assert_eq!(replica.view(), [replica.name()]);
 }

@@ -12,7 +12,6 @@ use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, ShardRange, WriteId};
 use causet::core::id::{Address, Key, ShardId};
 use causet::core::membership::cluster::ClusterState;
-use causet::core::membership::swim::{Datagram, Identity, Swim, Timing};
 use causet::core::replication::replica::{Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::sharding::slots::SlotSet;
@@ -26,8 +25,6 @@ use causet::core::wire::{
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use rand::SeedableRng;
-use rand::rngs::ChaCha8Rng;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -116,29 +113,6 @@ fn repair_response(writes: &[Write]) -> RepairResponse {
         full: true,
     };
     RepairResponse::Page(store.read_page(vec![query], PageLimits { bytes: 1 << 20 }))
-}
-
-/// Returns a valid datagram of the SWIM failure detector. It is the longest datagram that a peer
-/// sends when a new node announces itself.
-fn datagram() -> Vec<u8> {
-    let timing = Timing {
-        probe_period_ms: 250,
-        probe_rtt_ms: 80,
-        suspicion_ms: 1_000,
-    };
-    let [mut newcomer, mut peer] = [0, 1].map(|n| {
-        let identity = Identity::new(member(n).address(), writer(n).generation);
-        Swim::new(identity, timing, ChaCha8Rng::seed_from_u64(1))
-    });
-    newcomer.announce(peer.identity(), 0);
-    for (_, bytes) in newcomer.take_datagrams() {
-        peer.receive(&Datagram::parse(&bytes).unwrap(), 1).unwrap();
-    }
-    let responses = peer
-        .take_datagrams()
-        .into_iter()
-        .map(|(_, bytes)| bytes.to_vec());
-    responses.max_by_key(Vec::len).unwrap()
 }
 
 /// Returns `bytes` after the edits in `damage`. An edit is a tuple (position, kind, byte). Its kind
@@ -272,7 +246,6 @@ proptest! {
     fn arbitrary_bytes_are_decoded_or_rejected(bytes in vec(any::<u8>(), 0..200)) {
         check_as_every_message(&bytes)?;
         check_as_every_message(&[&[wire::PROTOCOL][..], &bytes].concat())?;
-        let _ = Datagram::parse(&bytes);
     }
 
     #[test]
@@ -280,13 +253,6 @@ proptest! {
         let bytes = which.get(&MESSAGES);
         check_as_every_message(bytes)?;
         check_as_every_message(&damaged(bytes.clone(), &damage))?;
-    }
-
-    #[test]
-    fn a_damaged_datagram_is_parsed_or_rejected(damage in any_damage()) {
-        let valid = datagram();
-        prop_assert!(Datagram::parse(&valid).is_ok());
-        let _ = Datagram::parse(&damaged(valid, &damage));
     }
 
     #[test]

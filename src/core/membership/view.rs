@@ -2,14 +2,13 @@
 //!
 //! - The *members* are the nodes in the [`ClusterState`]. A node becomes a member when any node
 //!   lists it in `VIEW`, or when it sends a heartbeat. It stays a member until it is forgotten.
-//! - The *view* holds the nodes that the SWIM failure detector reports up, and the nodes within
-//!   their *grace period*. It omits the nodes that an operator has removed, even if they are up.
+//! - The *view* holds the members that are up, and the nodes within their *grace period*. It omits
+//!   the nodes that an operator has removed, even if they are up.
 //! - A grace period gives a node time to respond. It begins at start-up or with `PUT /view`, and
-//!   ends early if the node responds or a peer reports it down. An added address that never
-//!   responds is dropped at the end of its grace period, without becoming a member.
-//!
-//! Every [`ANNOUNCE_MS`] this node announces itself to each member that is neither up nor removed.
-//! It therefore finds a member within that time after a start or the end of a partition.
+//!   ends early if the node is up. The one of the start-up also ends if a peer reports the node
+//!   down. An added address that never responds is dropped without becoming a member.
+//! - A *stranger* is a node that has a link, but is neither a member nor added. It has no effect on
+//!   the view or the member limit until one of its heartbeats is accepted.
 //!
 //! [`Membership`] performs no I/O. It takes time and randomness as arguments and returns
 //! [`MembershipEffect`]s in a deterministic order.
@@ -17,13 +16,13 @@
 mod effect;
 mod forgetting;
 mod heartbeats;
+mod links;
 mod maps;
 mod peer;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 pub use self::effect::{
@@ -33,21 +32,19 @@ pub use self::heartbeats::SenderState;
 pub use self::maps::{MapChange, MapOutcome};
 use self::peer::{PeerRecord, PeerStatus};
 use crate::core::Millis;
-use crate::core::id::Address;
 use crate::core::id::writer::{Generation, Member};
+use crate::core::id::{Address, Zone};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
-use crate::core::membership::swim::{Datagram, DatagramError, Identity, Swim, Timing};
+use crate::core::membership::liveness::LivenessReport;
 use crate::core::sharding::map::MapId;
 
-/// How often this node announces itself to the members that are not up. It notices within this time
-/// that a partition has healed.
-pub const ANNOUNCE_MS: u64 = 250;
+/// The longest time between two ticks. A peer's report takes effect within this time, and each
+/// round probes one forgotten address.
+pub const ROUND_MS: u64 = 250;
 
-/// After this many announcement rounds (3 s) without any datagram, the node assumes that it is
-/// isolated and marks all peers down. SWIM probes one member at a time, so it would take too long
-/// to find ten or more members down. The limit counts rounds rather than time, so a process that
-/// was paused does not conclude that it is isolated.
-const SILENT_ROUNDS_MAX: u32 = 12;
+/// A tick that is late by more than this shows that the process was paused. Its links could not
+/// reconnect meanwhile, so the running suspicions start again.
+const PAUSE_MS: u64 = 500;
 
 /// The result of a request to add a node to the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,10 +75,12 @@ pub enum RemoveOutcome {
 }
 
 /// The settings of [`Membership`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipConfig {
-    /// The failure detector's probe interval and timeouts.
-    pub timing: Timing,
+    /// This node's zone, if it has one.
+    pub zone: Option<Zone>,
+    /// How long a member stays up after the last evidence that it is, in milliseconds.
+    pub suspicion_ms: u64,
     /// The grace period in milliseconds: how long a new node stays in the view without responding.
     pub grace_ms: u64,
     /// How long a member may be down before this node forgets it, in milliseconds; 0 for never.
@@ -94,10 +93,11 @@ pub struct MembershipConfig {
 #[derive(Debug)]
 pub struct Membership {
     own_address: Address,
+    /// Identifies this node's current run.
+    generation: Generation,
     config: MembershipConfig,
-    swim: Swim,
-    /// A record for every other member. A node that is not a member has a record only while it is
-    /// up or still has time to respond.
+    /// The member table, with a record for every other member. A node that is not a member has a
+    /// record only while it is up, has time to respond, or has a link.
     peers: BTreeMap<Address, PeerRecord>,
     cluster: ClusterState,
     /// The address and generation that wrote the checkpoint from which this node started, if any.
@@ -110,20 +110,22 @@ pub struct Membership {
     /// The start of the delay before this node may automatically forget another member. The delay
     /// restarts whenever this node forgets a member or finds that it is not allowed to.
     forget_delay_start: Millis,
-    /// This node announces itself to the forgotten members in turn. This is the member that had the
-    /// last turn, or `None` if the next turn goes to the first member.
-    last_announced_forgotten: Option<Member>,
-    /// Whether this node was removed from the view, as of the last `take_events` call.
-    reported_removed: bool,
+    /// This node probes the forgotten members in turn. This is the member that had the last turn,
+    /// or `None` if the next turn goes to the first member.
+    last_probed: Option<Member>,
     /// The ID of the active shard map, as of the last `take_events` call.
     reported_map: MapId,
-    announce_due: Millis,
-    /// The number of announcement rounds since a datagram last arrived.
-    silent_rounds: u32,
+    round_due: Millis,
+    /// The earliest end of a grace period or a suspicion, if any is running.
+    next_deadline: Option<Millis>,
+    /// True if the reports or the member table have changed since the reports were last evaluated.
+    hearsay_outdated: bool,
+    /// The report in the last [`MembershipEffect::Announce`]; `None` before the first one.
+    announced: Option<Arc<LivenessReport>>,
     /// The snapshot in the last [`MembershipEffect::Changed`]; `None` before the first one.
     published: Option<MembershipSnapshot>,
     rng: ChaCha8Rng,
-    /// True once this node has announced, through [`Membership::leave`], that it is leaving.
+    /// True once [`Membership::leave`] has been called.
     left: bool,
 }
 
@@ -133,21 +135,21 @@ impl Membership {
     /// node's checkpoint, if it has one.
     pub fn new(
         config: MembershipConfig,
-        identity: Identity,
+        identity: NodeIdentity,
         view: &[Address],
         (cluster, previous_identity): (ClusterState, Option<(Member, Generation)>),
-        mut rng: ChaCha8Rng,
+        rng: ChaCha8Rng,
         now: Millis,
     ) -> Self {
-        let own = identity.address;
+        let own = identity.member.address();
         let grace_end = now + config.grace_ms;
         let is_contacted =
             |address: Address| address != own && !cluster.is_retired(Member::new(address));
         let configured = view.iter().filter(|address| is_contacted(**address));
         Self {
             own_address: own,
+            generation: identity.generation,
             config,
-            swim: Swim::new(identity, config.timing, ChaCha8Rng::from_rng(&mut rng)),
             peers: configured
                 .map(|a| (*a, PeerRecord::configured(grace_end)))
                 .collect(),
@@ -157,10 +159,11 @@ impl Membership {
             bootstrapped: false,
             events: Vec::new(),
             forget_delay_start: now,
-            last_announced_forgotten: None,
-            reported_removed: false,
-            announce_due: now,
-            silent_rounds: 0,
+            last_probed: None,
+            round_due: now,
+            next_deadline: None,
+            hearsay_outdated: true,
+            announced: None,
             published: None,
             rng,
             left: false,
@@ -183,51 +186,39 @@ impl Membership {
 
     /// Returns the time at which [`Membership::tick`] is next due; `None` once this node has left.
     pub fn next_due(&self) -> Option<Millis> {
-        let graces = self.peers.values().filter_map(PeerRecord::awaited_until);
-        let due = graces
-            .chain(self.swim.next_due())
-            .fold(self.announce_due, Millis::min);
-        (!self.left).then_some(due)
+        (!self.left).then(|| {
+            self.round_due
+                .min(self.next_deadline.unwrap_or(Millis::MAX))
+        })
     }
 
-    /// Runs the timers that are due by `now`. The first call also publishes the initial snapshot.
+    /// Evaluates new reports, and runs the timers that are due by `now`. The first call also
+    /// publishes the initial snapshot.
     pub fn tick(&mut self, now: Millis) -> Vec<MembershipEffect> {
-        if self.left {
+        let Some(due) = self.next_due() else {
             return Vec::new();
+        };
+        let mut effects = Vec::new();
+        if self.hearsay_outdated {
+            self.evaluate_hearsay();
         }
-        self.swim.advance(now);
-        if self.announce_due <= now {
-            self.announce_due = now + ANNOUNCE_MS;
-            self.count_silent_round(now);
-            self.announce(now);
-            self.announce_to_forgotten(now);
+        let was_paused = now > due + PAUSE_MS;
+        let has_expiry = self.next_deadline.is_some_and(|deadline| deadline <= now);
+        if self.hearsay_outdated || has_expiry || was_paused {
+            for peer in self.peers.values_mut() {
+                if was_paused {
+                    peer.prolong_suspicion(now + self.config.suspicion_ms);
+                }
+                peer.expire(now);
+            }
+            effects = self.reconcile(now);
+            self.hearsay_outdated = false;
         }
-        self.reconcile(now)
-    }
-
-    /// Processes a SWIM datagram from a peer.
-    ///
-    /// # Errors
-    /// [`DatagramError`] if the datagram is malformed, is addressed to another node, or comes from
-    /// a node beyond the member limit. Nothing was changed.
-    pub fn receive(
-        &mut self,
-        bytes: &[u8],
-        now: Millis,
-    ) -> Result<Vec<MembershipEffect>, DatagramError> {
-        if self.left {
-            return Ok(Vec::new());
+        if self.round_due <= now {
+            self.round_due = now + ROUND_MS;
+            effects.extend(self.next_probe().map(MembershipEffect::Probe));
         }
-        let mut datagram = Datagram::parse(bytes)?;
-        // Otherwise a peer's gossip would bring a forgotten node back as a member that is down.
-        datagram.retain_news_of_down(|identity| !self.is_stale(identity));
-        self.enforce_member_limit(&mut datagram)?;
-        self.swim.receive(&datagram, now)?;
-        self.silent_rounds = 0;
-        if datagram.is_announcement() {
-            self.swim.report_down(datagram.sender());
-        }
-        Ok(self.reconcile(now))
+        effects
     }
 
     /// Records whether the replica has copied its initial data. Until it has, this node does not
@@ -251,22 +242,18 @@ impl Membership {
                 .set_removal_mark(member, generation, false, wall_ms);
             return (AddOutcome::AlreadyPresent, self.reconcile(now));
         }
-        let is_known = address == self.own_address || self.peers.contains_key(&address);
+        let is_known = address == self.own_address || self.peer(address).is_some();
         if !is_known && !self.has_room() {
             return (AddOutcome::TooManyMembers, Vec::new());
         }
         if self.cluster.is_removed(member, generation) || self.cluster.is_retired(member) {
             self.cluster
                 .set_removal_mark(member, generation, false, wall_ms);
-            self.renew_if_ended(now, wall_ms);
+            self.renew_if_ended(wall_ms);
         }
         if address != self.own_address {
-            let newcomer = self.new_peer_record(address);
-            let peer = self.peers.entry(address).or_insert(newcomer);
-            if !peer.up {
-                peer.await_until(now + self.config.grace_ms);
-                self.announce_to(address, now);
-            }
+            let peer = self.peers.entry(address).or_default();
+            peer.await_until(now + self.config.grace_ms);
         }
         debug_assert!(self.is_in_view(address), "an added member is in the view");
         (AddOutcome::Added, self.reconcile(now))
@@ -293,29 +280,26 @@ impl Membership {
         (RemoveOutcome::Removed, self.reconcile(now))
     }
 
-    /// Notifies every member that is up that this node is leaving. Afterwards the node sends no
-    /// datagrams, and only an operator's request changes its view.
-    pub fn leave(&mut self, now: Millis) -> Vec<MembershipEffect> {
-        self.swim.leave(now);
+    /// Records that this node is leaving. Afterwards it ignores its peers and has no timers, so
+    /// only an operator's request changes its view.
+    pub fn leave(&mut self) {
         self.left = true;
-        self.take_datagrams()
     }
 
-    /// Creates the record for an address that an operator adds. The record ignores any earlier SWIM
-    /// report that the address is down, so the node gets its full time to respond.
-    fn new_peer_record(&self, address: Address) -> PeerRecord {
-        let mut peer = PeerRecord::discovered();
-        for (identity, up) in self.swim.members() {
-            if identity.address == address && !up {
-                peer.ignore_down_report(identity);
-            }
-        }
-        peer
+    /// Returns the record of the node at `address`, unless that node is a stranger.
+    fn peer(&self, address: Address) -> Option<&PeerRecord> {
+        self.peers.get(&address).filter(|peer| !peer.is_stranger())
+    }
+
+    /// Returns the records of all nodes but the strangers, in address order.
+    fn known_peers(&self) -> impl Iterator<Item = (Address, &PeerRecord)> {
+        let known = self.peers.iter().filter(|(_, peer)| !peer.is_stranger());
+        known.map(|(address, peer)| (*address, peer))
     }
 
     /// True if the member limit allows one more peer.
     fn has_room(&self) -> bool {
-        self.peers.len() + 1 < self.config.members_max
+        self.known_peers().count() + 1 < self.config.members_max
     }
 
     fn is_in_view(&self, address: Address) -> bool {
@@ -335,12 +319,7 @@ impl Membership {
 
     fn is_removed(&self) -> bool {
         self.cluster
-            .is_removed(Member::new(self.own_address), self.generation())
-    }
-
-    /// Returns this node's generation, the number that identifies its current run.
-    fn generation(&self) -> Generation {
-        self.swim.identity().generation
+            .is_removed(Member::new(self.own_address), self.generation)
     }
 
     /// Returns the latest known generation of the node at `address`.
@@ -348,7 +327,7 @@ impl Membership {
         let peer = self.peers.get(&address);
         let known = peer.map_or(Generation::UNKNOWN, |peer| peer.generation);
         if address == self.own_address {
-            self.generation()
+            self.generation
         } else {
             known
         }
@@ -358,80 +337,31 @@ impl Membership {
     pub fn identity(&self) -> NodeIdentity {
         NodeIdentity {
             member: Member::new(self.own_address),
-            generation: self.generation(),
+            generation: self.generation,
         }
     }
 
-    /// Keeps a datagram from adding more nodes than `members_max` allows. Removes the gossip about
-    /// unknown nodes that do not fit, and rejects the datagram if its sender does not fit.
-    fn enforce_member_limit(&self, datagram: &mut Datagram) -> Result<(), DatagramError> {
-        let sender = datagram.sender().address;
-        let max = self.config.members_max;
-        let mut room = max.saturating_sub(self.peers.len() + 1);
-        let mut admit = |address| {
-            let known = address == self.own_address || self.peers.contains_key(&address);
-            let admitted = known || room > 0;
-            room -= usize::from(!known && admitted);
-            admitted
-        };
-        if !admit(sender) {
-            return Err(DatagramError::TooManyMembers(sender));
-        }
-        datagram.retain_subjects(|address| address == sender || admit(address));
-        Ok(())
-    }
-
-    fn count_silent_round(&mut self, now: Millis) {
-        self.silent_rounds = self.silent_rounds.saturating_add(1);
-        if self.silent_rounds == SILENT_ROUNDS_MAX {
-            self.swim.presume_all_down(now);
-        }
-    }
-
-    fn announce(&mut self, now: Millis) {
-        let missing = |(address, peer): (&Address, &PeerRecord)| {
-            (!peer.up && !self.is_peer_removed(*address, peer)).then_some(*address)
-        };
-        let missing: Vec<Address> = self.peers.iter().filter_map(missing).collect();
-        for address in missing {
-            self.announce_to(address, now);
-        }
-    }
-
-    fn announce_to(&mut self, address: Address, now: Millis) {
-        let identity = Identity::new(address, self.generation_of(address));
-        self.swim.announce(identity, now);
-    }
-
-    /// Updates the peer records from SWIM and the cluster state, ends expired grace periods, and
-    /// returns the resulting effects.
+    /// Updates the member table from the cluster state and the evidence, and returns the resulting
+    /// effects. It reads the whole table, so callers skip it if nothing has changed.
     fn reconcile(&mut self, now: Millis) -> Vec<MembershipEffect> {
-        for (identity, up) in self.swim.members() {
-            if !up && self.is_stale(identity) {
-                continue;
+        self.hearsay_outdated = true;
+        for member in self.cluster.members() {
+            if member.address() != self.own_address {
+                let peer = self.peers.entry(member.address()).or_default();
+                peer.record_member(self.cluster.generation(member));
             }
-            let peer = self.peers.entry(identity.address);
-            peer.or_insert_with(PeerRecord::discovered)
-                .observe(identity, up);
         }
-        let members: Vec<Member> = self.cluster.members().collect();
-        for member in members
-            .iter()
-            .filter(|member| member.address() != self.own_address)
-        {
-            let peer = self.peers.entry(member.address());
-            peer.or_insert_with(PeerRecord::discovered)
-                .record_generation(self.cluster.generation(*member));
-        }
-        for (address, peer) in &mut self.peers {
+        for (address, peer) in self.peers.iter_mut().filter(|(_, it)| !it.is_stranger()) {
             if self.cluster.is_retired(Member::new(*address)) {
                 peer.end_grace();
             }
-            peer.advance(now);
+            peer.update(now, self.config.suspicion_ms);
         }
-        let mut effects = self.take_datagrams();
-        effects.extend(self.take_events().into_iter().map(MembershipEffect::Log));
+        let events = self.take_events().into_iter();
+        let mut effects: Vec<MembershipEffect> = events.map(MembershipEffect::Log).collect();
         self.prune_peers();
+        self.next_deadline = self.peers.values().filter_map(PeerRecord::deadline).min();
+        effects.extend(self.take_announcement());
         let snapshot = self.snapshot();
         if self.published.as_ref() != Some(&snapshot) {
             self.published = Some(snapshot.clone());
@@ -440,24 +370,17 @@ impl Membership {
         effects
     }
 
-    fn take_datagrams(&mut self) -> Vec<MembershipEffect> {
-        let datagrams = self.swim.take_datagrams().into_iter();
-        datagrams
-            .map(|(to, bytes)| MembershipEffect::Send { to, bytes })
-            .collect()
-    }
-
-    /// Returns the events since the last call.
+    /// Returns the events since the last published snapshot.
     fn take_events(&mut self) -> Vec<MembershipEvent> {
-        let removed = self.is_removed();
-        let was_removed = std::mem::replace(&mut self.reported_removed, removed);
-        let own = match (was_removed, removed) {
+        let was_removed = self.published.as_ref().is_some_and(|it| it.removed);
+        let own = match (was_removed, self.is_removed()) {
             (false, true) => Some(MembershipEvent::Removed(self.own_address)),
             (true, false) => Some(MembershipEvent::Readmitted(self.own_address)),
             (true, true) | (false, false) => None,
         };
         let cluster = &self.cluster;
-        let peers = self.peers.iter_mut().filter_map(|(address, peer)| {
+        let known = self.peers.iter_mut().filter(|(_, it)| !it.is_stranger());
+        let peers = known.filter_map(|(address, peer)| {
             let removed = cluster.is_removed(Member::new(*address), peer.generation);
             peer.take_event(*address, removed)
         });
@@ -467,21 +390,29 @@ impl Membership {
         events
     }
 
+    /// Returns the last published snapshot, unless the cluster state has changed since.
+    fn snapshot_of_same_cluster(&self) -> Option<&MembershipSnapshot> {
+        let published = self.published.as_ref();
+        published.filter(|published| *published.cluster == self.cluster)
+    }
+
     fn snapshot(&self) -> MembershipSnapshot {
-        let own = Member::new(self.own_address);
-        let peers = self.peers.iter();
-        let links = peers.map(|(address, peer)| (*address, self.is_peer_removed(*address, peer)));
-        let shard_peers = self.cluster.shard_peers(own);
+        let peers = self.known_peers();
+        let links = peers.map(|(address, peer)| (address, self.is_peer_removed(address, peer)));
+        let (cluster, shard_peers) = if let Some(same) = self.snapshot_of_same_cluster() {
+            (same.cluster.clone(), same.shard_peers.clone())
+        } else {
+            let shard_peers = self.cluster.shard_peers(Member::new(self.own_address));
+            let shard_peers = shard_peers.into_iter().map(Member::address);
+            (Arc::new(self.cluster.clone()), shard_peers.collect())
+        };
         MembershipSnapshot {
-            generation: self.generation(),
-            cluster: match &self.published {
-                Some(published) if *published.cluster == self.cluster => published.cluster.clone(),
-                _ => Arc::new(self.cluster.clone()),
-            },
+            generation: self.generation,
+            cluster,
             view: self.view(),
             removed: self.is_removed(),
             links: links.collect(),
-            shard_peers: shard_peers.into_iter().map(Member::address).collect(),
+            shard_peers,
         }
     }
 }

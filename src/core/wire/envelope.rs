@@ -1,4 +1,4 @@
-//! The envelope around every peer call and datagram. It names the cluster, the sender and the
+//! The envelope around every peer call. It names the cluster, the sender and the
 //! intended receiver.
 //!
 //! Addresses are reused and DNS records go stale, so a message can reach the wrong node. A node
@@ -26,7 +26,7 @@ use crate::core::wire::{PROTOCOL, WireError};
 const MESSAGE: u8 = 0;
 const REJECTION: u8 = 1;
 
-/// A cluster name longer than this is sent as a prefix and a hash, so that datagrams stay small.
+/// A cluster name longer than this is sent as a prefix and a hash, so that envelopes stay small.
 const CLUSTER_MAX_BYTES: usize = 64;
 /// The maximum length of an address: the longest host name, a colon and a port.
 const ADDRESS_MAX_BYTES: usize = 253 + 6;

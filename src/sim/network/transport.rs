@@ -74,19 +74,5 @@ impl PeerTransport for SimTransport {
         state.response_bytes.get(&(from, self.own_address)).copied()
     }
 
-    fn datagram(&self, to: Address, bytes: Bytes) {
-        if self.has_stopped() {
-            return;
-        }
-        if self.network.0.borrow_mut().roll_duplicate() {
-            actix_rt::spawn(
-                self.network
-                    .clone()
-                    .send(self.own_address, to, bytes.clone()),
-            );
-        }
-        actix_rt::spawn(self.network.clone().send(self.own_address, to, bytes));
-    }
-
     fn disconnect(&self, _: Address) {}
 }

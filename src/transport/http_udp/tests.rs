@@ -1,6 +1,7 @@
 //! Tests of calls against scripted servers on the loopback interface.
 
 use std::io::{Read, Write};
+use std::net::SocketAddr;
 
 use socket2::{Domain, Type};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -8,22 +9,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-
-#[test]
-fn the_first_datagram_of_a_fresh_socket_is_sent() {
-    actix_rt::System::new().block_on(async {
-        let receiver = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let to = Address::try_from(receiver.local_addr().unwrap()).unwrap();
-        let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
-        sender.set_nonblocking(true).unwrap();
-        HttpUdp::new(Dialer::default(), 1)
-            .with_datagrams(sender)
-            .datagram(to, Bytes::from_static(b"hello"));
-        let mut buffer = [0; 16];
-        let length = receiver.recv(&mut buffer).unwrap();
-        assert_eq!(&buffer[..length], b"hello");
-    });
-}
 
 #[test]
 fn no_call_is_lost_on_a_connection_that_the_peer_has_closed_while_it_was_idle() {

@@ -2,6 +2,7 @@
 //! asks, if the member is down for long, or if there are too many tombstones.
 
 use causet::core::membership::cluster::{ClusterState, ForgetDecision};
+use causet::core::membership::liveness::Contact;
 use causet::core::membership::view::MembershipConfig;
 use causet::messages::view::{BootstrapChanged, ForgetLongestDown, RemoveOutcome};
 
@@ -56,7 +57,7 @@ fn forget_by_node_2(cluster: &mut ClusterState, node: u8) {
 #[test]
 fn an_operator_can_forget_a_member_that_is_down() {
     in_virtual_time(async {
-        let mut view = Fixture::of(3).await;
+        let view = Fixture::of(3).await;
         view.crash(3).await;
         assert_eq!(view.remove(3).await, RemoveOutcome::NotInView);
         assert_eq!(view.forget(9).await, RemoveOutcome::NotInView);
@@ -80,10 +81,10 @@ fn an_operator_can_forget_a_member_that_is_down() {
 #[test]
 fn a_forgotten_member_keeps_its_link_while_it_is_up_but_its_reports_are_ignored() {
     in_virtual_time(async {
-        let mut view = Fixture::of(3).await;
+        let view = Fixture::of(3).await;
         let outdated = view.cluster();
         assert_eq!(view.forget(3).await, RemoveOutcome::Forgotten);
-        view.run_for(5_000).await;
+        pass(5_000).await;
         assert_eq!(view.read().await, addresses(&[1, 2]));
         assert_eq!(
             view.latest_links(),
@@ -91,7 +92,7 @@ fn a_forgotten_member_keeps_its_link_while_it_is_up_but_its_reports_are_ignored(
         );
         view.heartbeat(identity(3), outdated).await;
         assert!(view.reports.borrow().is_empty());
-        view.peers.remove(&address(3));
+        view.set_contact(3, Contact::Absent).await;
         view.run_until(5_000, |view| view.latest_links() == links_to(&[2]))
             .await;
     });
@@ -125,14 +126,14 @@ fn a_node_that_a_peer_has_forgotten_rejoins_in_a_later_generation() {
 #[test]
 fn a_member_that_is_down_for_the_configured_time_is_forgotten_but_a_removed_one_is_not() {
     in_virtual_time(async {
-        let mut view = Fixture::forgetting_after_8_s(4).await;
+        let view = Fixture::forgetting_after_8_s(4).await;
         view.crash(3).await;
         assert_eq!(view.remove(4).await, RemoveOutcome::Removed);
-        view.run_for(7_900).await;
+        pass(7_900).await;
         assert_eq!(view.members(), addresses(&[1, 2, 3, 4]));
-        view.run_for(500).await;
+        pass(500).await;
         assert_eq!(view.members(), addresses(&[1, 2, 4]));
-        view.run_for(20_000).await;
+        pass(20_000).await;
         assert_eq!(view.forgotten_count("age"), 1);
     });
 }
@@ -140,10 +141,10 @@ fn a_member_that_is_down_for_the_configured_time_is_forgotten_but_a_removed_one_
 #[test]
 fn a_node_forgets_members_by_itself_only_while_it_is_bootstrapped() {
     in_virtual_time(async {
-        let mut view = Fixture::forgetting_after_8_s(3).await;
+        let view = Fixture::forgetting_after_8_s(3).await;
         view.set_bootstrapped(false);
         view.crash(3).await;
-        view.run_for(20_000).await;
+        pass(20_000).await;
         view.forget_longest_down(60_000).await;
         assert_eq!(view.members(), addresses(&[1, 2, 3]));
         view.set_bootstrapped(true);
@@ -155,14 +156,14 @@ fn a_node_forgets_members_by_itself_only_while_it_is_bootstrapped() {
 #[test]
 fn at_the_tombstone_limit_members_are_forgotten_one_at_a_time_longest_down_first() {
     in_virtual_time(async {
-        let mut view = Fixture::of(5).await;
+        let view = Fixture::of(5).await;
         view.set_bootstrapped(true);
         view.forget_longest_down(60_000).await;
         assert_eq!(view.members().len(), 5, "no member is down");
         view.crash(4).await;
         view.crash(2).await;
         for remaining in [&[1, 2, 3, 5][..], &[1, 3, 5]] {
-            view.run_for(6_000).await;
+            pass(6_000).await;
             view.forget_longest_down(60_000).await;
             view.forget_longest_down(60_000).await;
             assert_eq!(view.members(), addresses(remaining));
@@ -174,10 +175,10 @@ fn at_the_tombstone_limit_members_are_forgotten_one_at_a_time_longest_down_first
 #[test]
 fn no_member_is_forgotten_until_the_tombstone_limit_has_been_reached_for_5_s() {
     in_virtual_time(async {
-        let mut view = Fixture::of(3).await;
+        let view = Fixture::of(3).await;
         view.set_bootstrapped(true);
         view.crash(3).await;
-        view.run_for(6_000).await;
+        pass(6_000).await;
         view.forget_longest_down(4_999).await;
         assert_eq!(view.members(), addresses(&[1, 2, 3]));
         view.forget_longest_down(5_000).await;
@@ -188,9 +189,10 @@ fn no_member_is_forgotten_until_the_tombstone_limit_has_been_reached_for_5_s() {
 #[test]
 fn a_node_on_the_minority_side_of_a_partition_forgets_no_member() {
     in_virtual_time(async {
-        let mut view = Fixture::forgetting_after_8_s(3).await;
-        view.peers.clear();
-        view.run_for(20_000).await;
+        let view = Fixture::forgetting_after_8_s(3).await;
+        view.crash(2).await;
+        view.crash(3).await;
+        pass(20_000).await;
         view.forget_longest_down(60_000).await;
         assert_eq!(view.read().await, addresses(&[1]));
         assert_eq!(view.members(), addresses(&[1, 2, 3]));
@@ -200,14 +202,14 @@ fn a_node_on_the_minority_side_of_a_partition_forgets_no_member() {
 #[test]
 fn a_forgotten_member_learns_of_the_decision_and_is_a_member_again_in_a_later_generation() {
     in_virtual_time(async {
-        let mut view = Fixture::forgetting_after_8_s(3).await;
+        let view = Fixture::forgetting_after_8_s(3).await;
         let outdated = view.cluster();
         view.crash(3).await;
         view.run_until(10_000, |view| view.members() == addresses(&[1, 2]))
             .await;
 
         view.heartbeat(identity(3), outdated).await;
-        let cluster = ClusterState::clone(&std::sync::Arc::new(view.cluster()));
+        let cluster = view.cluster();
         assert!(cluster.is_forgotten(member(3), generation(3)));
         assert!(view.reports.borrow().is_empty());
 
@@ -215,6 +217,22 @@ fn a_forgotten_member_learns_of_the_decision_and_is_a_member_again_in_a_later_ge
         assert_eq!(view.members(), addresses(&[1, 2, 3]));
         assert_eq!(view.latest_links(), links_to(&[2, 3]));
         assert_eq!(view.reports.borrow().len(), 1);
+    });
+}
+
+#[test]
+fn an_automatically_forgotten_member_is_probed_but_a_retired_one_is_not() {
+    in_virtual_time(async {
+        let view = Fixture::of(4).await;
+        view.crash(3).await;
+        view.crash(4).await;
+        view.forget(4).await;
+        let mut cluster = view.cluster();
+        forget_by_node_2(&mut cluster, 3);
+        view.heartbeat(identity(2), cluster).await;
+        pass(1_000).await;
+        let probed: Vec<_> = view.probes.take().iter().map(|it| it.peer).collect();
+        assert_eq!(probed, addresses(&[3, 3]));
     });
 }
 

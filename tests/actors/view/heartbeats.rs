@@ -1,7 +1,6 @@
-//! Tests how `View` merges the cluster state that peers send in heartbeats and heartbeat responses.
+//! Tests how `View` merges the cluster state that peers send in heartbeats.
 
 use causet::core::membership::cluster::ClusterState;
-use causet::core::membership::swim::Identity;
 use causet::core::sharding::map::ShardMap;
 
 use super::{Fixture, WALL_MS, heartbeat, links_to};
@@ -9,7 +8,7 @@ use crate::builders::{address, addresses, generation, identity, member, restarte
 use crate::support::in_virtual_time;
 
 #[test]
-fn a_members_heartbeat_is_passed_to_causality_and_reported_to_the_broadcaster() {
+fn a_members_heartbeat_is_passed_to_causality() {
     in_virtual_time(async {
         let view = Fixture::of(2).await;
         view.heartbeat(identity(2), view.cluster()).await;
@@ -17,6 +16,19 @@ fn a_members_heartbeat_is_passed_to_causality_and_reported_to_the_broadcaster() 
             panic!("expected exactly one PeerReported");
         };
         assert_eq!(*reported.heartbeat, heartbeat(identity(2), view.cluster()));
+    });
+}
+
+#[test]
+fn a_heartbeat_that_brings_nothing_new_publishes_nothing() {
+    in_virtual_time(async {
+        let view = Fixture::of(3).await;
+        let outdated = view.cluster();
+        view.remove(3).await;
+        view.changes.take();
+        view.heartbeat(identity(2), outdated).await;
+        assert!(view.changes.borrow().is_empty());
+        assert_eq!(view.reports.borrow().len(), 1);
     });
 }
 
@@ -33,7 +45,7 @@ fn the_unknown_sender_of_a_heartbeat_becomes_a_member_and_gets_a_link() {
 }
 
 #[test]
-fn a_heartbeat_from_a_superseded_generation_gets_a_response_but_does_not_reach_causality() {
+fn a_heartbeat_from_a_superseded_generation_does_not_reach_causality() {
     in_virtual_time(async {
         let view = Fixture::of(2).await;
         let outdated = view.cluster();
@@ -58,20 +70,30 @@ fn a_removal_mark_in_a_heartbeat_removes_this_node() {
 }
 
 #[test]
-fn a_superseded_node_takes_a_later_generation_and_its_peers_learn_it() {
+fn the_cluster_state_in_a_heartbeat_is_merged() {
     in_virtual_time(async {
-        let mut view = Fixture::of(3).await;
+        let view = Fixture::of(3).await;
+        let mut cluster = view.cluster();
+        cluster.set_removal_mark(member(3), generation(3), true, WALL_MS);
+        view.heartbeat(identity(2), cluster.clone()).await;
+        assert_eq!(view.cluster(), cluster);
+        assert_eq!(
+            view.latest_links(),
+            [(address(2), false), (address(3), true)]
+        );
+    });
+}
+
+#[test]
+fn a_superseded_node_takes_a_later_generation_and_publishes_it() {
+    in_virtual_time(async {
+        let view = Fixture::of(3).await;
         let mut cluster = view.cluster();
         cluster.record_generation(member(1), restarted(1).generation);
         view.heartbeat(identity(2), cluster).await;
         let renewed = view.membership().generation;
         assert!(renewed > restarted(1).generation);
-        let up = (Identity::new(address(1), renewed), true);
-        let all_know = |view: &Fixture| {
-            let mut peers = view.peers.values();
-            peers.all(|peer| peer.members().any(|it| it == up))
-        };
-        view.run_until(3_000, all_know).await;
+        assert_eq!(view.cluster().generation(member(1)), renewed);
         assert_eq!(view.read().await, addresses(&[1, 2, 3]));
     });
 }

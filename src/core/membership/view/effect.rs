@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use crate::core::id::writer::{Generation, Member};
 use crate::core::id::{Address, ShardId};
 use crate::core::membership::cluster::ClusterState;
+use crate::core::membership::liveness::LivenessReport;
 use crate::core::sharding::map::MapId;
 
 /// A membership change for the log. Each change produces one event, even if several peers report
@@ -119,13 +118,10 @@ pub struct MembershipSnapshot {
 /// An action for the caller of the membership state machine. Effects must be performed in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipEffect {
-    /// Send a SWIM datagram. The protocol tolerates its loss.
-    Send {
-        /// The receiver.
-        to: Address,
-        /// The encoded datagram.
-        bytes: Bytes,
-    },
+    /// Send this node's changed report to its peers.
+    Announce(Arc<LivenessReport>),
+    /// Dial a forgotten node once, in case it is running again.
+    Probe(Address),
     /// Log an event.
     Log(MembershipEvent),
     /// Publish a changed snapshot to the other actors.

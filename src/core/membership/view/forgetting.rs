@@ -2,9 +2,10 @@
 //! reasons are an operator's request, a long downtime, and too many uncollected tombstones.
 //!
 //! A node that is forgotten and down is not a member any more. If the two sides of a partition
-//! forgot each other, they might never make contact again. To prevent this, a node announces itself
-//! to one forgotten address in each round. It skips the addresses that an operator has forgotten.
+//! forgot each other, they might never make contact again. To prevent this, a node probes one
+//! forgotten address in each round. It skips the addresses that an operator has forgotten.
 
+use super::peer::PeerRecord;
 use super::{
     ForgetBlocker, ForgetReason, Membership, MembershipEffect, MembershipEvent, RemoveOutcome,
 };
@@ -13,7 +14,6 @@ use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ForgetDecision;
-use crate::core::membership::swim::Identity;
 
 /// The delay between two nodes' turns to forget a member automatically. The nodes that are up take
 /// turns in address order. The delay lets one node's decision spread before the next node decides.
@@ -33,13 +33,13 @@ impl Membership {
         wall_ms: u64,
     ) -> (RemoveOutcome, Vec<MembershipEffect>) {
         let (member, generation) = (Member::new(address), self.generation_of(address));
-        let is_peer = self.peers.contains_key(&address) || address == self.own_address;
+        let is_peer = self.peer(address).is_some() || address == self.own_address;
         let is_forgotten = self.cluster.is_forgotten(member, generation);
         if !is_peer && !is_forgotten {
             return (RemoveOutcome::NotInView, Vec::new());
         }
         let own = Member::new(self.own_address);
-        if self.cluster.is_forgotten(own, self.generation()) && address != self.own_address {
+        if self.cluster.is_forgotten(own, self.generation) && address != self.own_address {
             return (RemoveOutcome::SelfForgotten, Vec::new());
         }
         if !self.cluster.is_removed(member, generation) {
@@ -118,7 +118,7 @@ impl Membership {
 
     /// Returns the number of peers that are up and precede this node in address order.
     fn forget_rank(&self) -> u64 {
-        let up = self.peers.iter().filter(|(_, peer)| peer.up);
+        let up = self.peers.iter().filter(|(_, peer)| peer.is_up());
         up.filter(|(address, _)| **address < self.own_address)
             .count() as u64
     }
@@ -145,7 +145,7 @@ impl Membership {
 
     fn is_up(&self, member: Member) -> bool {
         let peer = self.peers.get(&member.address());
-        peer.is_some_and(|peer| peer.up)
+        peer.is_some_and(PeerRecord::is_up)
     }
 
     /// Returns the members that are down, each with the time at which it went down. Omits members
@@ -185,51 +185,31 @@ impl Membership {
             .push(MembershipEvent::ForgottenLocally(address, reason));
     }
 
-    /// True if the cluster has forgotten `identity` and this node has dropped its record of that
-    /// peer. The caller must ignore SWIM's reports that such a node is down.
-    pub(super) fn is_stale(&self, identity: Identity) -> bool {
-        let Identity {
-            address,
-            generation,
-            ..
-        } = identity;
-        !self.peers.contains_key(&address)
-            && self.cluster.is_forgotten(Member::new(address), generation)
-    }
-
-    /// Drops the record of each node that is not a member, unless it is up or still has time to
-    /// respond. If SWIM tracks `members_max` nodes or more, also removes the forgotten nodes from
-    /// SWIM.
+    /// Makes a stranger of each node that is not a member, unless it is up or still has time to
+    /// respond. Drops the records of the strangers that have no link.
     pub(super) fn prune_peers(&mut self) {
-        let cluster = &self.cluster;
         self.peers.retain(|address, peer| {
-            peer.is_up_or_awaited() || cluster.is_member(Member::new(*address))
-        });
-        if self.swim.members().count() >= self.config.members_max {
-            let members = self.swim.members();
-            let stale = members.filter(|(identity, up)| !up && self.is_stale(*identity));
-            let stale: Vec<Identity> = stale.map(|(identity, _)| identity).collect();
-            for identity in stale {
-                self.swim.forget(identity);
+            if peer.is_up_or_awaited() || self.cluster.is_member(Member::new(*address)) {
+                return true;
             }
-        }
+            peer.make_stranger();
+            peer.link().is_some()
+        });
     }
 
-    /// Announces this node to one member that the cluster has stopped waiting for, in case it is
-    /// running again. Such members take turns. Skips those that an operator told the cluster to
-    /// forget.
-    pub(super) fn announce_to_forgotten(&mut self, now: Millis) {
+    /// Returns the address to probe in this round, if any. The members that the cluster has stopped
+    /// waiting for take turns, except those that an operator told the cluster to forget.
+    pub(super) fn next_probe(&mut self) -> Option<Address> {
         let forgotten = self
             .cluster
             .known_members()
             .filter(|member| !self.cluster.is_member(*member) && !self.cluster.is_retired(*member));
-        let mut rest = forgotten.filter(|member| Some(*member) > self.last_announced_forgotten);
+        let mut rest = forgotten.filter(|member| Some(*member) > self.last_probed);
         // After the last member `next` is `None`, which restarts the cycle.
         let next = rest.next();
         drop(rest);
-        self.last_announced_forgotten = next;
-        if let Some(member) = next.filter(|member| member.address() != self.own_address) {
-            self.announce_to(member.address(), now);
-        }
+        self.last_probed = next;
+        next.map(Member::address)
+            .filter(|address| *address != self.own_address)
     }
 }

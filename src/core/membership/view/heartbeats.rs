@@ -2,15 +2,14 @@
 //! current run has ended, the node takes a later generation (run ID).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use rand::Rng;
 
-use super::peer::PeerRecord;
 use super::{Membership, MembershipEffect, MembershipEvent};
 use crate::core::Millis;
-use crate::core::id::writer::Member;
+use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
-use crate::core::membership::swim::{Identity, is_plausible};
 
 /// Tells the caller whether to use a heartbeat's contents beyond its membership state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,42 +21,64 @@ pub enum SenderState {
     Ignored,
 }
 
+/// True if a peer can have this generation: it is known, and leaves room for its successors.
+fn is_plausible(generation: Generation) -> bool {
+    generation != Generation::UNKNOWN && generation < Generation::new(1 << 50, 0)
+}
+
 impl Membership {
-    /// Merges the membership state from a heartbeat or its response. An unknown sender becomes a
-    /// member.
+    /// Merges the membership state from a heartbeat. An unknown sender becomes a member. Takes
+    /// logarithmic time if the sender's previous heartbeat had the same `Arc` and generation.
     pub fn merge_peer_state(
         &mut self,
         from: NodeIdentity,
-        theirs: &ClusterState,
+        theirs: &Arc<ClusterState>,
         now: Millis,
         wall_ms: u64,
     ) -> (SenderState, Vec<MembershipEffect>) {
         let address = from.member.address();
-        let is_known = self.peers.contains_key(&address) || self.cluster.is_member(from.member);
+        let peer = self.peer(address);
+        let is_known = peer.is_some() || self.cluster.is_member(from.member);
         let is_usable = is_plausible(from.generation) && (is_known || self.has_room());
         if self.left || address == self.own_address || !is_usable {
             return (SenderState::Ignored, Vec::new());
         }
+        let is_merged = peer.is_some_and(|peer| peer.has_merged(from.generation, theirs));
+        let effects = if is_merged {
+            Vec::new()
+        } else {
+            self.merge_new_state(from, theirs, now, wall_ms)
+        };
+        if self.cluster.has_ended(from) {
+            (SenderState::Ignored, effects)
+        } else {
+            (SenderState::Current, effects)
+        }
+    }
+
+    fn merge_new_state(
+        &mut self,
+        from: NodeIdentity,
+        theirs: &Arc<ClusterState>,
+        now: Millis,
+        wall_ms: u64,
+    ) -> Vec<MembershipEffect> {
         let members_before: BTreeSet<Member> = self.cluster.members().collect();
         self.cluster.merge(theirs);
         self.cluster.record_generation(from.member, from.generation);
-        self.renew_if_ended(now, wall_ms);
+        self.renew_if_ended(wall_ms);
         self.log_newly_forgotten(&members_before);
-        if self.cluster.has_ended(from) {
-            return (SenderState::Ignored, self.reconcile(now));
+        let mut has_changed = self.snapshot_of_same_cluster().is_none();
+        if !self.cluster.has_ended(from) {
+            let peer = self.peers.entry(from.member.address()).or_default();
+            has_changed |= peer.heartbeat_generation() != Some(from.generation);
+            peer.set_merged(from.generation, theirs.clone());
         }
-        let peer = self
-            .peers
-            .entry(address)
-            .or_insert_with(PeerRecord::discovered);
-        peer.record_generation(from.generation);
-        // SWIM alone may know of a later generation that has ended. Publishing it makes the sender
-        // take a generation above it.
-        if !peer.up {
-            self.cluster.record_generation(from.member, peer.generation);
+        if has_changed {
+            self.reconcile(now)
+        } else {
+            Vec::new()
         }
-        self.swim.meet(Identity::new(address, from.generation), now);
-        (SenderState::Current, self.reconcile(now))
     }
 
     fn log_newly_forgotten(&mut self, members_before: &BTreeSet<Member>) {
@@ -77,7 +98,7 @@ impl Membership {
     ///
     /// If an operator had the node forgotten, it keeps its generation until an operator adds it
     /// again. A later generation would put the node back in the view.
-    pub(super) fn renew_if_ended(&mut self, now: Millis, wall_ms: u64) {
+    pub(super) fn renew_if_ended(&mut self, wall_ms: u64) {
         let own = self.identity();
         let is_kept_out =
             self.is_removed() && self.cluster.is_forgotten(own.member, own.generation);
@@ -85,11 +106,8 @@ impl Membership {
             return;
         }
         let latest = self.cluster.generation(own.member).max(own.generation);
-        let generation = latest.successor(wall_ms, self.rng.next_u64());
-        self.cluster.record_generation(own.member, generation);
+        self.generation = latest.successor(wall_ms, self.rng.next_u64());
+        self.cluster.record_generation(own.member, self.generation);
         self.events.push(MembershipEvent::GenerationRenewed);
-        self.swim.renew(generation, now);
-        // Responses to the old generation are discarded, so the new one announces itself again.
-        self.announce(now);
     }
 }

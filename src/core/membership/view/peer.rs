@@ -1,15 +1,19 @@
-//! Tracks the status of one peer, and produces a log event when that status changes.
+//! One row of the member table: what this node knows about another node, and whether it is up.
+
+use std::sync::Arc;
 
 use super::effect::MembershipEvent;
 use crate::core::Millis;
-use crate::core::id::Address;
 use crate::core::id::writer::Generation;
-use crate::core::membership::swim::Identity;
+use crate::core::id::{Address, Zone};
+use crate::core::membership::cluster::ClusterState;
+use crate::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
 
 /// A peer's status, which determines whether it is in the view.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum PeerStatus {
     /// The peer is down or was never seen, and is not in the view.
+    #[default]
     Down,
     /// The peer is not up, but stays in the view until its grace period ends.
     Awaited,
@@ -19,131 +23,278 @@ pub(super) enum PeerStatus {
     Removed,
 }
 
-/// This node's liveness information about one other node.
-#[derive(Debug, Clone)]
+/// This node's conclusion from the evidence about a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Liveness {
+    /// The node has a link, but is neither a member nor added. Evidence about it has no effect.
+    #[default]
+    Stranger,
+    Down,
+    /// The peer is listed in `VIEW`, and is within the grace period that began at start-up.
+    Configured {
+        until: Millis,
+    },
+    /// The peer is within the grace period that an operator's request began.
+    Added {
+        until: Millis,
+    },
+    /// This node or one of its heard peers hears the peer.
+    Up,
+    /// The evidence has ended. The peer still counts as up, to give its links time to reconnect.
+    Suspected {
+        until: Millis,
+    },
+}
+
+/// The meaning of the other peers' reports for a peer that this node does not hear.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Hearsay {
+    #[default]
+    Unheard,
+    Heard,
+    /// The peer has said goodbye, so a report that lists it as heard is out of date. This lasts
+    /// until this node hears the peer or learns of a later generation.
+    Outdated,
+}
+
+/// This node's information about one other node. The default is a stranger without a link.
+#[derive(Debug, Clone, Default)]
 pub(super) struct PeerRecord {
     /// The peer's latest known generation (run); `UNKNOWN` until the peer is seen or reported.
     pub(super) generation: Generation,
-    /// True if SWIM reports the peer up.
-    pub(super) up: bool,
+    /// The zone in the peer's last report.
+    pub(super) zone: Option<Zone>,
+    /// The status of this node's link to the peer; `None` before its first message and after its
+    /// end.
+    link: Option<LinkStatus>,
+    /// The peer's latest report; `None` if none has arrived since the link last broke.
+    report: Option<Arc<LivenessReport>>,
+    /// The generation and the membership state of the last accepted heartbeat; `None` if there was
+    /// none since the peer last went down.
+    merged: Option<(Generation, Arc<ClusterState>)>,
+    hearsay: Hearsay,
+    liveness: Liveness,
     /// When the peer's current downtime began. `None` while the peer is up, and before the first
-    /// call of [`PeerRecord::advance`].
+    /// call of [`PeerRecord::update`].
     down_since: Option<Millis>,
-    /// The end of the peer's grace period, if it has one. Until then, the peer stays in the view
-    /// even if it is not up.
-    awaited_until: Option<Millis>,
-    /// The identity under which SWIM last reported the peer down. If SWIM repeats that report, the
-    /// record ignores it, so that old news does not end a new grace period.
-    reported_down: Option<Identity>,
     /// True if the peer has ever been up, which distinguishes a return from a first appearance.
     was_up: bool,
-    /// The peer's status and generation as of the last `take_event` call.
-    reported: (PeerStatus, Generation),
+    /// The peer's status and the generation of its heartbeats, as of the last `take_event` call.
+    logged: (PeerStatus, Option<Generation>),
 }
 
 impl PeerRecord {
-    fn new(awaited_until: Option<Millis>, status: PeerStatus) -> Self {
+    /// Returns the record of a node listed in `VIEW`, whose grace period lasts until `until`.
+    pub(super) fn configured(until: Millis) -> Self {
         Self {
-            generation: Generation::UNKNOWN,
-            up: false,
-            down_since: None,
-            awaited_until,
-            reported_down: None,
-            was_up: false,
-            reported: (status, Generation::UNKNOWN),
+            liveness: Liveness::Configured { until },
+            logged: (PeerStatus::Awaited, None),
+            ..Self::default()
         }
     }
 
-    /// Returns the record of a node listed in `VIEW`, which starts with a grace period.
-    pub(super) fn configured(awaited_until: Millis) -> Self {
-        Self::new(Some(awaited_until), PeerStatus::Awaited)
+    pub(super) fn is_stranger(&self) -> bool {
+        self.liveness == Liveness::Stranger
     }
 
-    /// Returns the record of a node that is not listed in `VIEW`, without a grace period.
-    pub(super) fn discovered() -> Self {
-        Self::new(None, PeerStatus::Down)
+    /// Records that the node is a member, and that `generation` is its latest known run. A new
+    /// generation proves that the peer has been running, so it restarts the count of its downtime.
+    pub(super) fn record_member(&mut self, generation: Generation) {
+        if self.is_stranger() {
+            self.liveness = Liveness::Down;
+        }
+        if generation > self.generation {
+            self.generation = generation;
+            self.down_since = None;
+            if self.hearsay == Hearsay::Outdated {
+                self.hearsay = Hearsay::Unheard;
+            }
+        }
     }
 
-    /// Starts a grace period, which keeps the peer in the view until `until` even if it is not up.
+    /// Discards everything about the peer, except what its link will not deliver again.
+    pub(super) fn make_stranger(&mut self) {
+        *self = Self {
+            link: self.link,
+            report: self.report.take(),
+            zone: self.zone.take(),
+            ..Self::default()
+        };
+    }
+
+    /// Starts a grace period for an operator's request, unless the peer is up.
     pub(super) fn await_until(&mut self, until: Millis) {
-        self.awaited_until = Some(until);
-    }
-
-    /// Makes the record ignore SWIM's report that `identity` is down. That report would otherwise
-    /// end the grace period, during which the peer stays in the view without responding.
-    pub(super) fn ignore_down_report(&mut self, identity: Identity) {
-        self.reported_down = Some(identity);
+        if !self.is_up() {
+            self.liveness = Liveness::Added { until };
+        }
     }
 
     /// Ends the peer's grace period, so that it is in the view only while it is up.
     pub(super) fn end_grace(&mut self) {
-        self.awaited_until = None;
-    }
-
-    /// Records a generation (run) of the peer. A new generation proves that the peer has been
-    /// running, so it restarts the count of the peer's downtime.
-    pub(super) fn record_generation(&mut self, generation: Generation) {
-        self.down_since = self.down_since.filter(|_| generation <= self.generation);
-        self.generation = self.generation.max(generation);
-    }
-
-    /// Records whether SWIM considers the peer up. The grace period ends if the peer is up, or if
-    /// this is a new report that it is down.
-    pub(super) fn observe(&mut self, identity: Identity, up: bool) {
-        self.record_generation(identity.generation);
-        self.up = up;
-        if up {
-            self.awaited_until = None;
-            self.reported_down = None;
-        } else if self.reported_down != Some(identity) {
-            self.awaited_until = None;
-            self.reported_down = Some(identity);
+        if self.is_awaited() {
+            self.liveness = Liveness::Down;
         }
     }
 
-    /// Returns the end of the peer's grace period, if it has one.
-    pub(super) fn awaited_until(&self) -> Option<Millis> {
-        self.awaited_until
+    pub(super) fn link(&self) -> Option<LinkStatus> {
+        self.link
     }
 
-    /// Ends the grace period if it has expired by `now`, and records the start of any downtime.
-    pub(super) fn advance(&mut self, now: Millis) {
-        self.awaited_until = self.awaited_until.filter(|until| *until > now);
-        self.down_since = (!self.up).then(|| self.down_since.unwrap_or(now));
+    /// Returns the state of the link. A link that has not reported yet is pending.
+    pub(super) fn contact(&self) -> Contact {
+        self.link.unwrap_or_default().contact
+    }
+
+    /// Records the status of the link; `None` if the link has stopped. A goodbye takes the peer
+    /// down at once.
+    pub(super) fn set_link(&mut self, link: Option<LinkStatus>) {
+        let before = self.contact();
+        self.link = link;
+        let contact = self.contact();
+        if before.is_heard() && !contact.is_heard() {
+            // The report would otherwise count again between a reconnection and the next report.
+            self.report = None;
+        }
+        if contact.is_heard() {
+            self.hearsay = Hearsay::Unheard;
+        } else if contact == Contact::Left && before != Contact::Left && !self.is_stranger() {
+            self.hearsay = Hearsay::Outdated;
+            self.go_down();
+        }
+    }
+
+    pub(super) fn set_report(&mut self, report: Arc<LivenessReport>) {
+        // A report proves that a link exists, even if the link's first status is still to come.
+        self.link.get_or_insert_default();
+        self.zone.clone_from(&report.zone);
+        self.report = Some(report);
+    }
+
+    /// Returns the peer's report if it counts as evidence, which it does while the peer is heard.
+    pub(super) fn valid_report(&self) -> Option<Arc<LivenessReport>> {
+        self.report.clone().filter(|_| self.contact().is_heard())
+    }
+
+    /// Records whether any valid report lists the peer as heard, and whether any lists it as down.
+    ///
+    /// The latter ends only the grace period of the start-up. An operator adds an address in spite
+    /// of the reports that it is down, and a later outage would follow a time in which it was up.
+    pub(super) fn set_hearsay(&mut self, is_heard: bool, is_down: impl FnOnce() -> bool) {
+        self.hearsay = match self.hearsay {
+            Hearsay::Outdated => Hearsay::Outdated,
+            _ if is_heard => Hearsay::Heard,
+            _ => Hearsay::Unheard,
+        };
+        if matches!(self.liveness, Liveness::Configured { .. }) && is_down() {
+            self.end_grace();
+        }
+    }
+
+    /// True if the last accepted heartbeat had this generation and this very allocation of `state`.
+    pub(super) fn has_merged(&self, generation: Generation, state: &Arc<ClusterState>) -> bool {
+        let merged = self.merged.as_ref();
+        merged.is_some_and(|merged| merged.0 == generation && Arc::ptr_eq(&merged.1, state))
+    }
+
+    /// Records the generation and the membership state of an accepted heartbeat.
+    pub(super) fn set_merged(&mut self, generation: Generation, state: Arc<ClusterState>) {
+        self.merged = Some((generation, state));
+    }
+
+    /// Returns the generation of the last accepted heartbeat since the peer last went down.
+    pub(super) fn heartbeat_generation(&self) -> Option<Generation> {
+        self.merged.as_ref().map(|(generation, _)| *generation)
+    }
+
+    /// Applies the evidence: the peer is up while there is any, and suspected once it has ended.
+    pub(super) fn update(&mut self, now: Millis, suspicion_ms: u64) {
+        if self.contact().is_heard() || self.hearsay == Hearsay::Heard {
+            self.liveness = Liveness::Up;
+        } else if self.liveness == Liveness::Up {
+            let until = now + suspicion_ms;
+            self.liveness = Liveness::Suspected { until };
+        }
+        self.down_since = (!self.is_up()).then(|| self.down_since.unwrap_or(now));
+    }
+
+    /// Returns the end of the peer's grace period or suspicion, if it has one.
+    pub(super) fn deadline(&self) -> Option<Millis> {
+        match self.liveness {
+            Liveness::Configured { until }
+            | Liveness::Added { until }
+            | Liveness::Suspected { until } => Some(until),
+            Liveness::Stranger | Liveness::Down | Liveness::Up => None,
+        }
+    }
+
+    /// Takes the peer down if its deadline has passed and no report lists it as heard.
+    pub(super) fn expire(&mut self, now: Millis) {
+        if self.deadline().is_some_and(|until| until <= now) && self.hearsay != Hearsay::Heard {
+            self.go_down();
+        }
+    }
+
+    /// Moves the end of a running suspicion to `end`.
+    pub(super) fn prolong_suspicion(&mut self, end: Millis) {
+        if let Liveness::Suspected { until } = &mut self.liveness {
+            *until = end;
+        }
+    }
+
+    fn go_down(&mut self) {
+        self.liveness = Liveness::Down;
+        self.merged = None;
     }
 
     /// Returns the start of the peer's downtime; `None` if it is up or within its grace period.
     pub(super) fn down_since(&self) -> Option<Millis> {
-        self.down_since.filter(|_| self.awaited_until.is_none())
+        self.down_since.filter(|_| !self.is_awaited())
+    }
+
+    pub(super) fn is_up(&self) -> bool {
+        matches!(self.liveness, Liveness::Up | Liveness::Suspected { .. })
+    }
+
+    /// True if the peer has been up, and no longer is.
+    pub(super) fn is_lost(&self) -> bool {
+        self.was_up && !self.is_up()
+    }
+
+    fn is_awaited(&self) -> bool {
+        matches!(
+            self.liveness,
+            Liveness::Configured { .. } | Liveness::Added { .. }
+        )
     }
 
     /// True if the peer is up or within its grace period.
     pub(super) fn is_up_or_awaited(&self) -> bool {
-        self.up || self.awaited_until.is_some()
+        self.is_up() || self.is_awaited()
     }
 
     /// Returns the peer's status. `removed` is true if an operator has removed it from the view.
     pub(super) fn status(&self, removed: bool) -> PeerStatus {
-        match (removed, self.up, self.awaited_until) {
+        match (removed, self.is_up(), self.is_awaited()) {
             (true, _, _) => PeerStatus::Removed,
             (false, true, _) => PeerStatus::Up,
-            (false, false, Some(_)) => PeerStatus::Awaited,
-            (false, false, None) => PeerStatus::Down,
+            (false, false, true) => PeerStatus::Awaited,
+            (false, false, false) => PeerStatus::Down,
         }
     }
 
-    /// Returns a log event if the peer's status or generation has changed since the last call.
+    /// Returns a log event if the peer has changed its status or restarted since the last call.
     pub(super) fn take_event(
         &mut self,
         address: Address,
         removed: bool,
     ) -> Option<MembershipEvent> {
-        let current = (self.status(removed), self.generation);
-        let (before, generation_before) = std::mem::replace(&mut self.reported, current);
+        let (status, generation) = (self.status(removed), self.heartbeat_generation());
+        let (before, generation_before) = std::mem::replace(&mut self.logged, (status, generation));
+        let has_restarted = generation_before.is_some() && generation_before < generation;
         let was_up = self.was_up;
-        self.was_up |= self.up;
-        match (before, current.0) {
-            (PeerStatus::Up, PeerStatus::Up) if generation_before < self.generation => {
+        self.was_up |= self.is_up();
+        match (before, status) {
+            (PeerStatus::Up, PeerStatus::Up) if has_restarted => {
                 Some(MembershipEvent::Restarted(address))
             }
             (before, after) if before == after => None,

@@ -1,17 +1,18 @@
 mod automatic;
 mod forgotten;
+mod links;
 mod maps;
 mod removed;
 
+use rand::SeedableRng;
+
 use super::*;
+use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::sharding::map::ShardMap;
 
 pub(super) const CONFIG: MembershipConfig = MembershipConfig {
-    timing: Timing {
-        probe_period_ms: 250,
-        probe_rtt_ms: 80,
-        suspicion_ms: 1_000,
-    },
+    zone: None,
+    suspicion_ms: 1_000,
     grace_ms: 10_000,
     forget_after_ms: 0,
     members_max: 20,
@@ -49,8 +50,18 @@ pub(super) fn heartbeat(
     ms: u64,
     now: Millis,
 ) -> Vec<MembershipEffect> {
-    node.merge_peer_state(identity(number, ms), &cluster(number, ms), now, now)
-        .1
+    merge(node, identity(number, ms), &cluster(number, ms), now, now).1
+}
+
+/// Delivers a heartbeat with a new allocation of the membership state `theirs`.
+pub(super) fn merge(
+    node: &mut Membership,
+    from: NodeIdentity,
+    theirs: &ClusterState,
+    now: Millis,
+    wall_ms: u64,
+) -> (SenderState, Vec<MembershipEffect>) {
+    node.merge_peer_state(from, &Arc::new(theirs.clone()), now, wall_ms)
 }
 
 /// Returns the last snapshot that `effects` publish.
@@ -68,13 +79,12 @@ pub(super) fn node(size: u8) -> Membership {
 }
 
 pub(super) fn node_with(config: MembershipConfig, size: u8) -> Membership {
-    use rand::SeedableRng;
     let view: Vec<Address> = (1..=size).map(address).collect();
-    let identity = Identity::new(address(1), generation(1_000));
+    let identity = identity(1, 1_000);
     let rng = ChaCha8Rng::seed_from_u64(1);
     let members: Vec<Member> = view.iter().copied().map(Member::new).collect();
     let cluster = ClusterState::new(
-        Member::new(identity.address),
+        identity.member,
         identity.generation,
         &members,
         ShardMap::unsharded(),
@@ -84,18 +94,44 @@ pub(super) fn node_with(config: MembershipConfig, size: u8) -> Membership {
     node
 }
 
-/// Returns a peer's SWIM instance, which produces datagrams for the node under test.
-pub(super) fn swim(number: u8, ms: u64) -> Swim {
-    use rand::SeedableRng;
-    let identity = Identity::new(address(number), generation(ms));
-    Swim::new(identity, CONFIG.timing, ChaCha8Rng::seed_from_u64(2))
+pub(super) fn status(contact: Contact) -> LinkStatus {
+    LinkStatus {
+        contact,
+        ..LinkStatus::default()
+    }
 }
 
-/// Delivers an announcement from `peer` to `node`.
-pub(super) fn meet(node: &mut Membership, peer: &mut Swim, now: Millis) -> Vec<MembershipEffect> {
-    peer.announce(node.swim.identity(), now);
-    let (_, bytes) = peer.take_datagrams().pop().expect("an announcement");
-    node.receive(&bytes, now).expect("the datagram is valid")
+/// Changes the state of the link from `node` to node `number`.
+fn link(node: &mut Membership, number: u8, contact: Contact, now: Millis) -> Vec<MembershipEffect> {
+    node.set_link(address(number), Some(status(contact)), now)
+}
+
+/// Connects node `number`, which started at `ms`, and delivers its first heartbeat.
+fn meet(node: &mut Membership, number: u8, ms: u64, now: Millis) -> Vec<MembershipEffect> {
+    let mut effects = link(node, number, Contact::Steady, now);
+    effects.extend(heartbeat(node, number, ms, now));
+    effects
+}
+
+/// Breaks the links to the nodes in `numbers` at `now`.
+fn cut_off(node: &mut Membership, numbers: &[u8], now: Millis) {
+    for number in numbers {
+        link(node, *number, Contact::Absent, now);
+    }
+}
+
+fn liveness(heard: &[u8], down: &[u8]) -> LivenessReport {
+    let members = |numbers| view(numbers).into_iter().map(Member::new).collect();
+    LivenessReport {
+        zone: None,
+        heard: members(heard),
+        down: members(down),
+    }
+}
+
+/// Delivers the report of node `number`.
+fn report(node: &mut Membership, number: u8, heard: &[u8], down: &[u8]) {
+    node.set_report(address(number), Arc::new(liveness(heard, down)));
 }
 
 pub(super) fn events(effects: &[MembershipEffect]) -> Vec<MembershipEvent> {
@@ -106,16 +142,16 @@ pub(super) fn events(effects: &[MembershipEffect]) -> Vec<MembershipEvent> {
     effects.iter().filter_map(event).collect()
 }
 
-/// Returns the receivers of the datagrams that `effects` send.
-pub(super) fn receivers(effects: &[MembershipEffect]) -> Vec<Address> {
+/// Returns the addresses that `effects` probe.
+fn probes(effects: &[MembershipEffect]) -> Vec<Address> {
     let to = |effect: &MembershipEffect| match effect {
-        MembershipEffect::Send { to, .. } => Some(*to),
+        MembershipEffect::Probe(to) => Some(*to),
         _ => None,
     };
     effects.iter().filter_map(to).collect()
 }
 
-/// Runs the timers of `node` until `end` without delivering any datagram, and returns the effects.
+/// Runs the timers of `node` until `end`, and returns the effects.
 pub(super) fn run(node: &mut Membership, end: Millis) -> Vec<MembershipEffect> {
     let mut effects = Vec::new();
     while let Some(due) = node.next_due().filter(|due| *due <= end) {
@@ -128,18 +164,10 @@ pub(super) fn view(numbers: &[u8]) -> Vec<Address> {
     numbers.iter().map(|number| address(*number)).collect()
 }
 
-/// Returns the failure detector of node 2, after it has met node 3 and then marked it down.
-/// `third_ms` is the start time of node 3.
-fn second_that_lost_third(third_ms: u64) -> Swim {
-    let (mut second, mut third) = (swim(2, 1_000), swim(3, third_ms));
-    third.announce(second.identity(), 0);
-    let (_, bytes) = third.take_datagrams().pop().unwrap();
-    second
-        .receive(&Datagram::parse(&bytes).unwrap(), 0)
-        .unwrap();
-    second.presume_all_down(0);
-    second.take_datagrams();
-    second
+/// Returns the addresses to which `node` keeps a link.
+fn linked(node: &Membership) -> Vec<Address> {
+    let links = node.snapshot().links;
+    links.into_iter().map(|(address, _)| address).collect()
 }
 
 fn members(node: &Membership) -> Vec<Address> {
@@ -147,7 +175,7 @@ fn members(node: &Membership) -> Vec<Address> {
 }
 
 #[test]
-fn unseen_members_leave_the_view_after_the_grace_period_but_still_get_announcements() {
+fn unseen_members_leave_the_view_after_the_grace_period_but_keep_their_links() {
     let mut node = node(3);
     run(&mut node, 9_999);
     assert_eq!(node.view(), view(&[1, 2, 3]));
@@ -158,20 +186,17 @@ fn unseen_members_leave_the_view_after_the_grace_period_but_still_get_announceme
         MembershipEvent::GraceEnded(address(3)),
     ];
     assert_eq!(events(&effects), expected);
-    let later = run(&mut node, 11_000);
-    assert_eq!(receivers(&later).len(), 8, "two members, four rounds");
+    assert_eq!(linked(&node), view(&[2, 3]));
 }
 
 #[test]
 fn a_report_that_a_member_is_down_ends_its_grace_period() {
     let mut node = node(3);
-    let mut second = second_that_lost_third(500);
-    meet(&mut node, &mut second, 10);
+    meet(&mut node, 2, 1_000, 10);
+    run(&mut node, 1_000);
     assert_eq!(node.view(), view(&[1, 2, 3]), "no report has arrived yet");
-    second.take_datagrams();
-    second.report_down(node.swim.identity());
-    let (_, bytes) = second.take_datagrams().pop().unwrap();
-    let effects = node.receive(&bytes, 20).unwrap();
+    report(&mut node, 2, &[1], &[3]);
+    let effects = run(&mut node, 1_000 + ROUND_MS);
     assert_eq!(events(&effects), [MembershipEvent::GraceEnded(address(3))]);
     assert_eq!(node.view(), view(&[1, 2]));
 }
@@ -179,41 +204,28 @@ fn a_report_that_a_member_is_down_ends_its_grace_period() {
 #[test]
 fn the_loss_return_and_restart_of_a_peer_each_produce_one_event() {
     let mut node = node(2);
-    let mut peer = swim(2, 1_000);
-    let joined = meet(&mut node, &mut peer, 0);
+    let joined = meet(&mut node, 2, 1_000, 0);
     assert_eq!(events(&joined), [MembershipEvent::Joined(address(2))]);
+    cut_off(&mut node, &[2], 0);
     let effects = run(&mut node, 60_000);
     assert_eq!(events(&effects), [MembershipEvent::Lost(address(2))]);
-    let mut restarted = swim(2, 2_000);
-    let back = meet(&mut node, &mut restarted, 60_000);
+    let back = meet(&mut node, 2, 2_000, 60_000);
     assert_eq!(events(&back), [MembershipEvent::Returned(address(2))]);
-    let mut again = swim(2, 3_000);
-    let restarted = meet(&mut node, &mut again, 60_001);
+    let restarted = meet(&mut node, 2, 3_000, 60_001);
     assert_eq!(events(&restarted), [MembershipEvent::Restarted(address(2))]);
 }
 
-/// A node that takes a new generation discards the responses addressed to its old one. It must
-/// announce itself again to learn which members are down. Otherwise a dead member would stay in its
-/// view for the whole grace period.
+/// A dead member would otherwise stay in the node's view for the whole grace period.
 #[test]
-fn a_node_that_renews_its_generation_announces_again_and_learns_which_members_are_down() {
+fn a_node_that_renews_its_generation_still_learns_which_members_are_down() {
     let mut node = node(3);
-    let mut second = second_that_lost_third(500);
-    let mut theirs = cluster(4, 1_000);
+    link(&mut node, 2, Contact::Steady, 1);
+    report(&mut node, 2, &[1], &[3]);
+    let mut theirs = cluster(2, 1_000);
     theirs.record_generation(Member::new(address(1)), generation(2_000));
-    for effect in node.merge_peer_state(identity(4, 1_000), &theirs, 1, 1).1 {
-        if let MembershipEffect::Send { to, bytes } = effect
-            && to == address(2)
-        {
-            let datagram = Datagram::parse(&bytes).unwrap();
-            assert!(datagram.is_announcement());
-            second.report_down(datagram.sender());
-        }
-    }
-    for (_, bytes) in second.take_datagrams() {
-        node.receive(&bytes, 2).unwrap();
-    }
-    assert!(node.is_in_view(address(2)) && !node.is_in_view(address(3)));
+    merge(&mut node, identity(2, 1_000), &theirs, 1, 1);
+    run(&mut node, ROUND_MS);
+    assert_eq!(node.view(), view(&[1, 2]));
 }
 
 #[test]
@@ -222,10 +234,10 @@ fn the_members_of_a_peer_become_members_here_even_if_they_are_down() {
     let mut theirs = cluster(2, 1_000);
     theirs.record_generation(Member::new(address(5)), generation(700));
     theirs.record_generation(Member::new(address(6)), Generation::UNKNOWN);
-    node.merge_peer_state(identity(2, 1_000), &theirs, 10, 10);
+    merge(&mut node, identity(2, 1_000), &theirs, 10, 10);
     assert_eq!(node.view(), view(&[1, 2]), "they get no grace period");
-    let contacted = receivers(&run(&mut node, 60_000));
-    assert!(contacted.contains(&address(5)) && contacted.contains(&address(6)));
+    run(&mut node, 60_000);
+    assert_eq!(linked(&node), view(&[2, 5, 6]));
     assert_eq!(members(&node), view(&[1, 2, 5, 6]));
     assert_eq!(node.generation_of(address(5)), generation(700));
 }
@@ -237,7 +249,7 @@ fn an_added_address_becomes_a_member_once_a_peer_lists_it() {
     assert_eq!(members(&node), view(&[1]));
     let mut theirs = cluster(2, 1_000);
     theirs.record_generation(Member::new(address(9)), Generation::UNKNOWN);
-    node.merge_peer_state(identity(2, 1_000), &theirs, 1, 1);
+    merge(&mut node, identity(2, 1_000), &theirs, 1, 1);
     run(&mut node, 60_000);
     assert_eq!(members(&node), view(&[1, 2, 9]));
 }
@@ -256,112 +268,101 @@ fn an_added_address_that_never_responds_is_dropped_after_its_grace_period() {
     run(&mut node, 60_000);
     let (outcome, effects) = node.add(address(9), 60_000, 1);
     assert_eq!(outcome, AddOutcome::Added);
-    assert_eq!(receivers(&effects), [address(9)]);
+    assert_eq!(published(&effects).links, [(address(9), false)]);
     run(&mut node, 69_999);
     assert_eq!(node.view(), view(&[1, 9]));
     let effects = run(&mut node, 70_000);
     assert_eq!(events(&effects), [MembershipEvent::GraceEnded(address(9))]);
     assert_eq!(node.view(), view(&[1]));
     assert_eq!(published(&effects).links, []);
-    assert_eq!(receivers(&run(&mut node, 80_000)), []);
+    assert_eq!(run(&mut node, 80_000), []);
 }
 
 #[test]
-fn adding_a_lost_member_starts_a_grace_period_although_swim_reports_it_down() {
-    let mut node = node(2);
-    meet(&mut node, &mut swim(2, 1_000), 0);
+fn adding_a_lost_member_starts_a_full_grace_period_although_peers_report_it_down() {
+    let mut node = node(4);
+    for number in [2, 3, 4] {
+        meet(&mut node, number, 1_000, 0);
+    }
+    cut_off(&mut node, &[2], 0);
+    report(&mut node, 3, &[1, 4], &[2]);
     run(&mut node, 20_000);
-    assert_eq!(node.view(), view(&[1]));
+    assert_eq!(node.view(), view(&[1, 3, 4]));
     assert_eq!(node.add(address(2), 20_000, 1).0, AddOutcome::Added);
+    // This report about the same outage was still on its way.
+    report(&mut node, 4, &[1, 3], &[2]);
     run(&mut node, 29_999);
-    assert_eq!(node.view(), view(&[1, 2]));
+    assert_eq!(node.view(), view(&[1, 2, 3, 4]));
     run(&mut node, 30_000);
-    assert_eq!(node.view(), view(&[1]));
-    assert_eq!(node.peers.len(), 1, "the member keeps its record");
+    assert_eq!(node.view(), view(&[1, 3, 4]));
+    assert_eq!(linked(&node), view(&[2, 3, 4]));
 }
 
 #[test]
-fn a_heartbeat_from_an_unknown_address_makes_it_a_member_that_gets_announcements() {
+fn a_heartbeat_from_an_unknown_address_makes_it_a_member_that_gets_a_link() {
     let mut node = node(1);
     let effects = heartbeat(&mut node, 5, 700, 10);
-    let current_view = node.view();
-    assert_eq!(
-        current_view,
-        view(&[1]),
-        "a heartbeat alone does not make it up"
-    );
+    assert_eq!(node.view(), view(&[1]), "it is not heard yet");
     assert_eq!(published(&effects).links, [(address(5), false)]);
-    let later = run(&mut node, 60_000);
-    assert!(receivers(&later).contains(&address(5)));
-    assert_eq!(node.peers.len(), 1, "the member keeps its record");
+    run(&mut node, 60_000);
+    assert_eq!(linked(&node), view(&[5]));
 }
 
 #[test]
-fn a_later_generation_of_this_node_causes_a_renewal_in_a_heartbeat_but_not_in_a_datagram() {
+fn a_later_generation_of_this_node_in_a_heartbeat_causes_a_renewal() {
     let mut node = node(2);
-    let mut peer = swim(2, 1_000);
-    // The datagram may have been sent before this process started.
-    peer.announce(Identity::new(address(1), generation(9_000)), 0);
-    let (_, bytes) = peer.take_datagrams().pop().unwrap();
-    let effects = node.receive(&bytes, 0).unwrap();
-    assert!(!events(&effects).contains(&MembershipEvent::GenerationRenewed));
     let mut theirs = cluster(2, 1_000);
     theirs.record_generation(Member::new(address(1)), generation(9_000));
-    let (sender, effects) = node.merge_peer_state(identity(2, 1_000), &theirs, 0, 0);
+    let (sender, effects) = merge(&mut node, identity(2, 1_000), &theirs, 0, 0);
     assert_eq!(sender, SenderState::Current);
     assert!(events(&effects).contains(&MembershipEvent::GenerationRenewed));
     assert!(published(&effects).generation > generation(9_000));
 }
 
 #[test]
-fn beyond_the_member_limit_new_nodes_and_gossip_about_them_are_rejected() {
+fn a_repeated_heartbeat_has_no_effects_and_is_ignored_once_its_run_has_ended() {
+    let mut node = node(2);
+    let theirs = Arc::new(cluster(2, 1_000));
+    let repeat = |node: &mut Membership, ms| node.merge_peer_state(identity(2, ms), &theirs, 1, 1);
+    repeat(&mut node, 1_000);
+    assert_eq!(repeat(&mut node, 1_000), (SenderState::Current, Vec::new()));
+    let (_, effects) = repeat(&mut node, 2_000);
+    let member = Member::new(address(2));
+    assert_eq!(
+        published(&effects).cluster.generation(member),
+        generation(2_000)
+    );
+    link(&mut node, 2, Contact::Steady, 1);
+    node.forget(address(2), 1, 5_000);
+    assert_eq!(repeat(&mut node, 2_000), (SenderState::Ignored, Vec::new()));
+}
+
+#[test]
+fn beyond_the_member_limit_new_nodes_and_reports_about_them_are_ignored() {
     let limited = MembershipConfig {
         members_max: 3,
         ..CONFIG
     };
     let mut node = node_with(limited, 2);
-    let mut peer = swim(2, 1_000);
-    meet(&mut node, &mut peer, 0);
+    meet(&mut node, 2, 1_000, 0);
+    link(&mut node, 4, Contact::Steady, 0);
     assert_eq!(node.add(address(3), 0, 1).0, AddOutcome::Added);
     assert_eq!(node.add(address(4), 0, 1).0, AddOutcome::TooManyMembers);
-    heartbeat(&mut node, 4, 1_000, 0);
-    let mut newcomer = swim(4, 1_000);
-    newcomer.announce(node.swim.identity(), 0);
-    let (_, bytes) = newcomer.take_datagrams().pop().unwrap();
-    let refused = node.receive(&bytes, 0);
-    assert_eq!(refused, Err(DatagramError::TooManyMembers(address(4))));
-    // Node 2 gossips about node 4.
-    let mut fourth = swim(4, 1_000);
-    fourth.announce(peer.identity(), 0);
-    let (_, bytes) = fourth.take_datagrams().pop().unwrap();
-    peer.receive(&Datagram::parse(&bytes).unwrap(), 0).unwrap();
-    peer.take_datagrams();
-    peer.presume_all_down(0);
-    peer.report_down(node.swim.identity());
-    let (_, bytes) = peer.take_datagrams().pop().unwrap();
-    node.receive(&bytes, 0).unwrap();
+    assert_eq!(meet(&mut node, 4, 1_000, 0), []);
+    report(&mut node, 2, &[1, 4], &[]);
+    run(&mut node, 1_000);
     assert_eq!(node.view(), view(&[1, 2, 3]));
-    assert!(!node.peers.contains_key(&address(4)));
-}
-
-#[test]
-fn a_paused_process_does_not_conclude_that_it_is_isolated() {
-    let mut node = node(2);
-    meet(&mut node, &mut swim(2, 1_000), 0);
-    let effects = node.tick(60_000);
-    assert_eq!(events(&effects), []);
-    assert_eq!(node.view(), view(&[1, 2]));
+    assert_eq!(linked(&node), view(&[2, 3]));
 }
 
 #[test]
 fn after_leaving_a_node_has_no_timers_and_ignores_peers() {
     let mut node = node(2);
-    let mut peer = swim(2, 1_000);
-    meet(&mut node, &mut peer, 0);
-    assert_eq!(receivers(&node.leave(1)), [address(2)]);
+    meet(&mut node, 2, 1_000, 0);
+    node.leave();
     assert_eq!(node.next_due(), None);
-    assert_eq!(meet(&mut node, &mut peer, 2), []);
+    assert_eq!(link(&mut node, 2, Contact::Left, 2), []);
     assert_eq!(node.tick(60_000), []);
-    assert_eq!(heartbeat(&mut node, 5, 700, 3), []);
+    assert_eq!(meet(&mut node, 5, 700, 3), []);
     assert_eq!(node.view(), view(&[1, 2]));
 }

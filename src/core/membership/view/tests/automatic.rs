@@ -16,13 +16,13 @@ fn after_outage(others: &[u8], returned: &[u8]) -> Membership {
     };
     let mut node = node_with(config, 1);
     for number in others {
-        meet(&mut node, &mut swim(*number, 1_000), 0);
-        heartbeat(&mut node, *number, 1_000, 0);
+        meet(&mut node, *number, 1_000, 0);
     }
+    cut_off(&mut node, others, 0);
     node.set_bootstrapped(true);
     run(&mut node, 20_000);
     for number in returned {
-        meet(&mut node, &mut swim(*number, 2_000), 20_000);
+        meet(&mut node, *number, 2_000, 20_000);
     }
     node
 }
@@ -82,7 +82,7 @@ fn a_member_that_was_never_seen_is_not_forgotten_automatically() {
     let mut node = after_outage(&[2], &[2]);
     let mut theirs = cluster(2, 2_000);
     theirs.record_generation(Member::new(address(3)), Generation::UNKNOWN);
-    node.merge_peer_state(identity(2, 2_000), &theirs, 20_000, 20_000);
+    merge(&mut node, identity(2, 2_000), &theirs, 20_000, 20_000);
     assert_blocked(&mut node, ForgetBlocker::NeverSeen(address(3)));
 }
 
@@ -110,7 +110,7 @@ fn a_node_that_is_removed_forgotten_leaving_or_bootstrapping_forgets_no_member()
     let changes: [fn(&mut Membership); 4] = [
         |node| drop(node.remove(address(1), 20_000, 20_000)),
         |node| drop(node.forget(address(1), 20_000, 20_000)),
-        |node| drop(node.leave(20_000)),
+        Membership::leave,
         |node| node.set_bootstrapped(false),
     ];
     for change in changes {
@@ -134,9 +134,10 @@ fn a_node_waits_five_seconds_longer_for_each_lower_address_that_is_up() {
 #[test]
 fn at_the_tombstone_limit_members_are_forgotten_one_at_a_time_longest_downtime_first() {
     let mut node = after_outage(&[2, 3, 4, 5], &[2]);
+    cut_off(&mut node, &[2], 20_000);
     run(&mut node, 40_000);
     for number in [4, 5] {
-        meet(&mut node, &mut swim(number, 2_000), 40_000);
+        meet(&mut node, number, 2_000, 40_000);
     }
     assert_eq!(forgets_at_limit(&mut node, 4_999, 40_000), []);
     assert_eq!(forgets_at_limit(&mut node, 5_000, 40_000), view(&[3]));
@@ -149,7 +150,7 @@ fn at_the_tombstone_limit_a_member_still_gets_five_seconds_to_restart() {
     let mut node = after_outage(&[2, 3], &[2]);
     let mut theirs = cluster(2, 2_000);
     theirs.record_generation(Member::new(address(3)), generation(20_000));
-    node.merge_peer_state(identity(2, 2_000), &theirs, 20_000, 20_000);
+    merge(&mut node, identity(2, 2_000), &theirs, 20_000, 20_000);
     assert_eq!(forgets_at_limit(&mut node, 60_000, 24_999), []);
     assert_eq!(forgets_at_limit(&mut node, 60_000, 25_000), view(&[3]));
 }

@@ -13,7 +13,8 @@ fn decision_by(number: u8) -> ForgetDecision {
     }
 }
 
-/// Returns node 1 of a three-node cluster. It has seen both peers and copied its initial data.
+/// Returns node 1 of a three-node cluster. It has copied its initial data. Its links to both peers
+/// have just broken, so these are up for one more second.
 fn bootstrapped(forget_after_ms: u64) -> Membership {
     let config = MembershipConfig {
         forget_after_ms,
@@ -21,9 +22,9 @@ fn bootstrapped(forget_after_ms: u64) -> Membership {
     };
     let mut node = node_with(config, 3);
     for number in [2, 3] {
-        meet(&mut node, &mut swim(number, 1_000), 0);
-        heartbeat(&mut node, number, 1_000, 0);
+        meet(&mut node, number, 1_000, 0);
     }
+    cut_off(&mut node, &[2, 3], 0);
     node.set_bootstrapped(true);
     node
 }
@@ -40,12 +41,12 @@ fn a_forgotten_node_is_not_a_member_until_it_returns_with_a_later_generation() {
     let forgotten = MembershipEvent::ForgottenLocally(address(3), ForgetReason::Operator);
     assert!(events(&effects).contains(&forgotten));
     assert_eq!(members(&node), view(&[1, 2]));
-    let (sender, _) = node.merge_peer_state(identity(3, 1_000), &cluster(3, 1_000), 1, 1);
+    let (sender, _) = merge(&mut node, identity(3, 1_000), &cluster(3, 1_000), 1, 1);
     assert_eq!(sender, SenderState::Ignored);
     // The returning node has learned of the decision.
     let mut theirs = node.cluster().clone();
     theirs.record_generation(Member::new(address(3)), generation(9_000));
-    let (sender, _) = node.merge_peer_state(identity(3, 9_000), &theirs, 2, 2);
+    let (sender, _) = merge(&mut node, identity(3, 9_000), &theirs, 2, 2);
     assert_eq!(sender, SenderState::Current);
     assert_eq!(members(&node), view(&[1, 2, 3]));
 }
@@ -54,7 +55,7 @@ fn a_forgotten_node_is_not_a_member_until_it_returns_with_a_later_generation() {
 fn a_node_that_learns_that_it_was_forgotten_takes_a_later_generation() {
     let (mut node, mut other) = (bootstrapped(0), cluster(2, 1_000));
     other.forget(Member::new(address(1)), decision_by(2));
-    let (sender, effects) = node.merge_peer_state(identity(2, 1_000), &other, 1, 5_001);
+    let (sender, effects) = merge(&mut node, identity(2, 1_000), &other, 1, 5_001);
     assert_eq!(sender, SenderState::Current);
     assert!(events(&effects).contains(&MembershipEvent::GenerationRenewed));
     assert!(published(&effects).generation > generation(5_000));
@@ -71,7 +72,7 @@ fn an_overdue_member_is_forgotten_only_after_a_majority_has_been_up_for_five_sec
         view(&[1, 2, 3]),
         "this node may be isolated"
     );
-    meet(&mut node, &mut swim(2, 2_000), 70_001);
+    meet(&mut node, 2, 2_000, 70_001);
     node.forget_overdue(70_001, 70_001);
     assert_eq!(
         members(&node),
@@ -87,11 +88,14 @@ fn an_address_that_an_operator_has_forgotten_is_not_called_until_it_is_added() {
     let mut node = bootstrapped(0);
     run(&mut node, 20_000);
     node.forget(address(3), 20_000, 20_000);
-    let calls = |effects: &[MembershipEffect]| receivers(effects).contains(&address(3));
+    let calls = |effects: &[MembershipEffect]| {
+        let is_linked = |effect: &MembershipEffect| matches!(effect, MembershipEffect::Changed(it) if it.links.iter().any(|(to, _)| *to == address(3)));
+        probes(effects).contains(&address(3)) || effects.iter().any(is_linked)
+    };
     assert!(!calls(&run(&mut node, 30_000)));
     assert_eq!(node.snapshot().links, [(address(2), false)]);
 
-    let restarted = Identity::new(address(1), generation(31_000));
+    let restarted = identity(1, 31_000);
     let (stored, rng) = (node.cluster().clone(), ChaCha8Rng::seed_from_u64(1));
     let mut node = Membership::new(CONFIG, restarted, &view(&[2, 3]), (stored, None), rng, 0);
     assert!(!calls(&run(&mut node, 5_000)), "although VIEW names it");
@@ -99,13 +103,13 @@ fn an_address_that_an_operator_has_forgotten_is_not_called_until_it_is_added() {
 }
 
 #[test]
-fn an_automatically_forgotten_address_still_gets_announcements() {
+fn an_automatically_forgotten_address_is_probed() {
     let (mut node, mut other) = (bootstrapped(0), cluster(2, 1_000));
     other.forget(Member::new(address(3)), decision_by(2));
     run(&mut node, 20_000);
-    node.merge_peer_state(identity(2, 1_000), &other, 20_000, 20_000);
+    merge(&mut node, identity(2, 1_000), &other, 20_000, 20_000);
     assert_eq!(members(&node), view(&[1, 2]));
-    assert!(receivers(&run(&mut node, 22_000)).contains(&address(3)));
+    assert!(probes(&run(&mut node, 22_000)).contains(&address(3)));
 }
 
 #[test]
@@ -124,10 +128,10 @@ fn learning_of_a_later_generation_restarts_the_downtime_of_a_member() {
     let mut node = bootstrapped(60_000);
     run(&mut node, 70_000);
     node.forget_overdue(70_000, 70_000);
-    meet(&mut node, &mut swim(2, 2_000), 70_001);
+    meet(&mut node, 2, 2_000, 70_001);
     let mut theirs = cluster(2, 2_000);
     theirs.record_generation(Member::new(address(3)), generation(75_000));
-    node.merge_peer_state(identity(2, 2_000), &theirs, 75_000, 75_000);
+    merge(&mut node, identity(2, 2_000), &theirs, 75_000, 75_000);
     node.forget_overdue(75_001, 75_001);
     assert_eq!(members(&node), view(&[1, 2, 3]));
     node.forget_overdue(135_000, 135_000);
@@ -140,8 +144,7 @@ fn learn_forgotten(node: &mut Membership, numbers: &[u8], now: Millis) -> Vec<Me
     for number in numbers {
         theirs.forget(Member::new(address(*number)), decision_by(2));
     }
-    node.merge_peer_state(identity(2, 1_000), &theirs, now, now)
-        .1
+    merge(node, identity(2, 1_000), &theirs, now, now).1
 }
 
 #[test]
@@ -207,7 +210,7 @@ fn adding_a_forgotten_address_starts_a_grace_period_without_making_it_a_member()
         (view(&[1, 3]), view(&[1, 2]))
     );
     run(&mut node, 31_000);
-    assert!(!node.peers.contains_key(&address(3)));
+    assert_eq!(linked(&node), view(&[2]));
 }
 
 #[test]
@@ -215,25 +218,28 @@ fn a_forgotten_node_that_restarts_joins_the_view_like_a_new_node() {
     let mut node = bootstrapped(0);
     run(&mut node, 20_000);
     node.forget(address(3), 20_000, 20_000);
-    let effects = meet(&mut node, &mut swim(3, 21_000), 21_000);
+    let effects = meet(&mut node, 3, 21_000, 21_000);
     assert_eq!(events(&effects), [MembershipEvent::Joined(address(3))]);
     assert_eq!(node.view(), view(&[1, 3]));
 }
 
 #[test]
-fn gossip_that_a_forgotten_node_is_down_does_not_bring_it_back() {
+fn a_report_about_a_forgotten_node_does_not_bring_it_back() {
     let mut node = node(1);
-    let mut second = second_that_lost_third(1_000);
-    second.report_down(node.swim.identity());
-    let (_, report) = second.take_datagrams().pop().unwrap();
+    meet(&mut node, 2, 1_000, 0);
+    learn_forgotten(&mut node, &[3, 4], 0);
+    report(&mut node, 2, &[1, 3], &[4]);
+    run(&mut node, 1_000);
+    assert_eq!((node.view(), linked(&node)), (view(&[1, 2]), view(&[2])));
+}
+
+#[test]
+fn a_forgotten_run_that_connects_stays_out_until_it_takes_a_later_generation() {
+    let mut node = node(1);
     learn_forgotten(&mut node, &[3], 0);
-    node.receive(&report, 1).unwrap();
-    assert!(!node.peers.contains_key(&address(3)));
-    assert!(
-        node.swim
-            .members()
-            .all(|(member, _)| member.address != address(3))
-    );
+    assert_eq!(meet(&mut node, 3, 1_000, 1), []);
+    let effects = heartbeat(&mut node, 3, 6_000, 2);
+    assert_eq!(events(&effects), [MembershipEvent::Joined(address(3))]);
 }
 
 #[test]
@@ -243,7 +249,7 @@ fn outdated_state_from_a_peer_does_not_bring_a_forgotten_member_back() {
     for (generation_ms, expected) in [(1_000, view(&[1, 2])), (6_000, view(&[1, 2, 3]))] {
         let mut theirs = cluster(2, 1_000);
         theirs.record_generation(Member::new(address(3)), generation(generation_ms));
-        node.merge_peer_state(identity(2, 1_000), &theirs, 1, 1);
+        merge(&mut node, identity(2, 1_000), &theirs, 1, 1);
         assert_eq!(members(&node), expected);
     }
 }
@@ -261,11 +267,10 @@ fn a_decision_is_merged_even_from_a_superseded_sender_and_is_logged_once() {
 }
 
 #[test]
-fn forgotten_addresses_get_one_announcement_per_round_in_turn() {
+fn forgotten_addresses_are_probed_in_turn_one_in_each_round() {
     let mut node = node(1);
     learn_forgotten(&mut node, &[3, 4], 0);
-    let mut contacted = receivers(&run(&mut node, 6 * ANNOUNCE_MS));
-    contacted.retain(|receiver| *receiver != address(2));
+    let contacted = probes(&run(&mut node, 6 * ROUND_MS));
     assert_eq!(contacted, view(&[3, 4, 3, 4]));
 }
 
@@ -277,15 +282,16 @@ fn forgotten_members_do_not_count_against_the_member_limit() {
     };
     let (mut node, mut now) = (node_with(config, 1), 0);
     for number in 2..30 {
-        let effects = meet(&mut node, &mut swim(number, 1_000), now);
+        let effects = meet(&mut node, number, 1_000, now);
         assert!(events(&effects).contains(&MembershipEvent::Joined(address(number))));
-        heartbeat(&mut node, number, 1_000, now);
+        cut_off(&mut node, &[number], now);
         now += 10_000;
         run(&mut node, now);
         assert_eq!(
             node.forget(address(number), now, now).0,
             RemoveOutcome::Forgotten
         );
-        assert!(node.peers.is_empty() && node.swim.members().count() <= 3);
+        node.set_link(address(number), None, now);
+        assert!(node.peers.is_empty());
     }
 }

@@ -13,7 +13,7 @@ fn initial(numbers: &[u8], shards: usize) -> ShardMap {
 /// Delivers a heartbeat from node 2, whose active map is `map`.
 fn learn_active(node: &mut Membership, map: &ShardMap) -> Vec<MembershipEffect> {
     let theirs = ClusterState::new(Member::new(address(2)), generation(1_000), &[], map.clone());
-    node.merge_peer_state(identity(2, 1_000), &theirs, 0, 0).1
+    merge(node, identity(2, 1_000), &theirs, 0, 0).1
 }
 
 /// Returns node 1 of an unsharded six-node cluster, after a heartbeat from each peer.

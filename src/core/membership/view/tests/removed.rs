@@ -5,19 +5,18 @@ use super::*;
 #[test]
 fn a_running_member_stays_removed_until_it_restarts() {
     let mut node = node(2);
-    let mut peer = swim(2, 1_000);
-    meet(&mut node, &mut peer, 0);
+    meet(&mut node, 2, 1_000, 0);
     let (outcome, effects) = node.remove(address(2), 1, 5_000);
     assert_eq!(outcome, RemoveOutcome::Removed);
     assert_eq!(events(&effects), [MembershipEvent::Removed(address(2))]);
     assert_eq!(published(&effects).links, [(address(2), true)]);
-    meet(&mut node, &mut peer, 2);
+    meet(&mut node, 2, 1_000, 2);
     assert_eq!(node.view(), view(&[1]));
     assert_eq!(
         node.remove(address(2), 3, 5_001).0,
         RemoveOutcome::NotInView
     );
-    let effects = meet(&mut node, &mut swim(2, 2_000), 4);
+    let effects = meet(&mut node, 2, 2_000, 4);
     assert_eq!(events(&effects), [MembershipEvent::Readmitted(address(2))]);
     assert_eq!(node.view(), view(&[1, 2]));
 }
@@ -25,7 +24,7 @@ fn a_running_member_stays_removed_until_it_restarts() {
 #[test]
 fn adding_lifts_a_removal_even_if_the_wall_clock_is_behind() {
     let mut node = node(2);
-    meet(&mut node, &mut swim(2, 1_000), 0);
+    meet(&mut node, 2, 1_000, 0);
     node.remove(address(2), 1, 5_000);
     let (outcome, effects) = node.add(address(2), 2, 4_000);
     assert_eq!(outcome, AddOutcome::Added);
@@ -45,12 +44,12 @@ fn the_latest_mark_wins_regardless_of_arrival_order() {
     let marks = [marked(10, true), marked(30, false), marked(20, true)];
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let mut node = node(3);
-        meet(&mut node, &mut swim(2, 1_000), 0);
+        meet(&mut node, 2, 1_000, 0);
         for index in order {
-            node.merge_peer_state(identity(3, 1_000), &marks[index], 0, 0);
+            merge(&mut node, identity(3, 1_000), &marks[index], 0, 0);
         }
         assert!(node.view().contains(&address(2)), "{order:?}");
-        node.merge_peer_state(identity(3, 1_000), &marked(31, true), 0, 0);
+        merge(&mut node, identity(3, 1_000), &marked(31, true), 0, 0);
         assert!(!node.view().contains(&address(2)), "{order:?}");
     }
 }
@@ -70,11 +69,12 @@ fn a_node_can_remove_itself_and_add_itself_back() {
 }
 
 #[test]
-fn a_removed_member_gets_no_announcements() {
+fn the_removal_of_a_member_that_was_never_seen_ends_when_it_starts() {
     let mut node = node(2);
     node.remove(address(2), 0, 5_000);
-    assert_eq!(receivers(&run(&mut node, 5_000)), []);
-    meet(&mut node, &mut swim(2, 1), 5_000);
+    run(&mut node, 5_000);
+    assert_eq!(node.snapshot().links, [(address(2), true)]);
+    meet(&mut node, 2, 1, 5_000);
     assert_eq!(
         node.view(),
         view(&[1, 2]),
@@ -85,12 +85,12 @@ fn a_removed_member_gets_no_announcements() {
 #[test]
 fn adding_a_present_member_overrides_an_earlier_removal_that_arrives_later() {
     let mut node = node(2);
-    meet(&mut node, &mut swim(2, 1_000), 0);
+    meet(&mut node, 2, 1_000, 0);
     assert_eq!(node.add(address(2), 1, 5_001).0, AddOutcome::AlreadyPresent);
     for (removed_at, expected) in [(5_000, view(&[1, 2])), (5_002, view(&[1]))] {
         let mut theirs = cluster(2, 1_000);
         theirs.set_removal_mark(Member::new(address(2)), generation(1_000), true, removed_at);
-        node.merge_peer_state(identity(2, 1_000), &theirs, 2, 2);
+        merge(&mut node, identity(2, 1_000), &theirs, 2, 2);
         assert_eq!(node.view(), expected);
     }
 }
@@ -100,7 +100,7 @@ fn a_removal_of_an_earlier_generation_does_not_apply_after_a_restart() {
     for (marked_ms, is_removed) in [(999, false), (1_000, true)] {
         let (mut node, mut theirs) = (node(2), cluster(2, 1_000));
         theirs.set_removal_mark(Member::new(address(1)), generation(marked_ms), true, 1);
-        node.merge_peer_state(identity(2, 1_000), &theirs, 1, 1);
+        merge(&mut node, identity(2, 1_000), &theirs, 1, 1);
         assert_eq!(node.snapshot().removed, is_removed);
     }
 }

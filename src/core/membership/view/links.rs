@@ -1,0 +1,112 @@
+//! Detects failures from the status of this node's links and from its peers' reports (protocol §8).
+//!
+//! A member is up if this node hears it, or if a peer that this node hears does. Reports contain
+//! only first-hand knowledge, so no rumour can keep a dead member up. A member goes down
+//! `suspicion_ms` after the last such evidence, or at once when it says goodbye.
+//!
+//! A change of a link takes effect immediately. Reports take effect at the next tick, because a
+//! starting cluster sends many of them and each evaluation reads them all.
+
+use std::sync::Arc;
+
+use super::peer::PeerRecord;
+use super::{Membership, MembershipEffect};
+use crate::core::Millis;
+use crate::core::id::writer::Member;
+use crate::core::id::{Address, Zone};
+use crate::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
+use crate::core::sharding::routing::Topology;
+
+impl Membership {
+    /// Records the status of this node's link to `address`; `None` means that the link has stopped.
+    /// The [topology](Membership::topology) may change even if there are no effects.
+    pub fn set_link(
+        &mut self,
+        address: Address,
+        status: Option<LinkStatus>,
+        now: Millis,
+    ) -> Vec<MembershipEffect> {
+        if self.left || address == self.own_address {
+            return Vec::new();
+        }
+        let peer = self.peers.entry(address).or_default();
+        let before = peer.contact();
+        peer.set_link(status);
+        if !peer.is_stranger() && peer.contact() != before {
+            return self.reconcile(now);
+        }
+        if peer.is_stranger() && status.is_none() {
+            self.peers.remove(&address);
+        }
+        Vec::new()
+    }
+
+    /// Records the report of the node at `address`. The next tick evaluates it.
+    pub fn set_report(&mut self, address: Address, report: Arc<LivenessReport>) {
+        if !self.left && address != self.own_address {
+            self.peers.entry(address).or_default().set_report(report);
+            self.hearsay_outdated = true;
+        }
+    }
+
+    /// Returns this node's zone, or the zone that the peer at `address` has reported last.
+    pub fn zone_of(&self, address: Address) -> Option<&Zone> {
+        if address == self.own_address {
+            return self.config.zone.as_ref();
+        }
+        self.peer(address)?.zone.as_ref()
+    }
+
+    /// Returns the information that request routing needs.
+    pub fn topology(&self) -> Topology {
+        let view = self.view();
+        let is_unreachable = |address: &Address| {
+            let contact = self.peer(*address).map(PeerRecord::contact);
+            contact.is_some_and(|contact| !contact.is_heard() && contact != Contact::Pending)
+        };
+        let round_trips = self.known_peers().filter_map(|(address, peer)| {
+            let link = peer.link()?;
+            let is_measured = link.contact.is_heard() || link.round_trip_ms > 0;
+            is_measured.then_some((address, link.round_trip_ms))
+        });
+        Topology {
+            own_address: self.own_address,
+            map: self.cluster.active_map().clone(),
+            unreachable: view.iter().copied().filter(is_unreachable).collect(),
+            view,
+            round_trips_ms: round_trips.collect(),
+        }
+    }
+
+    /// Applies the reports of the heard peers to the peers that this node does not hear.
+    pub(super) fn evaluate_hearsay(&mut self) {
+        let valid = self.known_peers().filter_map(|(_, it)| it.valid_report());
+        let reports: Vec<Arc<LivenessReport>> = valid.collect();
+        for (address, peer) in &mut self.peers {
+            if !peer.is_stranger() && !peer.contact().is_heard() {
+                let member = Member::new(*address);
+                let is_heard = reports.iter().any(|it| it.heard.contains(&member));
+                let is_down = || reports.iter().any(|it| it.down.contains(&member));
+                peer.set_hearsay(is_heard, is_down);
+            }
+        }
+    }
+
+    /// Returns an effect if this node's own report has changed since the last call.
+    pub(super) fn take_announcement(&mut self) -> Option<MembershipEffect> {
+        let members = |is_listed: fn(&PeerRecord) -> bool| {
+            let listed = self.known_peers().filter(|(_, peer)| is_listed(peer));
+            listed.map(|(address, _)| Member::new(address)).collect()
+        };
+        let report = LivenessReport {
+            zone: self.config.zone.clone(),
+            heard: members(|peer| peer.contact().is_heard()),
+            down: members(PeerRecord::is_lost),
+        };
+        if self.announced.as_deref() == Some(&report) {
+            return None;
+        }
+        let report = self.announced.insert(Arc::new(report));
+        Some(MembershipEffect::Announce(report.clone()))
+    }
+}
