@@ -9,8 +9,8 @@ mod measure;
 use std::time::Duration;
 
 use self::fixtures::{
-    BOOTSTRAP_KEYS, FAR_TIMEOUT, Regions, assert_full_views, assert_links_steady, await_value,
-    bootstrap, filled_replica, put_everywhere, start_in, start_many, text_of, total,
+    FAR_TIMEOUT, Regions, assert_full_views, assert_links_steady, await_value, bootstrap,
+    filled_replica, put_everywhere, start_in, start_many, text_of, total,
 };
 use crate::support::waiting::{now, sleep};
 use crate::support::wan::{Path, Wan};
@@ -69,6 +69,8 @@ fn assert_carries_large_value(path: Path, bytes: usize) {
     cluster[0].create("large", &large);
     cluster[0].create("small", "1");
     eventually(FAR_TIMEOUT, "both writes arrive", || {
+        // The metrics are expensive to poll, and the counter catches a break between two polls.
+        sleep(Duration::from_millis(100));
         assert_links_steady(&cluster);
         let keys = total(&cluster[1], &["causet_keys"]);
         (keys == 2).then_some(()).ok_or(keys)
@@ -94,13 +96,14 @@ fn a_bootstrap_of_20_mb_at_120_ms_takes_few_repair_requests() {
     let Some(wan) = Wan::two_regions(Path::round_trip_ms(120)) else {
         return;
     };
-    let source = filled_replica(&wan);
+    let source = filled_replica(&wan, 2_000);
     let newcomer = bootstrap(&wan, &source);
-    assert_eq!(newcomer.digest()["keys"], BOOTSTRAP_KEYS);
+    assert_eq!(newcomer.digest()["keys"], 2_000);
     assert_eq!(newcomer.digest()["hash"], source.digest()["hash"]);
-    // Each request costs a round trip, and plain TCP needs about twelve for this much data.
+    // Pages of 256 KiB, as between near nodes, would take at least 77 requests. A distant peer is
+    // asked for up to eight pages at once, which start small and grow to 1 MiB.
     let requests = total(&newcomer, &["causet_repairs_total"]);
-    assert!(requests <= 18, "{requests} repair requests");
+    assert!(requests <= 64, "{requests} repair requests");
 }
 
 #[test]

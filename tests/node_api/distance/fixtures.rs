@@ -12,7 +12,6 @@ use crate::support::{
 /// The deadline for events that take many round trips or a long transfer.
 pub(super) const FAR_TIMEOUT: Duration = Duration::from_secs(40);
 
-pub(super) const BOOTSTRAP_KEYS: usize = 20_000;
 pub(super) const BOOTSTRAP_BYTES: usize = 20_000_000;
 
 /// Starts one replica in each of the listed regions, and waits until all links are steady.
@@ -38,12 +37,12 @@ pub(super) fn await_formed(cluster: Cluster) -> Cluster {
     cluster
 }
 
-/// Starts a replica in region 0 that holds [`BOOTSTRAP_BYTES`] of keys and values.
-pub(super) fn filled_replica(wan: &Wan) -> Replica {
+/// Starts a replica in region 0 that holds [`BOOTSTRAP_BYTES`] in this many keys and values.
+pub(super) fn filled_replica(wan: &Wan, keys: usize) -> Replica {
     let replica = wan.replica(0).start();
-    let value = text_of(BOOTSTRAP_BYTES / BOOTSTRAP_KEYS - 10);
+    let value = text_of(BOOTSTRAP_BYTES / keys - 10);
     let line = |number| format!("{{\"key\":\"{number:010}\",\"value\":{value}}}\n");
-    let lines: Vec<String> = (0..BOOTSTRAP_KEYS).map(line).collect();
+    let lines: Vec<String> = (0..keys).map(line).collect();
     let import = wan.causet(0, &["import", "--node", &replica.url()]);
     run_with_input(import, &lines.concat()).expect_code(0);
     replica

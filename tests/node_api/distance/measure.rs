@@ -12,8 +12,8 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use super::fixtures::{
-    BOOTSTRAP_BYTES, BOOTSTRAP_KEYS, FAR_TIMEOUT, Regions, await_formed, await_value,
-    filled_replica, partial_views, put_everywhere, start_many, total,
+    BOOTSTRAP_BYTES, FAR_TIMEOUT, Regions, await_formed, await_value, filled_replica,
+    partial_views, put_everywhere, start_many, total,
 };
 use crate::support::waiting::{now, sleep};
 use crate::support::wan::{self, Path, Wan};
@@ -80,11 +80,11 @@ fn bootstrap() {
                 return;
             };
             let wan = Wan::two_regions(path).unwrap();
-            let source = filled_replica(&wan);
+            let source = filled_replica(&wan, 20_000);
             let start = now();
             let newcomer = super::fixtures::bootstrap(&wan, &source);
             let took = start.elapsed();
-            assert_eq!(newcomer.digest()["keys"], BOOTSTRAP_KEYS);
+            assert_eq!(newcomer.digest()["keys"], 20_000);
             let ratio = took.div_duration_f64(plain);
             let requests = total(&newcomer, &["causet_repairs_total"]);
             let sent = total(&source, &["causet_join_bytes_total"]);

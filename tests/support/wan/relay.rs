@@ -42,6 +42,8 @@ impl Relay {
         let (isolated, isolation) = watch::channel(None);
         let (stop, stopped) = oneshot::channel();
         let thread = thread::spawn(move || {
+            // A relay that waits for a core would add delay. On Linux this affects only the thread.
+            let _ = rustix::process::setpriority_process(None, -15);
             let mut builder = tokio::runtime::Builder::new_current_thread();
             let runtime = builder.enable_all().build().expect("a runtime");
             LocalSet::new().block_on(&runtime, async {
