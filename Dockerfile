@@ -23,7 +23,7 @@ RUN useradd --system --no-create-home --shell /usr/sbin/nologin causet \
 COPY --from=build /build/target/release/causet /usr/local/bin/causet
 COPY LICENSE-MIT LICENSE-APACHE /usr/share/doc/causet/
 USER causet
-EXPOSE 8090/tcp 8090/udp
+EXPOSE 8090/tcp
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=3 CMD ["/usr/local/bin/causet", "health"]
 ENTRYPOINT ["/usr/local/bin/causet"]
 # Without settings, the container runs a single replica that serves on the published port.

@@ -1,7 +1,7 @@
 //! Tests that `causet cluster` starts replicas and prints example commands. No replica may outlive
 //! the command, no matter how the command ends.
 
-use std::net::{TcpListener, UdpSocket};
+use std::net::TcpListener;
 use std::ops::Range;
 use std::process::Command;
 
@@ -152,7 +152,7 @@ fn the_logs_of_replicas_carry_their_addresses() {
 fn no_replica_is_started_if_a_port_is_in_use() {
     let ports = ports::take_range(3);
     let last = ports.end - 1;
-    let tcp = TcpListener::bind(loopback(last)).unwrap();
+    let _tcp = TcpListener::bind(loopback(last)).unwrap();
     let output = run(cluster(&ports));
     assert_eq!(
         (output.code, output.stdout.as_str()),
@@ -162,23 +162,6 @@ fn no_replica_is_started_if_a_port_is_in_use() {
     assert!(
         output.stderr.starts_with(&format!(
             "causet: TCP port {last} of 127.0.0.1 cannot be used: "
-        )),
-        "{output:?}"
-    );
-    assert_eq!(
-        output.stderr.lines().count(),
-        1,
-        "a replica was started: {output:?}"
-    );
-
-    drop(tcp);
-    ports::await_free(&ports);
-    let _udp = UdpSocket::bind(loopback(last)).unwrap();
-    let output = run(cluster(&ports));
-    assert_eq!(output.code, Some(1), "{output:?}");
-    assert!(
-        output.stderr.starts_with(&format!(
-            "causet: UDP port {last} of 127.0.0.1 cannot be used: "
         )),
         "{output:?}"
     );

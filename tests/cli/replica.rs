@@ -1,6 +1,6 @@
 //! The replica process: starting, failing to start, and stopping.
 
-use std::net::{TcpListener, UdpSocket};
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use causet::config::SETTINGS;
@@ -134,18 +134,7 @@ fn a_limit_that_exceeds_the_memory_is_warned_about_at_startup() {
 #[test]
 fn a_port_in_use_is_reported_in_one_line() {
     let port = ports::take();
-    let tcp = TcpListener::bind(loopback(port)).unwrap();
-    let output = run(replica(port));
-    assert_eq!(output.code, Some(1), "{output:?}");
-    let line = output.last_stderr_line();
-    assert!(
-        line.starts_with("causet: ") && line.contains(&port.to_string()),
-        "{output:?}"
-    );
-
-    drop(tcp);
-    ports::await_free(&(port..port + 1));
-    let _udp = UdpSocket::bind(loopback(port)).unwrap();
+    let _tcp = TcpListener::bind(loopback(port)).unwrap();
     let output = run(replica(port));
     assert_eq!(output.code, Some(1), "{output:?}");
     let line = output.last_stderr_line();

@@ -21,6 +21,7 @@ mod partition;
 mod restart;
 mod shards;
 mod single;
+mod tcp_only;
 mod tombstones;
 mod tunnel;
 mod verify;

@@ -7,7 +7,7 @@
 
 use std::cell::RefCell;
 use std::fs::{File, TryLockError};
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -69,9 +69,9 @@ pub(crate) fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// True if no process has any of the ports open, for TCP or UDP.
+/// True if no process listens on any of the ports.
 pub(crate) fn are_free(mut ports: Range<u16>) -> bool {
-    ports.all(|port| !has_listener(port) && UdpSocket::bind(loopback(port)).is_ok())
+    ports.all(|port| !has_listener(port))
 }
 
 /// Waits until [`are_free`] holds.
@@ -104,8 +104,7 @@ fn try_lock(port: u16) -> Option<File> {
 ///
 /// This function binds a TCP socket but never listens on it. Another test may be spawning a child
 /// process, which holds a copy of that socket until it calls `exec`. A copy that does not listen
-/// cannot stop a replica from binding the port. A copy of a UDP socket could, so [`try_lock`] does
-/// not check UDP.
+/// cannot stop a replica from binding the port.
 fn has_listener(port: u16) -> bool {
     let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a TCP socket");
     probe.set_reuse_address(true).expect("SO_REUSEADDR");

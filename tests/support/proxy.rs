@@ -1,18 +1,20 @@
 //! A proxy between replicas that simulates network partitions without root privileges.
 //!
 //! Each replica listens on one loopback address and advertises another. The proxy listens on the
-//! advertised address and relays TCP and UDP to the replica. During a partition, the proxy drops
-//! datagrams and holds back TCP data, as a kernel would. It delivers that data when the partition
-//! heals, and replicas must tolerate the delay.
+//! advertised address and relays TCP connections to the replica. During a partition, the proxy holds
+//! back data, closes and resets, as a kernel would. It delivers them when the partition heals, and
+//! replicas must tolerate the delay. A reset discards the data that is held for its connection.
 //!
 //! [`Proxy::partition`] separates all replicas, and [`Proxy::isolate`] only one.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::Duration;
+
+use socket2::SockRef;
 
 use super::replica::Replica;
 use super::sockets;
@@ -32,8 +34,8 @@ pub(crate) struct Proxy {
     isolated: Arc<Mutex<Option<Endpoint>>>,
 }
 
-/// Identifies the traffic of one replica. The proxy recognizes its datagrams by `port`, and its
-/// outgoing connections by `pid`.
+/// Identifies the traffic of one replica. The proxy recognizes its incoming connections by `port`,
+/// and its outgoing connections by `pid`.
 #[derive(Debug, Clone, Copy)]
 struct Endpoint {
     port: u16,
@@ -67,15 +69,12 @@ impl Proxy {
         for port in ports {
             let (from, to) = (SocketAddr::new(outer, port), SocketAddr::new(inner, port));
             let listener = TcpListener::bind(from).expect("the proxy's TCP port");
-            let socket = UdpSocket::bind(from).expect("the proxy's UDP port");
             let relay = Relay {
                 to,
                 state: state.clone(),
                 isolated: isolated.clone(),
             };
-            let udp_relay = relay.clone();
             thread::spawn(move || relay.accept(&listener));
-            thread::spawn(move || udp_relay.pass_datagrams(&socket));
         }
         Self { state, isolated }
     }
@@ -132,89 +131,134 @@ impl Relay {
             match listener.accept() {
                 Ok((stream, _)) => {
                     let relay = self.clone();
-                    thread::spawn(move || relay.connect(stream));
+                    thread::spawn(move || relay.connect(&stream));
                 }
                 Err(_) => pause(),
             }
         }
     }
 
-    fn connect(&self, client: TcpStream) {
+    fn connect(&self, client: &TcpStream) {
         let (Ok(from), Ok(to)) = (client.peer_addr(), client.local_addr()) else {
             return;
         };
         let is_isolated = OnceLock::new();
-        let dialer = Arc::new(Dialer {
+        let dialer = Dialer {
             from,
             to,
             is_isolated,
-        });
-        self.wait_while_partitioned(&dialer);
-        let Ok(server) = TcpStream::connect(self.to) else {
-            return;
         };
-        // Errors are ignored here: `pump` returns at once on a broken stream.
-        let setup = |stream: &TcpStream| {
+        let server = if self.may_deliver(client, &dialer) {
+            TcpStream::connect(self.to).ok()
+        } else {
+            None
+        };
+        let Some(server) = server else {
+            return reset_on_close(client);
+        };
+        for stream in [client, &server] {
+            // Errors are ignored here: `pump` returns at once on a broken stream.
             let _ = stream.set_nonblocking(false);
             let _ = stream.set_nodelay(true);
             let _ = stream.set_read_timeout(Some(READ_TIMEOUT));
+        }
+        let is_reset = AtomicBool::new(false);
+        let relay = |from: &TcpStream, to: &TcpStream| {
+            if self.pump(from, to, &dialer, &is_reset).is_err() {
+                reset_on_close(to);
+                is_reset.store(true, Ordering::SeqCst);
+            }
         };
-        setup(&client);
-        setup(&server);
-        let (Ok(client_writer), Ok(server_reader)) = (client.try_clone(), server.try_clone())
-        else {
-            return;
-        };
-        let (relay, same_dialer) = (self.clone(), dialer.clone());
-        thread::spawn(move || relay.pump(server_reader, client_writer, &same_dialer));
-        self.pump(client, server, &dialer);
+        thread::scope(|scope| {
+            scope.spawn(|| relay(&server, client));
+            relay(client, &server);
+        });
     }
 
-    fn pump(&self, mut from: TcpStream, mut to: TcpStream, dialer: &Dialer) {
+    /// Relays one direction of a connection, including its close, until either direction is reset.
+    /// Fails if the sender has reset the connection.
+    fn pump(
+        &self,
+        mut from: &TcpStream,
+        mut to: &TcpStream,
+        dialer: &Dialer,
+        is_reset: &AtomicBool,
+    ) -> io::Result<()> {
         let mut buffer = vec![0; 64 << 10];
-        while !self.is(DROPPED) {
-            match from.read(&mut buffer) {
-                Ok(0) => break,
-                Ok(count) => {
-                    self.wait_while_partitioned(dialer);
-                    if to.write_all(&buffer[..count]).is_err() {
-                        break;
-                    }
-                }
-                Err(error) if is_timeout(error.kind()) => {}
-                Err(_) => break,
+        while !self.is(DROPPED) && !is_reset.load(Ordering::SeqCst) {
+            let read = match from.read(&mut buffer) {
+                Err(error) if is_transient(error.kind()) => continue,
+                read => read,
+            };
+            if !self.may_deliver(from, dialer) {
+                return Err(ErrorKind::ConnectionReset.into());
+            }
+            let count = read?;
+            // After a failed write, the other direction reports how the receiver has ended.
+            if count == 0 || to.write_all(&buffer[..count]).is_err() {
+                let _ = to.shutdown(Shutdown::Write);
+                break;
             }
         }
-        self.wait_while_partitioned(dialer);
-        // Closing one direction closes both, because replicas never half-close a connection.
-        let _ = to.shutdown(std::net::Shutdown::Both);
-        let _ = from.shutdown(std::net::Shutdown::Both);
+        Ok(())
     }
 
-    fn pass_datagrams(&self, socket: &UdpSocket) {
-        let timeout = socket.set_read_timeout(Some(READ_TIMEOUT));
-        timeout.expect("a socket with a timeout");
-        let mut buffer = vec![0; 64 << 10];
-        while !self.is(DROPPED) {
-            if let Ok((count, from)) = socket.recv_from(&mut buffer)
-                && self.is(CONNECTED)
-                && !self.is_partitioned(|it| it.port == from.port())
-            {
-                // A failed send is just another lost datagram.
-                let _ = socket.send_to(&buffer[..count], self.to);
-            }
-        }
-    }
-
-    /// Waits while all traffic is blocked, or either end of the connection is isolated.
-    fn wait_while_partitioned(&self, dialer: &Dialer) {
+    /// Waits while all traffic is blocked, or either end of the connection is isolated. Returns
+    /// false if `sender` was reset during the wait: its kernel would have discarded the held data.
+    fn may_deliver(&self, sender: &TcpStream, dialer: &Dialer) -> bool {
         let partitioned = || self.is_partitioned(|it| dialer.may_belong_to(it.pid));
+        let mut has_waited = false;
         while self.is(PARTITIONED) || (self.is(CONNECTED) && partitioned()) {
+            has_waited = true;
             pause();
         }
+        !has_waited || sender.peer_addr().is_ok()
     }
 }
 
-fn is_timeout(kind: ErrorKind) -> bool {
-    matches!(kind, ErrorKind::WouldBlock | ErrorKind::TimedOut)
+fn reset_on_close(stream: &TcpStream) {
+    // This fails only if the connection is already gone.
+    let _ = SockRef::from(stream).set_linger(Some(Duration::ZERO));
+}
+
+fn is_transient(kind: ErrorKind) -> bool {
+    use ErrorKind::{Interrupted, TimedOut, WouldBlock};
+    matches!(kind, WouldBlock | TimedOut | Interrupted)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use crate::support::{TIMEOUT, ports};
+
+    /// Returns a proxy and the two ends of a connection through it.
+    fn connected() -> (Proxy, TcpStream, TcpStream) {
+        let inner = ports::loopback(ports::take());
+        let outer = SocketAddr::from(([127, 0, 0, 2], inner.port()));
+        let listener = TcpListener::bind(inner).unwrap();
+        let proxy = Proxy::between(outer.ip(), inner.ip(), [inner.port()].into_iter());
+        let client = TcpStream::connect(outer).unwrap();
+        let (server, _) = listener.accept().unwrap();
+        server.set_read_timeout(Some(TIMEOUT)).unwrap();
+        (proxy, client, server)
+    }
+
+    #[test]
+    fn held_bytes_and_a_close_arrive_after_the_partition() {
+        let (proxy, mut client, server) = connected();
+        proxy.partition();
+        client.write_all(b"held").unwrap();
+        drop(client);
+        proxy.heal();
+        assert_eq!(io::read_to_string(server).unwrap(), "held");
+    }
+
+    #[test]
+    fn a_reset_is_passed_on() {
+        let (_proxy, client, server) = connected();
+        reset_on_close(&client);
+        drop(client);
+        let error = io::read_to_string(server).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+    }
 }

@@ -2,7 +2,7 @@
 //! free.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -39,7 +39,7 @@ pub(crate) struct ClusterArgs {
     nodes: Option<RawSetting>,
     #[arg(long, value_name = "NUMBER", value_parser = RawParser("shards"), help = "Number of shards; each needs at least two replicas [env: SHARD_COUNT] [default: not sharded]")]
     shards: Option<RawSetting>,
-    #[arg(long, value_name = "PORT", value_parser = RawParser("base-port"), help = "TCP and UDP port of the first replica; the others use the following ports [env: CAUSET_BASE_PORT] [default: 8090]")]
+    #[arg(long, value_name = "PORT", value_parser = RawParser("base-port"), help = "Port of the first replica; the others use the following ports [env: CAUSET_BASE_PORT] [default: 8090]")]
     base_port: Option<RawSetting>,
     #[arg(long, value_name = "DIR", value_parser = RawParser("data-dir"), help = "Directory in which the replicas keep their data between runs [env: CAUSET_DATA_DIR] [default: none, data is kept in memory]")]
     data_dir: Option<RawSetting>,
@@ -124,9 +124,8 @@ pub(super) struct ClusterPlan {
 
 /// The error for a port that a replica needs but cannot bind. No replica has been started yet.
 #[derive(Debug, thiserror::Error)]
-#[error("{protocol} port {} of {} cannot be used: {error}; stop the program that uses it, or choose other ports with --base-port", address.port(), address.ip())]
+#[error("TCP port {} of {} cannot be used: {error}; stop the program that uses it, or choose other ports with --base-port", address.port(), address.ip())]
 pub(super) struct PortInUse {
-    protocol: &'static str,
     address: SocketAddr,
     error: std::io::Error,
 }
@@ -242,19 +241,11 @@ impl ClusterPlan {
         texts.join(",")
     }
 
-    /// Checks that all TCP and UDP ports are free, by binding and releasing them.
+    /// Checks that all ports are free, by binding and releasing them.
     pub(super) fn check_ports(&self) -> Result<(), PortInUse> {
         let mut held = Vec::new();
         for address in self.addresses.iter().filter_map(|it| it.socket()) {
-            let in_use = |protocol| {
-                move |error| PortInUse {
-                    protocol,
-                    address,
-                    error,
-                }
-            };
-            let tcp = TcpListener::bind(address).map_err(in_use("TCP"))?;
-            held.push((tcp, UdpSocket::bind(address).map_err(in_use("UDP"))?));
+            held.push(TcpListener::bind(address).map_err(|error| PortInUse { address, error })?);
         }
         Ok(())
     }
