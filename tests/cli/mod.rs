@@ -3,6 +3,7 @@
 mod chunked;
 mod cluster;
 mod demo;
+mod distance;
 mod dns;
 mod export;
 mod foreign_cluster;
