@@ -139,7 +139,7 @@ impl Setting {
             SettingKind::Sync => "interval".to_owned(),
             SettingKind::Log => format!("RUST_LOG if set, else {}", defaults().log),
             SettingKind::Number(_) if self.flag == "wait-default-ms" => {
-                format!("only for writes on their way, at most {SHORT_WAIT_MAX_MS}")
+                format!("for arriving writes, up to {SHORT_WAIT_MAX_MS}")
             }
             SettingKind::Number(number) => number.get(&defaults()).to_string(),
         }

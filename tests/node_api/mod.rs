@@ -39,6 +39,7 @@ mod results;
 mod roaming;
 mod shard_status;
 mod shards;
+mod short_wait;
 mod shutdown;
 mod startup;
 mod stored;

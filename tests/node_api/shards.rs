@@ -267,7 +267,10 @@ fn refused_forwards(replica: &Replica) -> u64 {
 fn a_forwarded_request_waits_at_one_member_and_not_at_each_in_turn() {
     let (cluster, read) = remote_future_read(&[]);
     let unsatisfied = "Causal dependencies not satisfied; try again later";
-    cluster[0].request(&read).expect_error(503, unsatisfied);
+    let declining = read.clone().header("Prefer", "wait=0");
+    cluster[0]
+        .request(&declining)
+        .expect_error(503, unsatisfied);
     assert_eq!(refused_forwards(&cluster[0]), 2, "both members were tried");
     let waiting = read.header("Prefer", "wait=1");
     cluster[0].request(&waiting).expect_error(503, unsatisfied);

@@ -15,8 +15,8 @@ use crate::metrics::as_gauge;
 
 impl Causality {
     /// Holds a request until its missing dependencies arrive. Refuses the request instead if it may
-    /// not wait for these dependencies, if too many requests are already waiting, or if a dependency's
-    /// timestamp is too far in the future.
+    /// not wait for these dependencies, if too many requests are already waiting, or if a
+    /// dependency's timestamp is too far in the future.
     pub(super) fn park_or_refuse(
         &mut self,
         mut request: ClientRequest,

@@ -31,7 +31,7 @@ pub struct Distance {
 }
 
 impl Distance {
-    /// The round trips that one exchange with a peer may take, including jitter and retransmissions.
+    /// The round trips that one exchange with a peer may take, with jitter and retransmissions.
     const ROUND_TRIPS_PER_EXCHANGE: u64 = 4;
 
     /// Round trips on a loaded local network differ by up to this much from noise alone.

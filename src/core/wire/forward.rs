@@ -180,7 +180,10 @@ impl ForwardResponse {
 
     /// True if the owner refused the request only for lack of writes that are on their way to it.
     pub fn expects_missing_writes(&self) -> bool {
-        matches!(self, Self::Failed(OwnerError::UnmetDependencies { on_their_way, .. }) if *on_their_way)
+        match self {
+            Self::Failed(OwnerError::UnmetDependencies { on_their_way, .. }) => *on_their_way,
+            _ => false,
+        }
     }
 }
 
