@@ -16,7 +16,7 @@ use super::handlers::{keys, list, operator, peer, shard, view};
 use super::request::Request;
 use super::state::{SharedState, Worker};
 use crate::service::Router;
-use crate::transport::{Call, http_udp};
+use crate::transport::{Call, http};
 
 /// Registers all routes of a node on an actix-web application.
 pub fn configure(config: &mut ServiceConfig, router: Router, shared: SharedState) {
@@ -91,7 +91,7 @@ fn peer_route(call: Call) -> PathRoutes {
         },
     };
     let handler = async move |request: &Request<'_>| peer::call(request, call).await;
-    PathRoutes::new(&http_udp::path(call), endpoint).on(Method::POST, handler)
+    PathRoutes::new(&http::path(call), endpoint).on(Method::POST, handler)
 }
 
 /// Returns a client or operator route that has no handlers yet. In metrics, the route's label is

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::core::id::Address;
 use crate::transport::dial::Dialer;
-use crate::transport::http_udp::HEALTH_BODY;
+use crate::transport::http::HEALTH_BODY;
 
 /// How long to wait for another node to respond. After a timeout, this node assumes that no other
 /// node exists, because it cannot tell a silent node from a broken network.

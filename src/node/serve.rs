@@ -1,4 +1,4 @@
-//! Runs a node as a server process: binds its sockets, opens its data directory, and serves until
+//! Runs a node as a server process: binds its port, opens its data directory, and serves until
 //! it is asked to stop.
 
 use std::io;
@@ -21,7 +21,7 @@ use crate::http::{self, Acceptor, SharedState};
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
 use crate::transport::dial::Dialer;
-use crate::transport::http_udp::HttpUdp;
+use crate::transport::http::HttpTransport;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
@@ -36,12 +36,10 @@ const OTHER_FILES: usize = 512;
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The port is in use, or the address is not one of this machine's. The node did not start.
-    #[error("cannot listen on {address} ({protocol}): {error}")]
+    #[error("cannot listen on {address} (TCP): {error}")]
     Listen {
         /// The address that could not be bound.
         address: SocketAddr,
-        /// `"TCP"` or `"UDP"`.
-        protocol: &'static str,
         /// The operating system's error.
         error: io::Error,
     },
@@ -72,35 +70,28 @@ pub enum ServeError {
 pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
     let stall_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let listener = listener::bind(settings.listen, settings.address.port(), stall_timeout);
-    let listener = listener.map_err(|(address, error)| ServeError::Listen {
-        address,
-        protocol: "TCP",
-        error,
-    })?;
+    let listener = listener.map_err(|(address, error)| ServeError::Listen { address, error })?;
     let address = listener.local_addr().map_err(ServeError::Http)?;
-    let cannot_listen = |protocol| {
-        move |error| ServeError::Listen {
-            address,
-            protocol,
-            error,
-        }
-    };
+    let cannot_listen = |error| ServeError::Listen { address, error };
     let dialer = Dialer::default();
     let is_used = own_address::is_used_by_another(&dialer, &listener, settings.address).await;
-    if is_used.map_err(cannot_listen("TCP"))? {
+    if is_used.map_err(cannot_listen)? {
         return Err(ServeError::AddressInUse(settings.address));
     }
     let (disk_failed, disk_failure) = oneshot::channel();
     let recovered = open_disk(&settings, &dialer, disk_failed).await?;
     raise_open_files_limit(&settings.limits);
     let environment = Environment {
-        transport: Rc::new(HttpUdp::new(dialer.clone(), peer_message_max(&settings))),
+        transport: Rc::new(HttpTransport::new(
+            dialer.clone(),
+            peer_message_max(&settings),
+        )),
         wall_clock: Arc::new(SystemClock),
         seed: rand::random(),
         recovered,
     };
     let node = Rc::new(Node::start(&settings, environment));
-    let server = start_http(listener, &settings, &node, dialer).map_err(cannot_listen("TCP"))?;
+    let server = start_http(listener, &settings, &node, dialer).map_err(cannot_listen)?;
     log::info!("{} listens on {address}", settings.address);
     let server_handle = server.handle();
     let mut server = actix_rt::spawn(server);
@@ -129,7 +120,7 @@ fn start_http(
     let base_ms = connect_timeout_ms(&settings.replication);
     let new_router = move || {
         // Each worker thread has its own connections to the other nodes.
-        let transport = HttpUdp::new(dialer.clone(), peer_max)
+        let transport = HttpTransport::new(dialer.clone(), peer_max)
             .with_connect_timeout(connect_timeout(handle.clone(), base_ms));
         Router::new(handle.clone(), handle.seal(Rc::new(transport)))
     };
@@ -143,10 +134,7 @@ fn start_http(
 /// Returns the time that a forwarded request has to connect to an owner. The forwarder waits for
 /// the same time to learn that a write was never sent.
 fn connect_timeout(handle: NodeHandle, base_ms: u64) -> impl Fn(Address) -> Duration {
-    move |owner| {
-        let round_trip_ms = handle.topology().round_trips_ms.get(&owner).copied();
-        Duration::from_millis(base_ms + 4 * round_trip_ms.unwrap_or(0))
-    }
+    move |owner| Duration::from_millis(handle.topology().distance_to(owner).extend(base_ms))
 }
 
 /// Registers the connections of links with this thread's runtime, and passes them to the node.

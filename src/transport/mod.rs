@@ -5,7 +5,7 @@
 
 pub mod dial;
 pub mod handshake;
-pub mod http_udp;
+pub mod http;
 mod lookup;
 mod progress;
 mod redial;

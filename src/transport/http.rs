@@ -45,7 +45,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 
 /// The transport of one thread.
-pub struct HttpUdp {
+pub struct HttpTransport {
     dialer: Dialer,
     redials: Redials<TcpStream>,
     pools: RefCell<BTreeMap<Address, Pool>>,
@@ -62,13 +62,13 @@ struct Pool {
     epoch: u64,
 }
 
-impl fmt::Debug for HttpUdp {
+impl fmt::Debug for HttpTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpUdp").finish_non_exhaustive()
+        f.debug_struct("HttpTransport").finish_non_exhaustive()
     }
 }
 
-impl HttpUdp {
+impl HttpTransport {
     /// Returns a transport whose calls fail if a response exceeds `response_max_bytes`.
     pub fn new(dialer: Dialer, response_max_bytes: usize) -> Self {
         Self {
@@ -186,7 +186,7 @@ pub fn path(call: Call) -> String {
     format!("/internal/v1/{}", call.name())
 }
 
-impl PeerTransport for HttpUdp {
+impl PeerTransport for HttpTransport {
     fn call(
         &self,
         to: Address,

@@ -22,7 +22,7 @@ fn no_call_is_lost_on_a_connection_that_the_peer_has_closed_while_it_was_idle() 
             stream.write_all(ANSWER).unwrap();
             (peer, stream)
         };
-        let transport = HttpUdp::new(Dialer::default(), 10);
+        let transport = HttpTransport::new(Dialer::default(), 10);
         let call = || transport.call(to, Call::Forward, Bytes::new(), Duration::from_secs(30));
         let first = std::thread::spawn(answers_once);
         assert_eq!(call().await.unwrap(), "ok");
@@ -54,7 +54,8 @@ fn a_peer_to_whom_no_connection_can_be_made_has_not_acted_on_the_call() {
         while let Ok(connected) = timeout(patience, TcpStream::connect(to)).await {
             queue.push(connected.unwrap());
         }
-        let transport = HttpUdp::new(Dialer::default(), 1).with_connect_timeout(move |_| patience);
+        let transport =
+            HttpTransport::new(Dialer::default(), 1).with_connect_timeout(move |_| patience);
         let (to, limit) = (Address::try_from(to).unwrap(), Duration::from_secs(30));
         let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit);
         let error = call.await.unwrap_err();
@@ -73,7 +74,7 @@ fn a_peer_that_hangs_up_without_an_answer_may_have_acted_on_the_call() {
             let mut request = [0; 1_024];
             assert!(stream.read(&mut request).await.unwrap() > 0);
         };
-        let transport = HttpUdp::new(Dialer::default(), 1);
+        let transport = HttpTransport::new(Dialer::default(), 1);
         let limit = Duration::from_secs(30);
         let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit);
         let (answer, ()) = futures::join!(call, hangs_up);
@@ -118,7 +119,7 @@ async fn a_response_that_keeps_arriving_may_take_longer_than_the_timeout() {
             stream.write_all(&[0; 1_000]).await.unwrap();
         }
     };
-    let transport = HttpUdp::new(Dialer::default(), 30_000);
+    let transport = HttpTransport::new(Dialer::default(), 30_000);
     assert_eq!(transport.last_response_bytes(to), None);
     let start = Instant::now();
     let call = transport.call(to, Call::Forward, Bytes::new(), TIMEOUT);
@@ -142,7 +143,7 @@ async fn a_request_that_keeps_leaving_may_take_longer_than_the_timeout() {
         }
         stream.write_all(ok("ok").as_bytes()).await.unwrap();
     };
-    let transport = HttpUdp::new(Dialer::default(), 2);
+    let transport = HttpTransport::new(Dialer::default(), 2);
     let call = transport.call(to, Call::Forward, body.into(), TIMEOUT);
     assert_eq!(futures::join!(call, read_at_two_megabits).0.unwrap(), "ok");
 }
@@ -150,7 +151,7 @@ async fn a_request_that_keeps_leaving_may_take_longer_than_the_timeout() {
 #[actix_rt::test]
 async fn a_call_to_a_silent_peer_times_out() {
     let (_peer, to) = listening().await;
-    let (transport, timeout) = (HttpUdp::new(Dialer::default(), 1), TIMEOUT / 20);
+    let (transport, timeout) = (HttpTransport::new(Dialer::default(), 1), TIMEOUT / 20);
     let call = transport.call(to, Call::Forward, Bytes::new(), timeout);
     assert_eq!(call.await, Err(CallError::TimedOut(timeout)));
 }
@@ -159,7 +160,7 @@ async fn a_call_to_a_silent_peer_times_out() {
 async fn a_response_beyond_the_size_limit_is_an_error() {
     let (peer, to) = listening().await;
     let serve = async { respond(&mut peer.accept().await.unwrap().0, &ok("abc")).await };
-    let transport = HttpUdp::new(Dialer::default(), 2);
+    let transport = HttpTransport::new(Dialer::default(), 2);
     let call = transport.call(to, Call::Forward, Bytes::new(), TIMEOUT * 15);
     let (result, ()) = futures::join!(call, serve);
     assert!(matches!(result, Err(CallError::BrokenOff(_))), "{result:?}");
@@ -175,7 +176,7 @@ async fn a_connection_is_reused_until_any_transport_of_the_process_disconnects()
         respond(&mut peer.accept().await.unwrap().0, &ok("2")).await;
     };
     let dialer = Dialer::default();
-    let [worker, actors] = [dialer.clone(), dialer].map(|it| HttpUdp::new(it, 1));
+    let [worker, actors] = [dialer.clone(), dialer].map(|it| HttpTransport::new(it, 1));
     let calls = async {
         let call = || worker.call(to, Call::Forward, Bytes::new(), TIMEOUT * 15);
         assert_eq!(call().await.unwrap(), "1");
@@ -189,7 +190,7 @@ async fn a_connection_is_reused_until_any_transport_of_the_process_disconnects()
 
 #[actix_rt::test]
 async fn only_the_health_response_of_a_node_identifies_one() {
-    let transport = HttpUdp::new(Dialer::default(), 1);
+    let transport = HttpTransport::new(Dialer::default(), 1);
     for (response, is_node) in [
         (ok(r#"{"status":"up"}"#), true),
         (ok("up"), false),
