@@ -10,11 +10,10 @@ use std::fmt::Debug;
 use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::Write;
 use causet::core::id::writer::Generation;
-use causet::core::membership::swim::Datagram;
 use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket, Rejection};
 use causet::core::wire::{
-    self, ForwardRequest, ForwardResponse, Heartbeat, HeartbeatResponse, PushResponse,
-    RepairRequest, RepairResponse, WriteBatch,
+    self, ForwardRequest, ForwardResponse, Heartbeat, PushResponse, RepairRequest, RepairResponse,
+    WriteBatch, WriteRequest,
 };
 use libfuzzer_sys::fuzz_target;
 use serde::Serialize;
@@ -68,9 +67,9 @@ fuzz_target!(|input: &[u8]| {
     let Some((kind, bytes)) = input.split_first() else {
         return;
     };
-    match kind % 11 {
+    match kind % 10 {
         0 => drop(round_trip::<Heartbeat>(bytes)),
-        1 => drop(round_trip::<HeartbeatResponse>(bytes)),
+        1 => drop(round_trip::<WriteRequest>(bytes)),
         2 => check_batch(bytes),
         3 => drop(round_trip::<PushResponse>(bytes)),
         4 => drop(round_trip::<RepairRequest>(bytes)),
@@ -78,7 +77,6 @@ fuzz_target!(|input: &[u8]| {
         6 => drop(round_trip::<Write>(bytes).map(check_write)),
         7 => drop(round_trip::<ForwardRequest>(bytes)),
         8 => drop(round_trip::<ForwardResponse>(bytes)),
-        9 => drop(Datagram::parse(bytes)),
         _ => check_envelope(bytes),
     }
 });

@@ -2,7 +2,8 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::{Future, ready};
+use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +12,14 @@ use actix_rt::{System, SystemRunner};
 use bytes::Bytes;
 use causet::config::Settings;
 use causet::core::id::Address;
-use causet::core::membership::swim::Datagram;
 use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket};
-use causet::core::wire::{self, ForwardRequest, Heartbeat, RepairRequest, WriteBatch};
+use causet::core::wire::{self, ForwardRequest, RepairRequest, WriteRequest};
 use causet::node::{Environment, Node};
 use causet::time::WallClock;
-use causet::transport::{Call, CallError, PeerTransport};
+use causet::transport::{Call, CallError, LinkStream, PeerTransport};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
+use tokio::time::Instant;
 
 /// The time that the test's wall clock always shows, in milliseconds since the Unix epoch.
 const WALL_MS: u64 = 1_800_000_000_000;
@@ -64,11 +65,7 @@ fn payload(to: Address, bytes: &[u8]) -> &[u8] {
 /// Asserts that a receiver can decode a message that the node sends.
 fn check_sent(call: Call, body: &[u8]) {
     match call {
-        Call::Heartbeat => drop(wire::decode::<Heartbeat>(body).expect("a heartbeat")),
-        Call::Push => {
-            let batch = wire::decode::<WriteBatch>(body).expect("a batch");
-            drop(batch.validate().expect("a consistent batch"));
-        }
+        Call::Write => drop(wire::decode::<WriteRequest>(body).expect("a request for a write")),
         Call::Join => drop(wire::decode::<RepairRequest>(body).expect("a repair request")),
         Call::Forward => drop(wire::decode::<ForwardRequest>(body).expect("a forwarded request")),
     }
@@ -91,8 +88,16 @@ impl PeerTransport for ScriptedPeers {
         .boxed_local()
     }
 
-    fn datagram(&self, to: Address, bytes: Bytes) {
-        Datagram::parse(payload(to, &bytes)).expect("a datagram");
+    fn connect(&self, _: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>> {
+        ready(Err(io::ErrorKind::ConnectionRefused.into())).boxed_local()
+    }
+
+    fn last_response_bytes(&self, _: Address) -> Option<Instant> {
+        None
+    }
+
+    fn is_causet_node(&self, _: Address) -> LocalBoxFuture<'static, bool> {
+        ready(false).boxed_local()
     }
 
     fn disconnect(&self, _: Address) {}

@@ -77,6 +77,14 @@ pub(crate) fn write_after(n: u16, ms: u64, deps: &[WriteId]) -> Write {
     }
 }
 
+/// Returns a write by test member `n` at millisecond `ms` that is too large for a frame.
+pub(crate) fn large_write(n: u16, ms: u64) -> Write {
+    let mut write = write_after(n, ms, &[]);
+    let value = Value::new(&"1".repeat(crate::core::wire::link::PUSH_MAX_BYTES)).unwrap();
+    Arc::make_mut(&mut write.version).content = Content::Value(value);
+    write
+}
+
 /// Returns the newly started replica of test member `n`, in a cluster whose other members are
 /// `others`.
 pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {

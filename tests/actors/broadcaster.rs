@@ -1,38 +1,42 @@
-//! Tests of `Broadcaster` alone. Probes, which only record messages, replace its `PeerLink` actors
-//! and `Causality`.
+//! Tests the `Broadcaster` actor of node 1. Probes replace its links.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use actix::Actor;
-use bytes::Bytes;
 use causet::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges};
 use causet::core::id::Address;
-use causet::core::wire::{PushRefusal, PushResponse};
+use causet::core::membership::cluster::ClusterState;
+use causet::core::membership::liveness::LivenessReport;
+use causet::core::replication::cadence::CadenceRules;
+use causet::core::replication::session::Announcement;
+use causet::core::sharding::map::ShardMap;
+use causet::core::wire::{Heartbeat, WriteRequest};
 use causet::messages::causality::RepairFetched;
 use causet::messages::lifecycle::Halt;
 use causet::messages::peers::{
-    FetchRepair, HeartbeatReceived, LinksChanged, PushWrite, ReceiveBatch, SendHeartbeat,
-    SetRemoved,
+    AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, HeartbeatTick, LinkIdle, LinkRole,
+    LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye, SendHeartbeat, SetRole,
 };
 use causet::metrics::Metrics;
+use causet::time::Uptime;
+use tokio::sync::mpsc;
 
-use crate::builders::{address, at, batch_from, fetch_repair, generation, push_write};
+use crate::builders::{address, fetch_repair, generation, identity, member, push_write, put};
+use crate::fake_link::{heartbeat, offer};
 use crate::support::{
-    Mailbox, Received, answered, in_virtual_time, pass, probe, probe_of_many, sum_of_messages,
+    Mailbox, Received, in_virtual_time, pass, probe, probe_of_many, sum_of_messages,
 };
 
 sum_of_messages! {
-    /// A message that a link receives.
-    ToLink: SendHeartbeat, PushWrite, FetchRepair, HeartbeatReceived, ReceiveBatch, SetRemoved
+    ToLink: HeartbeatTick, PushWrite, ExpeditePushes, ReadLargeWrite, FetchRepair, AcceptLink,
+    ProbePeer, SetRole, SayGoodbye, Halt
 }
 
-/// Maps each peer to the link actors that were started for it, oldest first. Each link is
-/// represented by the messages that it has received.
-type StartedLinks = Rc<RefCell<BTreeMap<Address, Vec<Received<ToLink>>>>>;
+/// Each link that was started: its peer, its first heartbeat, and the messages sent to it.
+type StartedLinks = Rc<RefCell<Vec<(Address, Announcement, Received<ToLink>)>>>;
 
-/// A running `Broadcaster`, and the probe actors that record what it sends.
 struct Fixture {
     actor: Mailbox<Broadcaster>,
     links: StartedLinks,
@@ -41,27 +45,36 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Starts the actor with links to `peers`, and discards the messages that set the links up.
-    async fn with_peers(peers: &[u8]) -> Self {
+    fn start() -> Self {
         let (links, metrics) = (StartedLinks::default(), Metrics::new());
-        let (repair_ended, repairs) = probe();
-        let started = links.clone();
+        let (started, (repair_fetched, repairs)) = (links.clone(), probe());
         let parts = BroadcasterParts {
-            start_link: Rc::new(move |peer| start_link_probe(peer, &started)),
-            repair_fetched: repair_ended,
+            start_link: Rc::new(move |peer, first| start_link_probe(peer, first, &started)),
+            cadence: CadenceRules {
+                heartbeat_ms: 250,
+                small_cluster_max: 3,
+            },
+            repair_fetched,
             metrics: metrics.clone(),
+            uptime: Uptime::starting(),
         };
-        let fixture = Self {
+        Self {
             actor: Mailbox::of(Broadcaster::new(parts).start()),
             links,
             repairs,
             metrics,
-        };
-        fixture.set_links(peers, &[]).await;
-        for peer in peers {
-            fixture.take(*peer);
         }
-        fixture
+    }
+
+    /// Starts the actor with links to `peers`, whose first messages the test has already taken.
+    async fn with_peers(peers: &[u8]) -> Self {
+        let broadcaster = Self::start();
+        broadcaster.send_heartbeat(heartbeat(identity(1), 1)).await;
+        broadcaster.set_links(peers, &[]).await;
+        for peer in peers {
+            broadcaster.take(*peer);
+        }
+        broadcaster
     }
 
     async fn set_links(&self, peers: &[u8], removed: &[u8]) {
@@ -71,233 +84,291 @@ impl Fixture {
         pass(1).await;
     }
 
-    async fn send_heartbeat(&self, bytes: &'static str) {
-        let heartbeat = Bytes::from(bytes);
+    async fn send_heartbeat(&self, heartbeat: Heartbeat) {
         self.actor.tell(SendHeartbeat { heartbeat });
         pass(1).await;
     }
 
-    /// Removes and returns the messages that the latest link to `peer` has received.
+    /// Takes the messages of the latest link to `peer`.
     fn take(&self, peer: u8) -> Vec<ToLink> {
-        self.links.borrow()[&address(peer)].last().unwrap().take()
+        let links = self.links.borrow();
+        let link = links.iter().rfind(|link| link.0 == address(peer));
+        link.unwrap().2.take()
     }
 
-    fn take_heartbeats(&self, peer: u8) -> Vec<Bytes> {
-        let heartbeats = self.take(peer).into_iter().filter_map(|it| match it {
-            ToLink::SendHeartbeat(message) => Some(message.heartbeat),
+    fn take_roles(&self, peer: u8) -> Vec<LinkRole> {
+        let role = |message| match message {
+            ToLink::SetRole(it) => Some(it.role),
             _ => None,
-        });
-        heartbeats.collect()
+        };
+        self.take(peer).into_iter().filter_map(role).collect()
+    }
+
+    fn take_heartbeats(&self, peer: u8) -> Vec<Announcement> {
+        let announcement = |message| match message {
+            ToLink::HeartbeatTick(it) => Some(it.announcement),
+            _ => None,
+        };
+        self.take(peer)
+            .into_iter()
+            .filter_map(announcement)
+            .collect()
     }
 
     fn take_pushed_times(&self, peer: u8) -> Vec<u64> {
-        let times = self.take(peer).into_iter().map(|it| match it {
-            ToLink::PushWrite(message) => message.pushed.write.id().timestamp.ms(),
-            other => panic!("unexpected {other:?}"),
-        });
-        times.collect()
+        let time = |message| match message {
+            ToLink::PushWrite(it) => Some(it.pushed.write.id().timestamp.ms()),
+            _ => None,
+        };
+        self.take(peer).into_iter().filter_map(time).collect()
     }
 
-    /// Returns how many links were started for `peer`, and how many of them are still running.
-    fn started_and_running(&self, peer: u8) -> (usize, usize) {
-        let links = &self.links.borrow()[&address(peer)];
-        // A running probe holds the second reference to its record.
-        let running = links.iter().filter(|it| Rc::strong_count(it) > 1);
-        (links.len(), running.count())
+    fn started(&self) -> usize {
+        self.links.borrow().len()
     }
 }
 
-fn start_link_probe(peer: Address, started: &StartedLinks) -> LinkEdges {
+fn start_link_probe(peer: Address, first: Announcement, started: &StartedLinks) -> LinkEdges {
     let (link, received) = probe_of_many::<ToLink>();
-    started.borrow_mut().entry(peer).or_default().push(received);
+    started.borrow_mut().push((peer, first, received));
     LinkEdges {
-        send_heartbeat: link.edge(),
+        heartbeat_tick: link.edge(),
         push_write: link.edge(),
+        expedite_pushes: link.edge(),
+        read_large_write: link.edge(),
         fetch_repair: link.edge(),
-        heartbeat_received: link.edge(),
-        receive_batch: link.edge(),
-        set_removed: link.edge(),
+        accept_link: link.edge(),
+        probe_peer: link.edge(),
+        set_role: link.edge(),
+        say_goodbye: link.edge(),
+        halt: link.edge(),
     }
 }
 
-#[test]
-fn links_are_started_for_new_peers_and_stopped_for_former_ones() {
-    in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        fixture.set_links(&[3, 4], &[]).await;
-        assert_eq!(fixture.started_and_running(2), (1, 0));
-        assert_eq!(fixture.started_and_running(3), (1, 1), "not restarted");
-        assert_eq!(fixture.started_and_running(4), (1, 1));
-        fixture.set_links(&[2, 3, 4], &[]).await;
-        assert_eq!(fixture.started_and_running(2), (2, 1));
-    });
+fn decode(announcement: &Announcement) -> Heartbeat {
+    let encoded = &announcement.heartbeat;
+    encoded.table.decode_heartbeat(&encoded.progress).unwrap()
 }
 
 #[test]
-fn the_metrics_of_a_former_peer_are_removed() {
+fn links_start_with_the_first_heartbeat_and_a_later_link_gets_the_latest() {
     in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        let labels = [2, 3].map(|peer| address(peer).to_string());
-        for label in &labels {
-            let gauge = &fixture.metrics.link_state;
-            gauge.with_label_values(&[label]).set(2);
+        let broadcaster = Fixture::start();
+        broadcaster.set_links(&[2], &[]).await;
+        assert_eq!(broadcaster.started(), 0);
+        for wall_ms in [1, 2] {
+            broadcaster
+                .send_heartbeat(heartbeat(identity(1), wall_ms))
+                .await;
         }
-        fixture.set_links(&[3], &[]).await;
-        let text = fixture.metrics.to_text();
-        assert_eq!(labels.map(|label| text.contains(&label)), [false, true]);
+        broadcaster.set_links(&[2, 3], &[]).await;
+        let links = broadcaster.links.borrow();
+        let first: Vec<_> = links
+            .iter()
+            .map(|it| (it.0, decode(&it.1).raw_wall_ms))
+            .collect();
+        assert_eq!(first, [(address(2), 1), (address(3), 2)]);
     });
 }
 
 #[test]
-fn every_link_is_told_whether_its_peer_is_removed() {
+fn a_link_is_told_each_change_of_its_role() {
     in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        fixture.set_links(&[2, 3, 4], &[3]).await;
-        for (peer, expected) in [(2, false), (3, true), (4, false)] {
-            let received = fixture.take(peer);
-            assert!(
-                matches!(received[..], [ToLink::SetRemoved(it)] if it.removed == expected),
-                "{peer}: {received:?}"
-            );
+        let broadcaster = Fixture::with_peers(&[]).await;
+        for (peers, removed) in [
+            (&[2][..], &[][..]),
+            (&[2, 3], &[]),
+            (&[2], &[2]),
+            (&[], &[]),
+        ] {
+            broadcaster.set_links(peers, removed).await;
         }
+        let roles = [LinkRole::Member, LinkRole::Removed, LinkRole::Guest];
+        assert_eq!(broadcaster.take_roles(2), roles);
     });
 }
 
 #[test]
-fn a_heartbeat_goes_to_every_link_including_those_of_removed_peers() {
+fn an_idle_guest_is_stopped_and_its_metrics_are_removed_but_a_member_stays() {
     in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        fixture.set_links(&[2, 3], &[3]).await;
-        fixture.send_heartbeat("first").await;
-        assert_eq!(fixture.take_heartbeats(2), ["first"]);
-        assert_eq!(fixture.take_heartbeats(3), ["first"]);
-    });
-}
-
-#[test]
-fn a_new_link_gets_the_latest_heartbeat_at_once() {
-    in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2]).await;
-        fixture.send_heartbeat("first").await;
-        fixture.send_heartbeat("second").await;
-        fixture.set_links(&[2, 3], &[]).await;
-        assert_eq!(fixture.take_heartbeats(2), ["first", "second"]);
-        assert_eq!(fixture.take_heartbeats(3), ["second"]);
-    });
-}
-
-#[test]
-fn writes_reach_the_links_of_their_recipients_in_order() {
-    in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        for ms in 1..=3 {
-            fixture.actor.tell(push_write(ms, &[2, 3]));
+        let broadcaster = Fixture::with_peers(&[2, 3]).await;
+        broadcaster.set_links(&[3], &[]).await;
+        for peer in [address(2), address(3)] {
+            broadcaster
+                .metrics
+                .link_state
+                .with_label_values(&[peer.to_string()])
+                .set(0);
+            broadcaster.actor.tell(LinkIdle { peer });
         }
         pass(1).await;
-        assert_eq!(fixture.take_pushed_times(2), [1, 2, 3]);
-        assert_eq!(fixture.take_pushed_times(3), [1, 2, 3]);
+        assert!(matches!(broadcaster.take(2)[..], [_, ToLink::Halt(_)]));
+        assert!(broadcaster.take(3).is_empty());
+        let text = broadcaster.metrics.to_text();
+        assert!(!text.contains("10.0.0.2") && text.contains("10.0.0.3"));
     });
 }
 
 #[test]
-fn a_write_skips_other_peers_and_recipients_without_a_link() {
+fn a_connection_or_a_probe_goes_to_the_link_of_its_peer_or_starts_one_for_a_guest() {
     in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[3, 4]).await;
-        fixture.actor.tell(push_write(1, &[2, 3]));
-        pass(1).await;
-        assert_eq!(fixture.take_pushed_times(3), [1]);
-        assert!(fixture.take(4).is_empty());
-        assert_eq!(fixture.links.borrow().len(), 2, "no link is started");
-    });
-}
-
-#[test]
-fn an_inbound_heartbeat_is_reported_only_to_the_link_of_its_sender() {
-    in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        for sender in [9, 2] {
-            fixture.actor.tell(HeartbeatReceived {
-                from: address(sender),
-                generation: generation(sender),
+        let broadcaster = Fixture::with_peers(&[2]).await;
+        for peer in [2, 5] {
+            let (offered, _remote) = offer(identity(peer)).await;
+            broadcaster.actor.tell(AcceptLink { offered });
+            broadcaster.actor.tell(ProbePeer {
+                peer: address(peer),
             });
+            pass(1).await;
+            let messages = broadcaster.take(peer);
+            assert!(matches!(
+                messages[..],
+                [ToLink::AcceptLink(_), ToLink::ProbePeer(_)]
+            ));
         }
-        pass(1).await;
-        let [ToLink::HeartbeatReceived(it)] = fixture.take(2)[..] else {
-            panic!("expected exactly one HeartbeatReceived");
+        assert_eq!(broadcaster.started(), 2);
+    });
+}
+
+#[test]
+fn the_number_of_guests_is_limited_but_members_still_get_links() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[]).await;
+        for peer in (10..=200).map(address) {
+            broadcaster.actor.tell(ProbePeer { peer });
+        }
+        broadcaster.set_links(&[2], &[]).await;
+        assert_eq!(broadcaster.started(), 128 + 1);
+    });
+}
+
+#[test]
+fn a_heartbeat_goes_to_every_link_together_with_the_latest_report() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2, 3]).await;
+        broadcaster.set_links(&[2, 3], &[3]).await;
+        let report = Arc::new(LivenessReport {
+            heard: [member(2)].into(),
+            ..LivenessReport::default()
+        });
+        broadcaster.actor.tell(AnnounceLiveness {
+            report: report.clone(),
+        });
+        broadcaster.send_heartbeat(heartbeat(identity(1), 9)).await;
+        for peer in [2, 3] {
+            let sent = broadcaster.take_heartbeats(peer).pop().unwrap();
+            assert_eq!(decode(&sent), heartbeat(identity(1), 9));
+            assert_eq!(sent.liveness, report);
+        }
+    });
+}
+
+#[test]
+fn in_a_large_cluster_other_shards_are_told_the_stride_and_then_get_every_fourth_heartbeat() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2, 3, 4]).await;
+        let map = ShardMap::initial((1..=4).map(member), 2).unwrap();
+        let sharded = Heartbeat {
+            cluster: Arc::new(ClusterState::new(member(1), generation(1), &[], map)),
+            ..heartbeat(identity(1), 9)
         };
-        assert_eq!((it.from, it.generation), (address(2), generation(2)));
-        assert!(fixture.take(3).is_empty());
+        for _ in 0..8 {
+            pass(249).await;
+            broadcaster.send_heartbeat(sharded.clone()).await;
+        }
+        let strides =
+            |peer| Vec::from_iter(broadcaster.take_heartbeats(peer).iter().map(|it| it.stride));
+        assert_eq!((strides(3), strides(2)), (vec![1; 8], vec![4; 3]));
     });
 }
 
 #[test]
-fn an_inbound_batch_goes_to_the_link_of_its_writer_together_with_its_reply() {
+fn writes_reach_only_the_links_of_their_recipients_and_in_order() {
     in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        let batch = batch_from(3);
-        let mut response = fixture.actor.request(|reply| ReceiveBatch { batch, reply });
+        let broadcaster = Fixture::with_peers(&[2, 3, 4]).await;
+        broadcaster.actor.tell(push_write(1, &[2, 3, 9]));
+        broadcaster.actor.tell(push_write(2, &[2]));
         pass(1).await;
-        assert_eq!(answered(&mut response), None);
-        assert!(fixture.take(2).is_empty());
-        let Some(ToLink::ReceiveBatch(forwarded)) = fixture.take(3).pop() else {
-            panic!("the link did not get the batch");
+        let times = [2, 3, 4].map(|peer| broadcaster.take_pushed_times(peer));
+        assert_eq!(times, [vec![1, 2], vec![1], vec![]]);
+    });
+}
+
+#[test]
+fn a_request_for_acknowledgements_reaches_only_its_recipients() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2, 3]).await;
+        let recipients = Arc::new([address(2)].into());
+        broadcaster.actor.tell(ExpeditePushes { recipients });
+        pass(1).await;
+        assert!(matches!(
+            broadcaster.take(2)[..],
+            [ToLink::ExpeditePushes(_)]
+        ));
+        assert!(broadcaster.take(3).is_empty());
+    });
+}
+
+#[test]
+fn a_request_for_a_large_write_goes_to_the_link_of_its_sender_or_finds_nothing() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2]).await;
+        let read_by = |peer| {
+            let (from, id) = (address(peer), put("k", 1).id());
+            let request = WriteRequest { from, id };
+            broadcaster
+                .actor
+                .request(|reply| ReadLargeWrite { request, reply })
         };
-        assert_eq!(forwarded.batch, batch_from(3));
-        let admitted = PushResponse::Admitted(at(1));
-        forwarded.reply.send(admitted).unwrap();
-        assert_eq!(answered(&mut response), Some(admitted));
-    });
-}
-
-#[test]
-fn a_batch_from_a_peer_without_a_link_is_refused() {
-    in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2]).await;
-        let batch = batch_from(9);
-        let response = fixture.actor.ask(|reply| ReceiveBatch { batch, reply });
-        let refused = PushResponse::Refused(PushRefusal::UnknownSender);
-        assert_eq!(response.await, refused);
-        assert!(fixture.take(2).is_empty());
-    });
-}
-
-#[test]
-fn a_repair_request_goes_to_the_link_of_its_peer() {
-    in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2, 3]).await;
-        fixture.actor.tell(fetch_repair(2));
+        let _pending = read_by(2);
+        assert_eq!(read_by(9).await, Ok(None));
         pass(1).await;
-        let [ToLink::FetchRepair(forwarded)] = &fixture.take(2)[..] else {
-            panic!("expected exactly one FetchRepair");
-        };
-        assert_eq!(forwarded.request, fetch_repair(2).request);
-        assert!(fixture.take(3).is_empty());
-        assert!(fixture.repairs.borrow().is_empty());
+        assert!(matches!(
+            broadcaster.take(2)[..],
+            [ToLink::ReadLargeWrite(_)]
+        ));
     });
 }
 
 #[test]
-fn a_repair_request_for_a_peer_without_a_link_fails_at_once() {
+fn a_repair_request_goes_to_the_link_of_its_peer_or_fails_at_once() {
     in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2]).await;
-        fixture.actor.tell(fetch_repair(9));
+        let broadcaster = Fixture::with_peers(&[2]).await;
+        broadcaster.actor.tell(fetch_repair(2));
+        broadcaster.actor.tell(fetch_repair(9));
         pass(1).await;
-        let [failed] = &fixture.repairs.take()[..] else {
+        assert!(matches!(broadcaster.take(2)[..], [ToLink::FetchRepair(_)]));
+        let [failed] = &broadcaster.repairs.take()[..] else {
             panic!("expected exactly one RepairFetched");
         };
-        assert_eq!(failed.from, address(9));
-        assert_eq!(failed.request_id, (generation(1), 7));
+        assert_eq!(
+            (failed.from, failed.request_id),
+            (address(9), (generation(1), 7))
+        );
         assert!(failed.result.is_err());
+    });
+}
+
+#[test]
+fn a_goodbye_goes_to_every_link_and_no_link_starts_afterwards() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2]).await;
+        let (pending, mut written) = mpsc::channel(1);
+        broadcaster.actor.tell(SayGoodbye { pending });
+        broadcaster.set_links(&[2, 3], &[]).await;
+        assert!(!written.is_closed() && broadcaster.started() == 1);
+        assert!(matches!(broadcaster.take(2)[..], [ToLink::SayGoodbye(_)]));
+        assert!(written.recv().await.is_none());
     });
 }
 
 #[test]
 fn halt_stops_the_actor_and_its_links() {
     in_virtual_time(async {
-        let fixture = Fixture::with_peers(&[2]).await;
-        fixture.actor.tell(Halt);
+        let broadcaster = Fixture::with_peers(&[2]).await;
+        broadcaster.actor.tell(Halt);
         pass(1).await;
-        assert!(!fixture.actor.is_running());
-        assert_eq!(fixture.started_and_running(2), (1, 0));
+        assert!(!broadcaster.actor.is_running());
+        assert!(matches!(broadcaster.take(2)[..], [ToLink::Halt(_)]));
     });
 }

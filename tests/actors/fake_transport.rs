@@ -1,21 +1,31 @@
 //! A [`PeerTransport`] that records outgoing traffic and lets the test respond to calls.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
 use causet::core::id::Address;
 use causet::core::wire;
-use causet::transport::{Call, CallError, PeerTransport};
+use causet::transport::{Call, CallError, LinkStream, PeerTransport};
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::fake_link::{RemoteEnd, connection};
+
+type DialResult = io::Result<Box<dyn LinkStream>>;
 
 #[derive(Debug, Default)]
 pub(crate) struct FakeTransport {
     pub(crate) disconnects: RefCell<Vec<Address>>,
+    pub(crate) last_response_bytes: Cell<Option<Instant>>,
+    pub(crate) is_causet_node: Cell<bool>,
     pending: RefCell<Vec<PendingCall>>,
+    /// The dials that the test has not answered, oldest first.
+    dials: RefCell<Vec<oneshot::Sender<DialResult>>>,
 }
 
 /// A call to a peer that the test has not answered yet. If the test does not answer, the call times
@@ -29,6 +39,31 @@ pub(crate) struct PendingCall {
 }
 
 impl FakeTransport {
+    /// Returns for each unanswered dial whether its caller still waits.
+    pub(crate) fn dials(&self) -> Vec<bool> {
+        self.dials
+            .borrow()
+            .iter()
+            .map(|it| !it.is_closed())
+            .collect()
+    }
+
+    /// Gives the latest dial a connection, and returns its other end.
+    pub(crate) fn accept_dial(&self) -> RemoteEnd {
+        let (local, remote) = connection();
+        self.finish_dial(Ok(local));
+        remote
+    }
+
+    pub(crate) fn refuse_dial(&self) {
+        self.finish_dial(Err(io::ErrorKind::ConnectionRefused.into()));
+    }
+
+    fn finish_dial(&self, result: DialResult) {
+        let dial = self.dials.borrow_mut().pop().expect("a dial");
+        dial.send(result).expect("the caller still waits");
+    }
+
     /// Removes and returns the calls of one kind that have not timed out, oldest first.
     pub(crate) fn take_calls(&self, kind: Call) -> Vec<PendingCall> {
         let mut pending = self.pending.borrow_mut();
@@ -89,6 +124,20 @@ impl PeerTransport for FakeTransport {
             }
         });
         Box::pin(async move { result.await.unwrap_or(Err(CallError::TimedOut(timeout))) })
+    }
+
+    fn connect(&self, _: Address) -> LocalBoxFuture<'static, DialResult> {
+        let (dial, result) = oneshot::channel();
+        self.dials.borrow_mut().push(dial);
+        Box::pin(async { result.await.map_err(io::Error::other)? })
+    }
+
+    fn last_response_bytes(&self, _: Address) -> Option<Instant> {
+        self.last_response_bytes.get()
+    }
+
+    fn is_causet_node(&self, _: Address) -> LocalBoxFuture<'static, bool> {
+        Box::pin(std::future::ready(self.is_causet_node.get()))
     }
 
     fn disconnect(&self, peer: Address) {

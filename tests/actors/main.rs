@@ -3,10 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod broadcaster;
 mod builders;
 mod causality;
 mod coverage;
+mod fake_link;
 mod fake_transport;
+mod peer_link;
 mod store;
 mod support;
 mod view;

@@ -1,31 +1,36 @@
-//! Tests of `PeerLink` alone, on node 1. The tests answer for the peer, node 2, through a fake
-//! transport. Probes, which only record messages, replace `Causality` and `View`.
+//! Tests the `PeerLink` actor of node 1. The test plays the peer, node 2, frame by frame.
 
-mod heartbeats;
+mod connections;
 mod link_state;
 mod pushes;
 mod repairs;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use actix::Actor;
-use bytes::Bytes;
 use causet::actors::peer_link::{PeerLink, PeerLinkConfig, PeerLinkEdges, PeerLinkParts};
 use causet::core::membership::cluster::NodeIdentity;
+use causet::core::membership::liveness::Contact;
 use causet::core::replication::link::LinkRules;
 use causet::core::replication::outbox::OutboxLimits;
-use causet::core::wire::{HeartbeatResponse, PushRefusal, PushResponse, WriteBatch};
+use causet::core::wire::envelope::{EnvelopeIdentity, Rejection};
+use causet::core::wire::link::{Acknowledgement, CONFIRMATION, Frame};
+use causet::core::wire::{PushRefusal, PushResponse};
 use causet::messages::causality::{DeliverBatch, PushAcknowledged, RepairFetched};
-use causet::messages::peers::{HeartbeatReceived, ReceiveBatch, SendHeartbeat, SetRemoved};
-use causet::messages::view::{ClusterReported, ReachabilityChanged};
+use causet::messages::peers::{
+    HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported, PushesDelayed, SetRole,
+};
+use causet::messages::view::ReceiveHeartbeat;
 use causet::metrics::Metrics;
 use causet::time::Uptime;
-use causet::transport::Call;
+use causet::transport::sealed::Sender;
 
-use crate::builders::{address, batch_from, identity, push_write, times_of, writer};
-use crate::fake_transport::{FakeTransport, PendingCall};
-use crate::support::{Mailbox, Received, answered, pass, probe};
+use crate::builders::{address, at, batch_from, identity, push_write, times_of};
+use crate::fake_link::{RemoteEnd, announcement, heartbeat, hello};
+use crate::fake_transport::FakeTransport;
+use crate::support::{Mailbox, Received, pass, probe};
 
 const CONFIG: PeerLinkConfig = PeerLinkConfig {
     link: LinkRules {
@@ -36,116 +41,167 @@ const CONFIG: PeerLinkConfig = PeerLinkConfig {
     },
     outbox: OutboxLimits {
         writes: 5,
-        bytes: 1 << 20,
+        bytes: 64 << 20,
         batch_writes: 3,
         batch_bytes: 1 << 20,
     },
     call_timeout: Duration::from_secs(2),
 };
 
-/// The peer's label in the metrics.
+/// The peer's address as a metric label.
 const PEER: &str = "10.0.0.2:8090";
 
-/// The body of the heartbeats in these tests. The link sends it without decoding it, so any bytes
-/// will do.
-const HEARTBEAT: Bytes = Bytes::from_static(b"heartbeat");
+#[derive(Debug)]
+struct OwnIdentity(EnvelopeIdentity, RefCell<Vec<Rejection>>);
 
-/// A running `PeerLink` with its transport and probes.
+impl Sender for OwnIdentity {
+    fn identity(&self) -> &EnvelopeIdentity {
+        &self.0
+    }
+
+    fn note_returned(&self, rejection: &Rejection) {
+        self.1.borrow_mut().push(rejection.clone());
+    }
+}
+
 struct Fixture {
     actor: Mailbox<PeerLink>,
     transport: Rc<FakeTransport>,
-    delivered: Received<DeliverBatch>,
+    sender: Rc<OwnIdentity>,
+    /// The peer's end of the latest connection, if the test has kept it.
+    remote: Option<RemoteEnd>,
+    batches: Received<DeliverBatch>,
     acknowledged: Received<PushAcknowledged>,
+    delayed: Received<PushesDelayed>,
     repairs: Received<RepairFetched>,
-    clusters: Received<ClusterReported>,
-    reachability: Received<ReachabilityChanged>,
+    heartbeats: Received<ReceiveHeartbeat>,
+    liveness: Received<LivenessReported>,
+    /// The status changes that `View` and `Causality` have received.
+    changes: [Received<LinkChanged>; 2],
+    idle: Received<LinkIdle>,
     metrics: Metrics,
 }
 
 impl Fixture {
-    /// Starts a link that has sent no heartbeat yet. The fake peer is set up to answer heartbeats.
-    fn new() -> Self {
-        let (deliver, delivered) = probe();
+    /// Starts the link to the guest `peer`.
+    fn guest(peer: u8) -> Self {
+        let (deliver_batch, batches) = probe();
         let (push_acknowledged, acknowledged) = probe();
-        let (repair_ended, repairs) = probe();
-        let (cluster_reported, clusters) = probe();
-        let (reachability_changed, reachability) = probe();
+        let (pushes_delayed, delayed) = probe();
+        let (repair_fetched, repairs) = probe();
+        let (receive_heartbeat, heartbeats) = probe();
+        let (liveness_reported, liveness) = probe();
+        let ((to_view, at_view), (to_causality, at_causality)) = (probe(), probe());
+        let (link_idle, idle) = probe();
         let (transport, metrics) = (Rc::new(FakeTransport::default()), Metrics::new());
+        let own = EnvelopeIdentity::new(None, address(1));
+        let sender = Rc::new(OwnIdentity(own, RefCell::default()));
         let parts = PeerLinkParts {
             config: CONFIG,
             edges: PeerLinkEdges {
-                deliver_batch: deliver,
+                deliver_batch,
                 push_acknowledged,
-                repair_fetched: repair_ended,
-                cluster_reported,
-                reachability_changed,
+                pushes_delayed,
+                repair_fetched,
+                receive_heartbeat,
+                liveness_reported,
+                link_changed: [to_view, to_causality],
+                link_idle,
             },
             transport: transport.clone(),
+            sender: sender.clone(),
             metrics: metrics.clone(),
             uptime: Uptime::starting(),
         };
-        let link = Self {
-            actor: Mailbox::of(PeerLink::new(address(2), parts).start()),
+        let first = announcement(&heartbeat(identity(1), 0));
+        Self {
+            actor: Mailbox::of(PeerLink::new(address(peer), first, parts).start()),
             transport,
-            delivered,
+            sender,
+            remote: None,
+            batches,
             acknowledged,
+            delayed,
             repairs,
-            clusters,
-            reachability,
+            heartbeats,
+            liveness,
+            changes: [at_view, at_causality],
+            idle,
             metrics,
-        };
-        link.heal();
-        link
-    }
-
-    /// Starts a link that is steady (healthy and carrying writes). The peer last responded 250 ms
-    /// ago.
-    async fn steady() -> Self {
-        let link = Self::new();
-        link.run(750).await;
-        link.transport.heartbeats.take();
-        link
-    }
-
-    /// Starts a link that has just recovered from an outage of `outage_ms`. The peer responded
-    /// again 1 ms ago.
-    async fn healed_after(outage_ms: u64) -> Self {
-        let link = Self::steady().await;
-        link.partition();
-        link.run(outage_ms - 750).await;
-        // Lets the pending heartbeats time out, so that the next one is not skipped.
-        pass(500).await;
-        link.heal();
-        link.run(1).await;
-        link
-    }
-
-    /// Makes the peer respond to heartbeats with the identity `from`.
-    fn respond_as(&self, from: NodeIdentity) {
-        let cluster = None;
-        let response = HeartbeatResponse { from, cluster };
-        self.transport.heartbeat_response.replace(Some(response));
-    }
-
-    fn heal(&self) {
-        self.respond_as(identity(2));
-    }
-
-    /// Makes the peer stop responding to heartbeats.
-    fn partition(&self) {
-        self.transport.heartbeat_response.take();
-    }
-
-    /// Lets `ms` milliseconds pass, with a heartbeat at the start and every 250 ms after it.
-    async fn run(&self, ms: u64) {
-        for elapsed in (0..ms).step_by(250) {
-            let heartbeat = HEARTBEAT;
-            self.actor.tell(SendHeartbeat { heartbeat });
-            pass((ms - elapsed).min(250)).await;
         }
     }
 
-    /// Asks the link to push node 1's writes with these timestamps.
+    /// Starts the link to the member node 2. Its first dial is pending.
+    async fn dialling() -> Self {
+        let link = Self::guest(2);
+        link.set_role(LinkRole::Member).await;
+        link
+    }
+
+    /// Starts a steady link, whose first frames the test has already taken.
+    async fn steady() -> Self {
+        let mut link = Self::dialling().await;
+        link.answer_dial(identity(2)).await;
+        link.remote().take_frames();
+        link
+    }
+
+    /// Starts a link that has just been reconnected after an outage of about `outage_ms`.
+    async fn healed_after(outage_ms: u64) -> Self {
+        let mut link = Self::steady().await;
+        link.interrupt(outage_ms).await;
+        link
+    }
+
+    /// Keeps the peer silent for about `outage_ms`, and then lets the link reconnect.
+    async fn interrupt(&mut self, outage_ms: u64) {
+        pass(outage_ms).await;
+        self.tick().await;
+        self.answer_dial(identity(2)).await;
+    }
+
+    /// Accepts the latest dial, and completes its handshake as `from`.
+    async fn answer_dial(&mut self, from: NodeIdentity) {
+        let mut remote = self.transport.accept_dial();
+        remote.read_hello().await;
+        remote.send_bytes(&hello(from).encode()).await;
+        assert_eq!(remote.read_byte().await, Some(CONFIRMATION));
+        self.remote = Some(remote);
+        pass(1).await;
+    }
+
+    fn remote(&mut self) -> &mut RemoteEnd {
+        self.remote.as_mut().unwrap()
+    }
+
+    async fn send(&mut self, frame: Frame) {
+        self.remote().send(&frame).await;
+        pass(1).await;
+    }
+
+    async fn set_role(&self, role: LinkRole) {
+        self.actor.tell(SetRole { role });
+        pass(1).await;
+    }
+
+    async fn tick(&self) {
+        let announcement = announcement(&heartbeat(identity(1), 7));
+        self.actor.tell(HeartbeatTick { announcement });
+        pass(1).await;
+    }
+
+    /// Lets `ms` pass, with a heartbeat in each direction every 100 ms.
+    async fn run(&mut self, ms: u64) {
+        for _ in 0..ms / 100 {
+            pass(99).await;
+            self.remote()
+                .send_heartbeat(&heartbeat(identity(2), 7))
+                .await;
+            self.tick().await;
+        }
+    }
+
+    /// Gives the link node 1's writes of these times, all at once.
     async fn push(&self, times: impl IntoIterator<Item = u64>) {
         for ms in times {
             self.actor.tell(push_write(ms, &[2]));
@@ -153,58 +209,54 @@ impl Fixture {
         pass(1).await;
     }
 
-    /// Takes the one push in flight. Returns the timestamps of its writes, and the call that the
-    /// test can answer.
-    fn take_push(&self) -> (Vec<u64>, PendingCall) {
-        let call = self.transport.take_call(Call::Push);
-        let batch: WriteBatch = call.decode();
-        assert_eq!((call.to, batch.writer), (address(2), writer(1)));
-        (times_of(&batch.writes), call)
+    /// Takes the frames that the peer has received, and returns the times in each push.
+    fn take_pushes(&mut self) -> Vec<Vec<u64>> {
+        let frames = self.remote().take_frames().into_iter();
+        let times = |frame| match frame {
+            Frame::Push(batch) => Some(times_of(&batch.writes)),
+            _ => None,
+        };
+        frames.filter_map(times).collect()
     }
 
-    /// True if no push was sent since the last call of this method or of `take_push`.
-    fn sent_no_push(&self) -> bool {
-        self.transport.take_calls(Call::Push).is_empty()
+    fn take_acknowledgements(&mut self) -> Vec<Acknowledgement> {
+        let frames = self.remote().take_frames().into_iter();
+        let acknowledgement = |frame| match frame {
+            Frame::Acknowledgement(it) => Some(it),
+            _ => None,
+        };
+        frames.filter_map(acknowledgement).collect()
     }
 
-    /// Hands the link a batch from the peer. Returns the reason if the link refuses the batch, and
-    /// `None` if it passes the batch to `Causality`.
-    async fn batch_refusal(&self) -> Option<PushRefusal> {
-        let batch = batch_from(2);
-        let mut response = self.actor.request(|reply| ReceiveBatch { batch, reply });
-        pass(1).await;
-        match (answered(&mut response), self.delivered.take().len()) {
-            (Some(PushResponse::Refused(refusal)), 0) => Some(refusal),
-            (None, 1) => None,
-            other => panic!("unexpected response and number of deliveries: {other:?}"),
+    /// Lets the peer push a batch. Returns the link's refusal, or `None` if it delivers the batch.
+    async fn batch_refusal(&mut self) -> Option<PushRefusal> {
+        self.send(Frame::Push(batch_from(2))).await;
+        for delivered in self.batches.take() {
+            delivered.reply.send(PushResponse::Admitted(at(1))).unwrap();
+        }
+        self.send(Frame::AcknowledgementRequest).await;
+        match self.take_acknowledgements().pop().unwrap().response {
+            PushResponse::Admitted(_) => None,
+            PushResponse::Refused(refusal) => Some(refusal),
         }
     }
 
-    /// Tells the link that a heartbeat has arrived from the peer, which had the identity `from`.
-    async fn receive_heartbeat(&self, from: NodeIdentity) {
-        self.actor.tell(HeartbeatReceived {
-            from: from.member.address(),
-            generation: from.generation,
-        });
-        pass(1).await;
+    /// Returns the contacts that were reported so far. Both receivers must have got the same.
+    fn contacts(&self) -> Vec<Contact> {
+        assert_eq!(self.changes[0], self.changes[1]);
+        let changes = self.changes[0].borrow();
+        let statuses = changes.iter().filter_map(|change| change.status);
+        let mut contacts: Vec<_> = statuses.map(|status| status.contact).collect();
+        contacts.dedup();
+        contacts
     }
 
-    async fn set_removed(&self, removed: bool) {
-        self.actor.tell(SetRemoved { removed });
-        pass(1).await;
-    }
-
-    /// Returns the number of writes that are queued or in flight, as the metrics report it.
     fn backlog(&self) -> i64 {
         self.metrics.outbox_writes.with_label_values(&[PEER]).get()
     }
 
-    fn malformed_count(&self, call: Call) -> u64 {
+    fn malformed_count(&self, kind: &str) -> u64 {
         let malformed = &self.metrics.peer_messages_malformed;
-        malformed.with_label_values(&[call.name()]).get()
-    }
-
-    fn heartbeats_sent(&self) -> usize {
-        self.transport.heartbeats.borrow().len()
+        malformed.with_label_values(&[kind]).get()
     }
 }

@@ -186,8 +186,8 @@ fn every_error_once_the_head_has_parsed_is_json() {
         Request::new("GET", "/kvs/%FF"),
         Request::new("GET", "/kvs/%zz%"),
         Request::new("GET", "/internal/v1/nothing"),
-        Request::new("GET", "/internal/v1/push"),
-        Request::new("POST", "/internal/v1/push").body("nonsense"),
+        Request::new("GET", "/internal/v1/join"),
+        Request::new("POST", "/internal/v1/join").body("nonsense"),
         Request::new("GET", "/shard/nothing"),
     ];
     for request in requests {

@@ -24,6 +24,7 @@ mod host_names;
 mod http_clients;
 mod keys;
 mod limits;
+mod links;
 mod lists;
 mod lost_writes;
 mod membership;

@@ -1,15 +1,12 @@
 //! The settings of a replica at its start, and the data that it starts with (contract §1).
 
-use std::io::{self, BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::thread;
 use std::time::Duration;
 
 use crate::support::requests::get;
 use crate::support::waiting::now;
 use crate::support::{
     Cluster, Connection, Finished, Metadata, Replica, Request, TIMEOUT, causet, eventually, ports,
-    requests, run, until,
+    requests, run,
 };
 
 /// Contract §3: how long a starting replica waits for a peer from which to copy the data.
@@ -191,28 +188,6 @@ fn a_replica_without_reachable_peers_waits_half_a_second_before_it_serves() {
         .put("k", "1", &Metadata::none())
         .expect_result(201, "created");
     assert!(waited >= BOOTSTRAP, "served after {waited:?}");
-}
-
-/// The log warns an operator who is upgrading to an incompatible version. Without the warning, a
-/// rolling upgrade could leave one replica after another without data, and the operator would not
-/// notice.
-#[test]
-fn a_peer_that_rejects_heartbeats_is_named_in_the_log() {
-    let foreign = TcpListener::bind("127.0.0.1:0").unwrap();
-    let name = foreign.local_addr().unwrap().to_string();
-    thread::spawn(move || {
-        for stream in foreign.incoming() {
-            let mut stream = stream?;
-            BufReader::new(&stream).read_line(&mut String::new())?;
-            stream.write_all(b"HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n")?;
-        }
-        io::Result::Ok(())
-    });
-    let replica = Replica::builder().view(&name).start();
-    let complaint = format!("{name} rejected our heartbeat");
-    until(TIMEOUT, "the rejection is logged", || {
-        replica.log().contains(&complaint)
-    });
 }
 
 /// Two replicas with the same address must not both keep running. Each would repeatedly declare

@@ -21,12 +21,10 @@ const RULES: LinkRules = LinkRules {
 
 #[derive(Debug, Clone, Copy)]
 enum PeerEvent {
-    /// The peer responds to a call.
+    /// The peer is heard, on a new connection if the link is broken.
     Response,
-    /// The peer has restarted and responds to a call.
+    /// The peer has restarted and has a new connection.
     ResponseAfterRestart,
-    /// The peer has restarted, and a heartbeat from it arrives.
-    HeartbeatAfterRestart,
 }
 
 /// Generates a list of events, each paired with the delay since the previous event. Most delays are
@@ -42,7 +40,6 @@ fn any_history() -> impl Strategy<Value = Vec<(Millis, PeerEvent)>> {
     let event = prop_oneof![
         12 => Just(PeerEvent::Response),
         1 => Just(PeerEvent::ResponseAfterRestart),
-        1 => Just(PeerEvent::HeartbeatAfterRestart),
     ];
     vec((gap, event), 1..40)
 }
@@ -96,7 +93,7 @@ proptest! {
 
     #[test]
     fn the_state_of_a_link_matches_the_model(history in any_history()) {
-        let mut link = Link::new(RULES);
+        let mut link = Link::new(RULES, 0);
         let mut responses = Responses::default();
         let (mut now, mut generations) = (0, 0);
         for (gap, event) in history {
@@ -120,18 +117,16 @@ proptest! {
             now += gap;
             match event {
                 PeerEvent::Response => {
-                    link.record_response(now, generation(generations));
+                    if link.state(now) == LinkState::Broken {
+                        link.record_connection(generation(generations), 0, now);
+                    }
+                    link.record_bytes(now);
                     responses.0.push(now);
                 }
                 PeerEvent::ResponseAfterRestart => {
                     generations += 1;
-                    link.record_response(now, generation(generations));
+                    link.record_connection(generation(generations), 0, now);
                     responses.0 = vec![now];
-                }
-                PeerEvent::HeartbeatAfterRestart => {
-                    generations += 1;
-                    link.record_generation(generation(generations));
-                    responses.0.clear();
                 }
             }
         }
@@ -141,12 +136,12 @@ proptest! {
     /// short outages do not extend this wait. A long outage restarts it.
     #[test]
     fn a_flapping_link_allows_repairs_after_five_seconds(gaps in vec(500_u64..1_030, 1..30)) {
-        let mut link = Link::new(RULES);
-        link.record_response(0, generation(0));
+        let mut link = Link::new(RULES, 0);
+        link.record_connection(generation(0), 0, 0);
         let (mut now, mut first) = (0, None);
         for gap in gaps {
             now += gap;
-            link.record_response(now, generation(0));
+            link.record_connection(generation(0), 0, now);
             if gap >= RULES.outage_long_ms {
                 first = Some(now);
             }

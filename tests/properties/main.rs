@@ -8,9 +8,12 @@
 mod clocks;
 mod coverage;
 mod forgetting;
+mod frames;
 mod histories;
+mod link;
 mod merging;
 mod metadata;
+mod outbox;
 mod parsers;
 mod queues;
 mod store;

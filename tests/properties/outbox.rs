@@ -7,6 +7,7 @@ use causet::core::causality::write::Write;
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::WriteId;
 use causet::core::replication::outbox::{Outbox, OutboxLimits};
+use causet::core::wire::link::Frame;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -24,18 +25,19 @@ enum Step {
     /// Queues a write. The number selects writer 0 or 1, and the `Write` supplies the key and the
     /// content.
     Push(u8, Write),
-    NextBatch,
+    NextFrame,
+    /// Acknowledges the oldest push in flight.
     Acknowledge,
-    Clear,
+    DropWaiting,
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         7 => any_write().prop_map(|write| Step::Push(0, write)),
         1 => any_write().prop_map(|write| Step::Push(1, write)),
-        4 => Just(Step::NextBatch),
+        4 => Just(Step::NextFrame),
         3 => Just(Step::Acknowledge),
-        1 => Just(Step::Clear),
+        1 => Just(Step::DropWaiting),
     ]
 }
 
@@ -49,7 +51,7 @@ proptest! {
     #[test]
     fn an_outbox_respects_its_limits_and_keeps_writes_in_order(steps in vec(any_step(), 1..30)) {
         let mut outbox = Outbox::new(LIMITS);
-        let (mut queued, mut in_flight) = (Vec::new(), 0);
+        let (mut queued, mut in_flight) = (Vec::new(), Vec::<Vec<Write>>::new());
         let mut latest = [Timestamp::ZERO; 2];
         for step in steps {
             match step {
@@ -66,29 +68,31 @@ proptest! {
                         queued.clear();
                     }
                 }
-                Step::NextBatch => {
-                    let batch = outbox.next_batch();
-                    prop_assert_eq!(batch.is_some(), in_flight == 0 && !queued.is_empty());
-                    if let Some(batch) = batch {
-                        prop_assert_eq!(batch.previous_timestamp.next(), batch.writes[0].id().timestamp);
+                Step::NextFrame => {
+                    let room = LIMITS.bytes - weight(&in_flight.concat());
+                    let fits = queued.first().is_some_and(|next| next.weight() <= room);
+                    if let Some(Frame::Push(batch)) = outbox.next_frame() {
+                        let first = batch.writes[0].id().timestamp;
+                        prop_assert_eq!(batch.previous_timestamp.next(), first);
                         let writes = batch.validate().unwrap().writes;
-                        in_flight = writes.len();
-                        prop_assert!(in_flight <= LIMITS.batch_writes);
-                        prop_assert!(in_flight == 1 || weight(&writes) <= LIMITS.batch_bytes);
-                        prop_assert!(queued.drain(..in_flight).eq(writes));
+                        prop_assert!(writes.len() <= LIMITS.batch_writes && weight(&writes) <= room);
+                        prop_assert!(writes.len() == 1 || weight(&writes) <= LIMITS.batch_bytes);
+                        prop_assert!(queued.drain(..writes.len()).eq(writes.clone()));
+                        in_flight.push(writes);
+                    } else {
+                        prop_assert!(!fits);
                     }
                 }
                 Step::Acknowledge => {
-                    outbox.acknowledge();
-                    in_flight = 0;
+                    prop_assert_eq!(outbox.acknowledge(1).is_ok(), !in_flight.is_empty());
+                    in_flight.drain(..in_flight.len().min(1));
                 }
-                Step::Clear => {
-                    outbox.clear();
+                Step::DropWaiting => {
+                    outbox.drop_waiting();
                     queued.clear();
-                    in_flight = 0;
                 }
             }
-            prop_assert_eq!(outbox.len(), queued.len() + in_flight);
+            prop_assert_eq!(outbox.len(), queued.len() + in_flight.concat().len());
         }
     }
 }

@@ -109,7 +109,8 @@ impl Link {
         let change = match self.last_heard {
             Some(last) if generation == self.peer_generation => self.end_outage(now - last, now),
             _ => {
-                (self.steady_from, self.settling_since) = (now, None);
+                self.steady_from = now;
+                (self.settling_since, self.long_outage_until) = (None, None);
                 LinkChange::Fresh
             }
         };

@@ -1,180 +1,213 @@
-//! The states of a link (contract §3), and the inbound batches that each state accepts. A link is
-//! broken (the peer does not respond), settling (waiting after an outage) or steady (carrying
-//! writes).
+//! Tests heartbeats, and how outages break a link and make it settle.
 
-use causet::core::wire::PushRefusal::{NotServing, Unsteady};
-use causet::core::wire::PushResponse;
-use causet::messages::peers::ReceiveBatch;
+use std::sync::Arc;
+
+use causet::core::membership::liveness::{Contact, LivenessReport};
+use causet::core::wire::PushRefusal;
+use causet::core::wire::link::Frame;
+use causet::messages::peers::LinkRole;
+use tokio::time::Instant;
 
 use super::{Fixture, PEER};
-use crate::builders::{address, at, batch_from, identity};
-use crate::support::{answered, in_virtual_time, pass};
+use crate::builders::{address, identity, member, restarted};
+use crate::fake_link::{announcement, heartbeat, hello};
+use crate::support::{in_virtual_time, pass};
 
 impl Fixture {
-    fn reachability_reports(&self) -> Vec<bool> {
-        let reports = self.reachability.borrow();
-        assert!(reports.iter().all(|it| it.peer == address(2)));
-        reports.iter().map(|it| it.reachable).collect()
-    }
-
     fn state_gauge(&self) -> i64 {
         self.metrics.link_state.with_label_values(&[PEER]).get()
     }
+
+    /// Returns whether a write would now be sent, and whether one would be accepted.
+    async fn carries_writes(&mut self) -> (bool, bool) {
+        self.push([1]).await;
+        (
+            !self.take_pushes().is_empty(),
+            self.batch_refusal().await.is_none(),
+        )
+    }
 }
 
 #[test]
-fn a_steady_link_passes_a_batch_to_causality_together_with_its_reply() {
+fn a_new_connection_gets_a_heartbeat_at_once_and_further_ones_only_on_request() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        let batch = batch_from(2);
-        let mut response = link.actor.request(|reply| ReceiveBatch { batch, reply });
+        let mut link = Fixture::dialling().await;
+        link.answer_dial(identity(2)).await;
+        let first = link.remote().take_frames();
+        assert!(matches!(
+            first[..],
+            [Frame::Table(_), Frame::Heartbeat(_), Frame::Liveness(_)]
+        ));
+        pass(400).await;
+        assert_eq!(link.remote().take_frames(), []);
+        link.tick().await;
+        let progress = announcement(&heartbeat(identity(1), 7))
+            .heartbeat
+            .progress
+            .clone();
+        let is_sent = |frame| matches!(frame, Frame::Heartbeat(it) if it.progress == progress);
+        assert!(link.remote().take_frames().into_iter().any(is_sent));
+    });
+}
+
+#[test]
+fn the_peers_heartbeat_and_report_are_passed_to_view() {
+    in_virtual_time(async {
+        let (mut link, sent) = (Fixture::steady().await, heartbeat(identity(2), 9));
+        let report = Arc::new(LivenessReport {
+            heard: [member(3)].into(),
+            ..LivenessReport::default()
+        });
+        link.remote().send_heartbeat(&sent).await;
+        link.send(Frame::Liveness(report.clone())).await;
+        assert_eq!(link.heartbeats.take().pop().unwrap().heartbeat, sent);
+        let reported = link.liveness.take().pop().unwrap();
+        assert_eq!((reported.peer, reported.report), (address(2), report));
+    });
+}
+
+#[test]
+fn half_a_second_of_silence_resets_the_connection_and_drops_its_backlog() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        link.push([1]).await;
+        pass(480).await;
+        link.tick().await;
+        assert_eq!((link.state_gauge(), link.backlog()), (2, 1));
+        pass(20).await;
+        link.tick().await;
+        assert_eq!((link.state_gauge(), link.backlog()), (0, 0));
+        assert!(link.remote().was_reset());
+        assert_eq!(link.transport.disconnects.take(), [address(2)]);
+        assert_eq!(link.metrics.link_breaks.with_label_values(&[PEER]).get(), 1);
+    });
+}
+
+#[test]
+fn bytes_that_arrive_after_the_deadline_are_not_used() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        pass(600).await;
+        link.remote()
+            .send_heartbeat(&heartbeat(identity(2), 9))
+            .await;
         pass(1).await;
-        let delivered = link.delivered.take().pop().unwrap();
-        assert_eq!(delivered.batch, batch_from(2));
-        let admitted = PushResponse::Admitted(at(1));
-        delivered.reply.send(admitted).unwrap();
-        assert_eq!(answered(&mut response), Some(admitted));
+        assert!(link.heartbeats.borrow().is_empty() && link.remote().was_reset());
     });
 }
 
 #[test]
-fn batches_are_refused_until_the_peer_has_responded_to_a_heartbeat() {
+fn part_of_a_frame_or_of_a_response_keeps_the_link_alive() {
     in_virtual_time(async {
-        let link = Fixture::new();
-        // An inbound heartbeat does not show that the peer can be called.
-        link.receive_heartbeat(identity(2)).await;
-        assert_eq!(link.batch_refusal().await, Some(Unsteady));
-        link.run(1).await;
-        assert_eq!(link.batch_refusal().await, None);
+        let mut link = Fixture::steady().await;
+        link.remote().send_bytes(&[0, 0, 9, 9]).await;
+        for round in 0..10 {
+            pass(300).await;
+            if round < 5 {
+                link.remote().send_bytes(&[0]).await;
+            } else {
+                link.transport.last_response_bytes.set(Some(Instant::now()));
+            }
+            link.tick().await;
+        }
+        assert_eq!(link.contacts(), [Contact::Steady]);
     });
 }
 
 #[test]
-fn batches_from_a_removed_peer_are_refused_until_it_is_readmitted() {
+fn the_deadline_follows_the_round_trip_of_the_handshake() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        link.set_removed(true).await;
-        assert_eq!(link.batch_refusal().await, Some(NotServing));
-        link.set_removed(false).await;
-        assert_eq!(link.batch_refusal().await, None);
-    });
-}
-
-#[test]
-fn half_a_second_without_a_response_breaks_the_link_and_drops_its_backlog() {
-    in_virtual_time(async {
-        let link = Fixture::steady().await;
-        let disconnects = || link.transport.disconnects.borrow().clone();
-        link.partition();
-        link.push([1, 2]).await;
-        let _in_flight = link.take_push();
-        pass(248).await;
-        // The two heartbeats are sent 499 and 500 ms after the last response.
-        link.run(1).await;
-        assert_eq!((link.backlog(), disconnects()), (2, vec![]));
-        link.run(1).await;
-        assert_eq!((link.backlog(), disconnects()), (0, vec![address(2)]));
-
-        link.transport.heartbeats.take();
-        link.push([3]).await;
-        link.run(1_000).await;
-        assert!(link.sent_no_push());
-        assert_eq!((link.backlog(), disconnects()), (0, vec![address(2)]));
-        assert_eq!(link.batch_refusal().await, Some(Unsteady));
-        assert!(link.heartbeats_sent() > 0, "heartbeats continue");
-    });
-}
-
-#[test]
-fn a_starting_node_does_not_report_a_peer_as_unreachable_before_it_could_respond() {
-    in_virtual_time(async {
-        let link = Fixture::new();
-        link.partition();
-        link.run(250).await;
-        assert_eq!(link.reachability_reports(), [false; 0]);
-    });
-}
-
-#[test]
-fn view_learns_of_each_change_in_reachability_without_waiting_for_the_link_to_settle() {
-    in_virtual_time(async {
-        let link = Fixture::new();
-        link.partition();
-        link.run(750).await;
-        assert_eq!(link.reachability_reports(), [false]);
-        link.heal();
-        link.run(500).await;
-        assert_eq!(link.reachability_reports(), [false, true]);
-        link.partition();
-        link.run(2_000).await;
-        assert_eq!(link.reachability_reports(), [false, true, false]);
-        link.heal();
-        link.run(750).await;
-        assert_eq!(link.reachability_reports(), [false, true, false, true]);
-        assert_eq!(link.batch_refusal().await, Some(Unsteady));
+        let link = Fixture::dialling().await;
+        let mut remote = link.transport.accept_dial();
+        remote.read_hello().await;
+        pass(600).await;
+        remote.send_bytes(&hello(identity(2)).encode()).await;
+        pass(5_000).await;
+        link.tick().await;
+        let status = link.changes[0].borrow().last().unwrap().status.unwrap();
+        assert_eq!(
+            (status.contact, status.round_trip_ms),
+            (Contact::Steady, 600)
+        );
+        let gauge = link.metrics.link_round_trip.with_label_values(&[PEER]);
+        assert!((gauge.get() - 0.6).abs() < 1e-6);
     });
 }
 
 #[test]
 fn no_writes_flow_in_either_direction_for_2500_ms_after_a_long_outage() {
     in_virtual_time(async {
-        let link = Fixture::healed_after(1_500).await;
-        for ms in 1..=10 {
-            link.run(247).await;
-            link.push([ms]).await;
-            assert!(link.sent_no_push());
-            assert_eq!(link.batch_refusal().await, Some(Unsteady));
-        }
-        link.run(9).await;
-        assert_eq!(link.batch_refusal().await, None);
-        link.push([11]).await;
-        assert_eq!(link.take_push().0, [11], "earlier writes need a repair");
+        let mut link = Fixture::healed_after(1_000).await;
+        link.run(2_400).await;
+        assert_eq!(link.batch_refusal().await, Some(PushRefusal::Unsteady));
+        assert_eq!(
+            (link.carries_writes().await, link.state_gauge()),
+            ((false, false), 1)
+        );
+        link.run(100).await;
+        assert_eq!(
+            (link.carries_writes().await, link.state_gauge()),
+            ((true, true), 2)
+        );
+        let contacts = [
+            Contact::Steady,
+            Contact::Absent,
+            Contact::Settling,
+            Contact::Steady,
+        ];
+        assert_eq!(link.contacts(), contacts);
     });
 }
 
 #[test]
 fn after_a_short_outage_the_link_settles_for_twice_the_length_of_the_outage() {
     in_virtual_time(async {
-        let link = Fixture::healed_after(750).await;
-        link.run(1_498).await;
-        assert_eq!(link.batch_refusal().await, Some(Unsteady));
-        assert_eq!(link.batch_refusal().await, None);
+        let mut link = Fixture::healed_after(600).await;
+        link.run(1_100).await;
+        assert_eq!(link.carries_writes().await, (false, false));
+        link.run(200).await;
+        assert_eq!(link.carries_writes().await, (true, true));
     });
 }
 
 #[test]
 fn a_short_outage_does_not_shorten_the_settling_after_a_long_one() {
     in_virtual_time(async {
-        let link = Fixture::healed_after(1_500).await;
-        pass(500).await;
-        // This is longer than the 1,002 ms that the second outage alone would require.
-        link.run(1_250).await;
-        assert_eq!(link.batch_refusal().await, Some(Unsteady));
+        let mut link = Fixture::healed_after(1_000).await;
+        link.interrupt(510).await;
+        link.run(1_800).await;
+        assert_eq!(link.carries_writes().await, (false, false));
+        link.run(200).await;
+        assert_eq!(link.carries_writes().await, (true, true));
     });
 }
 
 #[test]
-fn the_state_gauge_shows_settling_steady_and_broken() {
+fn a_restarted_peer_is_served_without_settling() {
     in_virtual_time(async {
-        let link = Fixture::healed_after(1_500).await;
-        assert_eq!(link.state_gauge(), 1);
-        link.run(2_750).await;
-        assert_eq!(link.state_gauge(), 2);
-        link.partition();
-        link.run(750).await;
-        assert_eq!(link.state_gauge(), 0);
+        let mut link = Fixture::steady().await;
+        pass(9_000).await;
+        link.tick().await;
+        link.answer_dial(restarted(2)).await;
+        assert_eq!(link.carries_writes().await, (true, true));
     });
 }
 
 #[test]
-fn a_stopped_link_removes_its_gauges_and_closes_its_connections() {
+fn a_removed_peer_or_a_guest_gets_heartbeats_but_exchanges_no_writes() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        let (transport, metrics) = (link.transport.clone(), link.metrics.clone());
-        assert!(metrics.to_text().contains(PEER));
-        drop(link);
-        pass(1).await;
-        assert_eq!(transport.disconnects.take(), [address(2)]);
-        assert!(!metrics.to_text().contains(PEER));
+        let mut link = Fixture::steady().await;
+        for (role, refusal) in [
+            (LinkRole::Removed, PushRefusal::NotServing),
+            (LinkRole::Guest, PushRefusal::UnknownSender),
+        ] {
+            link.set_role(role).await;
+            assert_eq!(link.batch_refusal().await, Some(refusal));
+            assert_eq!(link.carries_writes().await, (false, false));
+            link.tick().await;
+            assert!(!link.remote().take_frames().is_empty());
+        }
+        link.set_role(LinkRole::Member).await;
+        assert_eq!(link.carries_writes().await, (true, true));
     });
 }

@@ -1,183 +1,241 @@
-//! Outgoing pushes: one batch is in flight at a time, and a failed batch is never retried.
+//! Tests pushes and their acknowledgements, in both directions.
 
-use causet::core::wire::{PushRefusal, PushResponse};
+use std::sync::Arc;
+
+use causet::core::causality::write::{Content, Value, Write};
+use causet::core::wire::link::{Acknowledgement, Frame, PUSH_MAX_BYTES};
+use causet::core::wire::{ArrivingWrites, PushRefusal, PushResponse, WriteBatch, WriteRequest};
+use causet::messages::peers::{ExpeditePushes, ReadLargeWrite};
 use causet::transport::Call;
 
 use super::{Fixture, PEER};
-use crate::builders::{address, at, writer};
-use crate::fake_transport::PendingCall;
+use crate::builders::{address, at, batch_from, identity, push_write, times_of, write_by, writer};
 use crate::support::{in_virtual_time, pass};
 
-/// Responds that the peer has node 1's writes up to `ms`, and lets the link react.
-async fn admit(call: PendingCall, ms: u64) {
-    call.respond(&PushResponse::Admitted(at(ms)));
-    pass(1).await;
-}
-
 impl Fixture {
+    async fn acknowledge(&mut self, pushes: usize, response: PushResponse) {
+        let acknowledgement = Acknowledgement {
+            pushes,
+            writer: writer(1),
+            response,
+        };
+        self.send(Frame::Acknowledgement(acknowledgement)).await;
+    }
+
     fn push_count(&self, result: &str) -> u64 {
         self.metrics.pushes.with_label_values(&[PEER, result]).get()
     }
+
+    /// Lets the peer announce a large write at 1 ms, and push a small one at 2 ms behind it.
+    async fn receive_large_then_small(&mut self) -> ArrivingWrites {
+        let announced = ArrivingWrites {
+            first: large_write(2, 1).id(),
+            previous_timestamp: at(0),
+        };
+        self.send(Frame::LargeWrite(announced)).await;
+        let small = WriteBatch {
+            previous_timestamp: at(1),
+            writes: vec![write_by(2, "small", 2, Content::Tombstone)],
+            ..batch_from(2)
+        };
+        self.send(Frame::Push(small)).await;
+        announced
+    }
+
+    fn delivered_times(&self) -> Vec<u64> {
+        let batches = self.batches.borrow();
+        batches
+            .iter()
+            .flat_map(|it| times_of(&it.batch.writes))
+            .collect()
+    }
+
+    fn take_delayed(&self) -> Vec<Option<ArrivingWrites>> {
+        self.delayed.take().iter().map(|it| it.arriving).collect()
+    }
 }
 
-/// Starts a push and calls `end`, which must make the push fail. Checks that the metrics count the
-/// push with the label `result`. Also checks that the link drops its queued writes and pushes only
-/// newer ones.
-async fn check_failed_push(link: &Fixture, result: &str, end: impl AsyncFnOnce(PendingCall)) {
-    link.push([1, 2]).await;
-    end(link.take_push().1).await;
-    link.run(500).await;
-    assert_eq!((link.backlog(), link.push_count(result)), (0, 1));
-    assert!(link.sent_no_push());
-    assert!(link.acknowledged.borrow().is_empty());
-    link.push([3]).await;
-    assert_eq!(link.take_push().0, [3]);
+fn large_write(node: u8, ms: u64) -> Write {
+    let value = Value::new(&"1".repeat(PUSH_MAX_BYTES)).unwrap();
+    write_by(node, "large", ms, Content::Value(value))
 }
 
 #[test]
-fn a_write_is_pushed_at_once_and_writes_queued_meanwhile_form_the_next_batches() {
+fn writes_are_pushed_without_waiting_and_those_that_come_together_share_a_batch() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        link.push(1..=5).await;
+        let mut link = Fixture::steady().await;
+        link.push([1]).await;
+        link.push(2..=5).await;
+        assert_eq!(link.take_pushes(), [vec![1], vec![2, 3, 4], vec![5]]);
         assert_eq!(link.backlog(), 5);
-        for expected in [&[1][..], &[2, 3, 4], &[5]] {
-            let (times, call) = link.take_push();
-            assert_eq!(times, expected);
-            admit(call, times[times.len() - 1]).await;
-        }
-        assert!(link.sent_no_push());
-        assert_eq!((link.backlog(), link.push_count("admitted")), (0, 3));
     });
 }
 
 #[test]
 fn causality_learns_how_far_the_peer_has_acknowledged_the_writer() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        link.push([5]).await;
-        // The peer has buffered the write, and has applied only earlier ones.
-        admit(link.take_push().1, 3).await;
-        let [it] = &link.acknowledged.take()[..] else {
-            panic!("expected exactly one PushAcknowledged");
-        };
+        let mut link = Fixture::steady().await;
+        link.push(1..=4).await;
+        link.acknowledge(2, PushResponse::Admitted(at(3))).await;
+        let told = link.acknowledged.take().pop().unwrap();
         assert_eq!(
-            (it.peer, it.writer, it.upto),
+            (told.peer, told.writer, told.upto),
             (address(2), writer(1), at(3))
         );
+        assert_eq!((link.backlog(), link.push_count("admitted")), (0, 2));
     });
 }
 
 #[test]
-fn an_admitted_push_keeps_the_link_alive_like_a_heartbeat_response() {
+fn a_refused_push_is_counted_and_not_retried() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        link.partition();
-        for ms in 1..=5 {
-            link.push([ms]).await;
-            admit(link.take_push().1, ms).await;
-            link.run(250).await;
-        }
-        assert_eq!(link.batch_refusal().await, None);
-    });
-}
-
-#[test]
-fn writes_made_before_the_peer_has_responded_are_never_pushed() {
-    in_virtual_time(async {
-        let link = Fixture::new();
+        let mut link = Fixture::steady().await;
         link.push([1]).await;
-        link.run(500).await;
-        assert!(link.sent_no_push());
+        link.acknowledge(1, PushResponse::Refused(PushRefusal::Unsteady))
+            .await;
+        link.run(1_000).await;
+        assert_eq!(link.take_pushes(), [[1]]);
+        assert_eq!((link.backlog(), link.push_count("unsteady")), (0, 1));
+        assert!(link.acknowledged.borrow().is_empty());
+    });
+}
+
+#[test]
+fn a_push_that_is_lost_with_its_connection_is_counted_and_not_retried() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        link.push([1]).await;
+        link.remote = None;
+        link.interrupt(250).await;
         link.push([2]).await;
-        assert_eq!(link.take_push().0, [2]);
+        assert_eq!(link.take_pushes(), [[2]]);
+        assert_eq!(link.push_count("failed"), 1);
+    });
+}
+
+#[test]
+fn writes_made_before_the_link_is_up_are_never_pushed() {
+    in_virtual_time(async {
+        let mut link = Fixture::dialling().await;
+        link.push([1]).await;
+        link.answer_dial(identity(2)).await;
+        assert!(link.take_pushes().is_empty());
     });
 }
 
 #[test]
 fn an_overflowing_outbox_is_emptied_and_pushing_continues_with_later_writes() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        let overflows = link.metrics.outbox_overflows.with_label_values(&[PEER]);
-        link.push(1..=6).await;
-        assert_eq!((link.backlog(), overflows.get()), (6, 0));
-        link.push([7]).await;
-        assert_eq!((link.backlog(), overflows.get()), (1, 1));
-        admit(link.take_push().1, 1).await;
-        assert!(link.sent_no_push());
-        link.push([8]).await;
-        assert_eq!(link.take_push().0, [8]);
+        let mut link = Fixture::steady().await;
+        link.push(1..=7).await;
+        assert_eq!(link.take_pushes(), [[7]]);
+        assert_eq!(
+            link.metrics
+                .outbox_overflows
+                .with_label_values(&[PEER])
+                .get(),
+            1
+        );
     });
 }
 
 #[test]
-fn a_refused_push_drops_the_backlog_and_is_not_retried() {
+fn a_client_that_waits_for_copies_makes_the_link_ask_for_an_acknowledgement() {
     in_virtual_time(async {
-        let refused = PushResponse::Refused(PushRefusal::Overloaded);
-        let link = Fixture::steady().await;
-        check_failed_push(&link, "overloaded", async |call| call.respond(&refused)).await;
-    });
-}
-
-#[test]
-fn a_failed_push_drops_the_backlog_and_is_not_retried() {
-    in_virtual_time(async {
-        let link = Fixture::steady().await;
-        check_failed_push(&link, "failed", async |call| call.fail()).await;
-    });
-}
-
-#[test]
-fn a_push_that_times_out_drops_the_backlog_and_is_not_retried() {
-    in_virtual_time(async {
-        let link = Fixture::steady().await;
-        check_failed_push(&link, "failed", async |_call| {
-            link.run(1_990).await;
-            assert_eq!(link.backlog(), 2);
-        })
-        .await;
-    });
-}
-
-#[test]
-fn a_malformed_push_response_is_counted_and_treated_as_a_failure() {
-    in_virtual_time(async {
-        let link = Fixture::steady().await;
-        check_failed_push(&link, "failed", async |call| call.respond_with_garbage()).await;
-        assert_eq!(link.malformed_count(Call::Push), 1);
-    });
-}
-
-#[test]
-fn the_response_to_an_abandoned_push_does_not_complete_a_later_push() {
-    in_virtual_time(async {
-        let link = Fixture::steady().await;
+        let mut link = Fixture::steady().await;
         link.push([1]).await;
-        let (_, abandoned) = link.take_push();
-        link.set_removed(true).await;
-        link.set_removed(false).await;
-        link.push([2, 3]).await;
-        let (times, _in_flight) = link.take_push();
-        assert_eq!(times, [2]);
-        admit(abandoned, 1).await;
-        assert!(link.sent_no_push(), "write 2 is still in flight");
-        assert_eq!(link.backlog(), 2);
+        link.remote().take_frames();
+        let recipients = Arc::new([address(2)].into());
+        link.actor.tell(ExpeditePushes { recipients });
+        pass(1).await;
+        assert_eq!(link.remote().take_frames(), [Frame::AcknowledgementRequest]);
     });
 }
 
 #[test]
-fn a_removed_peer_gets_heartbeats_but_no_writes_until_it_is_readmitted() {
+fn a_delivered_batch_is_acknowledged_after_its_response_and_with_a_heartbeat() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
-        link.push([1, 2]).await;
-        let _in_flight = link.take_push();
-        link.set_removed(true).await;
-        assert_eq!(link.backlog(), 0);
-        link.push([3]).await;
+        let mut link = Fixture::steady().await;
+        link.send(Frame::Push(batch_from(2))).await;
+        let delivered = link.batches.take().pop().unwrap();
+        assert_eq!(delivered.batch, batch_from(2));
+        delivered.reply.send(PushResponse::Admitted(at(1))).unwrap();
+        pass(1).await;
+        assert_eq!(link.take_acknowledgements(), []);
+        link.tick().await;
+        let acknowledgement = link.take_acknowledgements().pop().unwrap();
+        assert_eq!(acknowledgement.response, PushResponse::Admitted(at(1)));
+
+        link.send(Frame::Push(batch_from(2))).await;
+        link.tick().await;
+        assert_eq!(link.take_acknowledgements(), [], "not persisted yet");
+    });
+}
+
+#[test]
+fn a_large_write_is_announced_and_can_be_read_until_it_is_acknowledged() {
+    in_virtual_time(async {
+        let (mut link, write) = (Fixture::steady().await, large_write(1, 1));
+        let mut push = push_write(1, &[2]);
+        push.pushed.write = write.clone();
+        link.actor.tell(push);
+        pass(1).await;
+        let frames = link.remote().take_frames();
+        assert!(matches!(frames[..], [Frame::LargeWrite(it)] if it.first == write.id()));
+        let (from, id) = (address(2), write.id());
+        let request = WriteRequest { from, id };
+        let read = |reply| ReadLargeWrite { request, reply };
+        assert_eq!(link.actor.ask(read).await, Some(write));
+        link.acknowledge(1, PushResponse::Admitted(at(1))).await;
+        assert_eq!(link.actor.ask(read).await, None);
+    });
+}
+
+#[test]
+fn an_announced_write_is_fetched_and_delivered_before_the_writes_behind_it() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        let announced = link.receive_large_then_small().await;
         link.run(1_000).await;
-        assert!(link.sent_no_push());
-        assert_eq!(link.heartbeats_sent(), 4);
-        link.set_removed(false).await;
-        link.push([4]).await;
-        assert_eq!(link.take_push().0, [4]);
+        assert_eq!(
+            (link.delivered_times(), link.take_delayed()),
+            (vec![], vec![Some(announced)])
+        );
+        let call = link.transport.take_call(Call::Write);
+        let (from, id) = (address(1), announced.first);
+        assert_eq!(call.decode::<WriteRequest>(), WriteRequest { from, id });
+        call.respond(&Some(large_write(2, 1)));
+        pass(1).await;
+        assert_eq!(
+            (link.delivered_times(), link.take_delayed()),
+            (vec![1, 2], vec![None])
+        );
+    });
+}
+
+#[test]
+fn a_failed_fetch_lets_the_later_writes_pass_and_keeps_the_link() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        link.receive_large_then_small().await;
+        link.transport.take_call(Call::Write).fail();
+        pass(1).await;
+        assert_eq!(
+            (link.delivered_times(), link.take_delayed().pop()),
+            (vec![2], Some(None))
+        );
+        assert!(!link.remote().is_closed());
+    });
+}
+
+#[test]
+fn the_end_of_the_connection_ends_the_fetch_and_the_delay() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        link.receive_large_then_small().await;
+        link.remote = None;
+        pass(1).await;
+        assert_eq!(link.take_delayed().pop(), Some(None));
+        assert!(link.transport.take_calls(Call::Write).is_empty());
     });
 }

@@ -3,6 +3,7 @@
 use causet::core::causality::clock::Clock;
 use causet::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairResponse};
 use causet::messages::causality::RepairFetched;
+use causet::messages::lifecycle::Halt;
 use causet::transport::Call;
 
 use super::Fixture;
@@ -55,7 +56,7 @@ fn a_repair_request_is_sent_to_the_peer_and_its_response_is_passed_to_causality(
 #[test]
 fn a_repair_over_a_broken_or_settling_link_ends_without_a_call() {
     in_virtual_time(async {
-        for link in [Fixture::new(), Fixture::healed_after(1_500).await] {
+        for link in [Fixture::guest(2), Fixture::healed_after(1_500).await] {
             link.actor.tell(fetch_repair(2));
             assert_eq!(link.repair_result().await, Ok(None));
         }
@@ -65,11 +66,10 @@ fn a_repair_over_a_broken_or_settling_link_ends_without_a_call() {
 #[test]
 fn a_link_that_has_been_settling_for_five_seconds_allows_repairs() {
     in_virtual_time(async {
-        let link = Fixture::healed_after(1_500).await;
-        // Each response ends a short outage, so the link never becomes steady.
+        let mut link = Fixture::healed_after(1_500).await;
+        // Each connection ends a short outage, so the link never becomes steady.
         for _ in 0..9 {
-            pass(599).await;
-            link.run(1).await;
+            link.interrupt(600).await;
         }
         assert!(link.batch_refusal().await.is_some());
         link.begin_repair().await.respond(&page());
@@ -102,42 +102,38 @@ fn a_malformed_repair_response_is_counted_and_fails_the_repair() {
         let link = Fixture::steady().await;
         link.begin_repair().await.respond_with_garbage();
         assert!(link.repair_result().await.is_err());
-        assert_eq!(link.malformed_count(Call::Join), 1);
+        assert_eq!(link.malformed_count("join"), 1);
     });
 }
 
 #[test]
 fn a_repair_without_a_response_fails_after_the_call_timeout() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
+        let mut link = Fixture::steady().await;
         let _pending = link.begin_repair().await;
-        link.run(1_990).await;
+        link.run(1_900).await;
         assert!(link.repairs.borrow().is_empty());
-        pass(10).await;
+        pass(100).await;
         assert!(link.repair_result().await.is_err());
     });
 }
 
 #[test]
-fn a_pending_repair_is_reported_even_after_the_link_was_dropped() {
+fn a_pending_repair_is_reported_as_failed_when_the_link_stops() {
     in_virtual_time(async {
         let link = Fixture::steady().await;
-        let (call, repairs) = (link.begin_repair().await, link.repairs.clone());
-        drop(link);
-        pass(1).await;
-        call.respond(&page());
-        pass(1).await;
-        assert_eq!(repairs.borrow().len(), 1);
+        let _pending = link.begin_repair().await;
+        link.actor.tell(Halt);
+        assert!(link.repair_result().await.is_err());
     });
 }
 
 #[test]
 fn a_page_that_arrives_after_a_long_outage_is_discarded() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
+        let mut link = Fixture::steady().await;
         let call = link.begin_repair().await;
-        pass(1_250).await;
-        link.run(1).await;
+        link.interrupt(1_250).await;
         call.respond(&page());
         assert!(link.repair_result().await.is_err());
     });
@@ -146,10 +142,9 @@ fn a_page_that_arrives_after_a_long_outage_is_discarded() {
 #[test]
 fn a_page_that_arrives_after_a_short_outage_is_used() {
     in_virtual_time(async {
-        let link = Fixture::steady().await;
+        let mut link = Fixture::steady().await;
         let call = link.begin_repair().await;
-        pass(550).await;
-        link.run(1).await;
+        link.interrupt(550).await;
         assert!(link.batch_refusal().await.is_some(), "the link is settling");
         call.respond(&page());
         assert_eq!(link.repair_result().await, Ok(Some(page())));

@@ -186,3 +186,69 @@ impl Hello {
             .ok_or(HelloError::Incompatible(self.versions))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::testing::{member, writer};
+    use crate::core::wire::envelope::RejectionReason;
+
+    fn identity(cluster: Option<&str>, n: u16) -> EnvelopeIdentity {
+        EnvelopeIdentity::new(cluster, member(n).address())
+    }
+
+    fn hello(from: u16, to: u16) -> Hello {
+        let own = identity(Some("prod"), from);
+        Hello::new(&own, writer(from).generation, member(to).address())
+    }
+
+    #[test]
+    fn a_link_uses_the_latest_version_of_both_nodes() {
+        let range = |oldest, latest| VersionRange { oldest, latest };
+        assert_eq!(range(6, 8).negotiate(range(7, 9)), Some(8));
+        assert_eq!(range(6, 6).negotiate(range(6, 7)), Some(6));
+        assert_eq!(range(6, 6).negotiate(range(7, 9)), None);
+    }
+
+    #[test]
+    fn the_hello_of_a_later_release_is_understood_despite_further_fields() {
+        let mut later = hello(1, 2);
+        later.versions.latest += 1;
+        let mut bytes = later.encode();
+        let head = *bytes.first_chunk().unwrap();
+        assert_eq!(Hello::fields_length(&head), Ok(bytes.len() - head.len()));
+        bytes.extend(b"more fields");
+        let decoded = Hello::decode(&bytes[head.len()..]).unwrap();
+        assert_eq!(
+            decoded.check_request(&identity(None, 2)),
+            Ok(member(1).address())
+        );
+    }
+
+    #[test]
+    fn both_ends_find_the_same_reason_for_a_refusal() {
+        let request = hello(1, 2);
+        for (own, reason) in [
+            (identity(Some("test"), 2), RejectionReason::Cluster),
+            (identity(Some("prod"), 3), RejectionReason::Receiver),
+        ] {
+            let error = request.check_request(&own).unwrap_err();
+            assert!(matches!(&error, HelloError::Rejected(it) if it.reason() == reason));
+            assert_eq!(request.refusal(&own).check_answer(&request), Err(error));
+        }
+    }
+
+    #[test]
+    fn other_versions_the_own_address_and_other_protocols_are_refused() {
+        let (own, mut later) = (identity(None, 2), hello(1, 2));
+        (later.versions.oldest, later.versions.latest) = (PROTOCOL + 1, PROTOCOL + 1);
+        assert_eq!(
+            later.check_request(&own),
+            Err(HelloError::Incompatible(later.versions))
+        );
+        assert!(hello(2, 2).check_request(&own).is_err());
+        assert_eq!(Hello::fields_length(b"HTTP/1.1 "), Err(HelloError::Http));
+        assert!(Hello::fields_length(b"SSH-2.0-x").is_err());
+        assert!(Hello::fields_length(b"\xC5causet\xFF\xFF").is_err());
+    }
+}

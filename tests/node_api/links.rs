@@ -1,0 +1,140 @@
+//! Links at the client port: other protocol versions, and bytes that are no link at all.
+
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+
+use causet::core::id::writer::Generation;
+use causet::core::wire::envelope::EnvelopeIdentity;
+use causet::core::wire::link::{CONFIRMATION, Hello, LINK_FIRST_BYTE, VersionRange};
+
+use crate::support::cluster::Cluster;
+use crate::support::metadata::Metadata;
+use crate::support::ports;
+use crate::support::replica::Replica;
+use crate::support::waiting::{TIMEOUT, always, now, until};
+
+/// Starts a server that answers the first bytes of each connection, and returns its address.
+/// `respond` gets that address and those bytes.
+fn mock_peer(respond: fn(&str, &[u8]) -> Vec<u8>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let name = listener.local_addr().unwrap().to_string();
+    let own = name.clone();
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            let answer = |mut stream: TcpStream| {
+                let mut request = [0; 1_024];
+                let length = stream.read(&mut request)?;
+                stream.write_all(&respond(&own, &request[..length]))
+            };
+            let _ = stream.and_then(answer);
+        }
+    });
+    name
+}
+
+fn http_response(status: &str, body: &str) -> Vec<u8> {
+    let length = body.len();
+    format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}")
+        .into()
+}
+
+fn hello(from: &str, to: &str) -> Hello {
+    let own = EnvelopeIdentity::new(None, from.parse().unwrap());
+    Hello::new(&own, Generation::new(1_000, 0), to.parse().unwrap())
+}
+
+/// Answers as release 0.1.0, which knows only HTTP.
+fn earlier_release(_: &str, request: &[u8]) -> Vec<u8> {
+    if request.starts_with(b"GET /health ") {
+        http_response("200 OK", r#"{"status":"up"}"#)
+    } else {
+        http_response("400 Bad Request", "")
+    }
+}
+
+fn later_release(own: &str, _: &[u8]) -> Vec<u8> {
+    let mut hello = hello(own, own);
+    hello.versions = VersionRange {
+        oldest: 200,
+        latest: 201,
+    };
+    hello.encode()
+}
+
+/// Otherwise a rolling upgrade would replace one replica after another by an empty one.
+#[test]
+fn an_empty_node_that_meets_only_another_protocol_version_stays_not_ready_and_says_why() {
+    let peers = [mock_peer(earlier_release), mock_peer(later_release)];
+    let replicas = peers
+        .each_ref()
+        .map(|peer| Replica::builder().view(peer).spawn());
+    for ((peer, replica), reason) in peers.iter().zip(&replicas).zip(["older", "200 to 201"]) {
+        let complaint = format!("{peer} is incompatible");
+        until(TIMEOUT, "the log names the peer", || {
+            replica.log().contains(&complaint)
+        });
+        assert!(replica.log().contains(reason), "{}", replica.log());
+    }
+    // Longer than the 3 s for which a node waits for a pending connection.
+    always(now(), std::time::Duration::from_secs(4), || {
+        for replica in &replicas {
+            replica.fetch("/ready").expect_status(503);
+            replica.get("k", &Metadata::none()).expect_status(503);
+        }
+    });
+    for (peer, replica) in peers.iter().zip(&replicas) {
+        let ready = format!("{:?}", replica.fetch("/ready"));
+        assert!(ready.contains("version") && ready.contains(peer), "{ready}");
+        assert_eq!(replica.log().matches("is incompatible").count(), 1);
+    }
+}
+
+#[test]
+fn an_unrelated_http_server_in_the_view_is_named_in_the_log_and_does_not_block_the_start() {
+    let server = mock_peer(|_, _| http_response("404 Not Found", ""));
+    let replica = Replica::builder().view(&server).start();
+    let complaint = format!("{server} is not a causet node");
+    until(TIMEOUT, "the log names the server", || {
+        replica.log().contains(&complaint)
+    });
+}
+
+/// Sends `bytes` on a new connection, and returns once the replica has closed it.
+fn send_until_closed(replica: &Replica, bytes: &[u8]) {
+    let mut stream = TcpStream::connect(replica.address()).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    stream.write_all(bytes).unwrap();
+    if let Err(error) = stream.read_to_end(&mut Vec::new()) {
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
+    }
+}
+
+#[test]
+fn bad_bytes_close_their_connection_and_change_nothing() {
+    let cluster = Cluster::start(2);
+    let replica = &cluster[0];
+    replica.create("k", "1");
+    let before = (replica.data_summary(), replica.view());
+    let hello = hello(&ports::unused_address(), &replica.name()).encode();
+    let accepted = [&hello[..], &[CONFIRMATION]].concat();
+    let mut connections = 0;
+    for start in [
+        &[LINK_FIRST_BYTE][..],
+        &hello[..Hello::HEAD_BYTES],
+        &accepted,
+    ] {
+        for byte in [0, 0x7f, 0xff] {
+            send_until_closed(replica, &[start, &[byte; 200]].concat());
+            connections += 1;
+        }
+    }
+    assert_eq!((replica.data_summary(), replica.view()), before);
+    let malformed = r#"causet_peer_messages_malformed_total{kind="link"}"#;
+    assert_eq!(
+        replica.metrics().value(malformed),
+        Some(f64::from(connections))
+    );
+    let written = replica.create("later", "2");
+    cluster[1].get_waiting("later", &written).expect_status(200);
+}
