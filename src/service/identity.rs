@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::error::PeerError;
 use super::log_limit::LogLimiter;
-use crate::core::wire::WireError;
 use crate::core::wire::envelope::{
     Direction, EnvelopeIdentity, OpenedPacket, RecentRejections, RejectedPeer, Rejection,
 };
@@ -53,9 +52,6 @@ impl IdentityCheck {
             OpenedPacket::Rejected(rejection) => {
                 self.report(&rejection, Direction::Inbound);
                 Err(PeerError::Rejected(Box::new(rejection)))
-            }
-            OpenedPacket::Returned(_) | OpenedPacket::Stray => {
-                Err(WireError::Inconsistent("a rejection in place of a call").into())
             }
         }
     }

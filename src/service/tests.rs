@@ -47,7 +47,7 @@ use crate::messages::shared_value::SharedValue;
 use crate::messages::view::{ChangeMap, MapLearned, MapOutcome, SharedTopology};
 use crate::metrics::Metrics;
 use crate::time::Uptime;
-use crate::transport::{Call, CallError, PeerTransport};
+use crate::transport::{Call, CallError, LinkStream, PeerTransport};
 
 const LOCAL: ShardId = ShardId(0);
 const REMOTE: ShardId = ShardId(1);
@@ -203,6 +203,18 @@ impl PeerTransport for FakePeers {
             }
             None => std::future::pending().boxed_local(),
         }
+    }
+
+    fn connect(&self, _: Address) -> LocalBoxFuture<'static, std::io::Result<Box<dyn LinkStream>>> {
+        unreachable!("the service layer opens no link")
+    }
+
+    fn last_response_bytes(&self, _: Address) -> Option<tokio::time::Instant> {
+        None
+    }
+
+    fn is_causet_node(&self, _: Address) -> LocalBoxFuture<'static, bool> {
+        Box::pin(std::future::ready(true))
     }
 
     fn disconnect(&self, _: Address) {}

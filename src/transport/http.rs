@@ -17,12 +17,10 @@ use awc::http::{StatusCode, Uri};
 use bytes::{Bytes, BytesMut};
 use futures::future::LocalBoxFuture;
 use futures::{FutureExt, StreamExt};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::dial::{Dialer, SharedPeer};
 use super::progress::Progress;
-use super::redial::Redials;
 use super::{Call, CallError, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport};
 use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
@@ -47,7 +45,6 @@ pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 /// The transport of one thread.
 pub struct HttpTransport {
     dialer: Dialer,
-    redials: Redials<TcpStream>,
     pools: RefCell<BTreeMap<Address, Pool>>,
     response_max_bytes: usize,
     connect_timeout: Rc<dyn Fn(Address) -> Duration>,
@@ -73,7 +70,6 @@ impl HttpTransport {
     pub fn new(dialer: Dialer, response_max_bytes: usize) -> Self {
         Self {
             dialer,
-            redials: Redials::new(),
             pools: RefCell::default(),
             response_max_bytes,
             connect_timeout: Rc::new(|_| CONNECT_TIMEOUT),
@@ -214,10 +210,7 @@ impl PeerTransport for HttpTransport {
 
     fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>> {
         let dialer = self.dialer.clone();
-        let connected = self
-            .redials
-            .connect(to, async move { dialer.dial(to).await });
-        Box::pin(async move { Ok(Box::new(connected.await?) as Box<dyn LinkStream>) })
+        Box::pin(async move { Ok(Box::new(dialer.dial(to).await?) as Box<dyn LinkStream>) })
     }
 
     fn last_response_bytes(&self, from: Address) -> Option<Instant> {

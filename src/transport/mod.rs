@@ -8,7 +8,6 @@ pub mod handshake;
 pub mod http;
 mod lookup;
 mod progress;
-mod redial;
 pub mod sealed;
 pub mod tcp;
 
@@ -107,26 +106,16 @@ pub trait PeerTransport: fmt::Debug {
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>>;
 
     /// Opens a connection for a link to `to`. The future has no deadline; drop it to give up.
-    fn connect(
-        &self,
-        to: Address,
-    ) -> LocalBoxFuture<'static, std::io::Result<Box<dyn LinkStream>>> {
-        let _ = to;
-        Box::pin(std::future::pending())
-    }
+    fn connect(&self, to: Address)
+    -> LocalBoxFuture<'static, std::io::Result<Box<dyn LinkStream>>>;
 
-    /// Returns when the last bytes of a response from `from` arrived on any call, if any did.
-    fn last_response_bytes(&self, from: Address) -> Option<Instant> {
-        let _ = from;
-        None
-    }
+    /// Returns when bytes of a large response from `from` last arrived on any call. Small responses
+    /// do not count, so they cannot hide that the link's own connection is dead.
+    fn last_response_bytes(&self, from: Address) -> Option<Instant>;
 
     /// True if the HTTP server at `address` is a causet node. Tells a release that has no links
     /// from an unrelated server.
-    fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool> {
-        let _ = address;
-        Box::pin(std::future::ready(false))
-    }
+    fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool>;
 
     /// Closes what is open towards `to`, so that the next call is a fresh attempt.
     fn disconnect(&self, to: Address);

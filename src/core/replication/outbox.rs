@@ -101,11 +101,6 @@ impl Outbox {
         self.is_awaited = true;
     }
 
-    /// True while a client waits for an acknowledgement that has not been requested yet.
-    pub fn is_awaited(&self) -> bool {
-        self.is_awaited
-    }
-
     /// Returns the next frame to send: a push, or a request for an acknowledgement.
     pub fn next_frame(&mut self) -> Option<Frame> {
         let is_sendable = self.waiting.front().map(|next| self.fits_window(next));

@@ -49,11 +49,6 @@ pub enum OpenedPacket<'a> {
     Accepted(&'a [u8]),
     /// A message for another node or cluster; its payload must not be used.
     Rejected(Rejection),
-    /// Another node has rejected a message that this node sent.
-    Returned(Rejection),
-    /// Another node has rejected a message that this node did not send. This node ignores the
-    /// packet.
-    Stray,
 }
 
 /// A report that a message reached the wrong node. No part of the message was applied.
@@ -109,17 +104,11 @@ impl EnvelopeIdentity {
     /// node.
     ///
     /// # Errors
-    /// [`WireError`] if the bytes are not a packet of this protocol version.
+    /// [`WireError`] if the bytes are not a message of this protocol version.
     pub fn open<'a>(&self, bytes: &'a [u8]) -> Result<OpenedPacket<'a>, WireError> {
-        let (kind, mut fields) = Fields::of(bytes)?;
-        if kind == REJECTION {
-            let rejection = Rejection::decode(bytes)?;
-            return Ok(if rejection.sender == *self {
-                OpenedPacket::Returned(rejection)
-            } else {
-                OpenedPacket::Stray
-            });
-        }
+        let (MESSAGE, mut fields) = Fields::of(bytes)? else {
+            return Err(malformed("a rejection in place of a message"));
+        };
         let (cluster, sender, receiver) = (fields.take()?, fields.take()?, fields.take()?);
         if receiver == self.address.as_bytes() && !conflict(cluster, self.cluster.as_bytes()) {
             return Ok(OpenedPacket::Accepted(fields.0));

@@ -74,5 +74,9 @@ impl PeerTransport for SimTransport {
         state.response_bytes.get(&(from, self.own_address)).copied()
     }
 
+    fn is_causet_node(&self, _: Address) -> LocalBoxFuture<'static, bool> {
+        Box::pin(std::future::ready(true))
+    }
+
     fn disconnect(&self, _: Address) {}
 }

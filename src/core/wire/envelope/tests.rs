@@ -19,7 +19,7 @@ fn rejection(
     match reached.open(&sender.seal(address(to), b"payload")).unwrap() {
         OpenedPacket::Accepted(b"payload") => None,
         OpenedPacket::Rejected(rejection) => Some(rejection),
-        other => panic!("{other:?}"),
+        OpenedPacket::Accepted(other) => panic!("{other:?}"),
     }
 }
 
@@ -44,14 +44,12 @@ fn a_message_is_accepted_only_by_its_receiver_in_a_matching_cluster() {
 }
 
 #[test]
-fn a_rejection_concerns_only_the_sender_and_is_never_rejected() {
+fn a_rejection_round_trips_and_is_not_accepted_as_a_message() {
     let (sender, reached) = (node(Some("prod"), 1), node(Some("staging"), 2));
     let rejection = rejection(&sender, 2, &reached).unwrap();
     let bytes = rejection.encode();
-    assert_eq!(sender.open(&bytes), Ok(OpenedPacket::Returned(rejection)));
-    for other in [reached, node(Some("prod"), 3), node(Some("test"), 1)] {
-        assert_eq!(other.open(&bytes), Ok(OpenedPacket::Stray));
-    }
+    assert_eq!(Rejection::decode(&bytes), Ok(rejection));
+    assert!(sender.open(&bytes).is_err() && reached.open(&bytes).is_err());
 }
 
 #[test]

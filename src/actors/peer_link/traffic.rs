@@ -1,0 +1,123 @@
+//! The traffic on a link's connection: reads frames, passes their contents to the other actors, and
+//! writes the session's output.
+
+use std::task;
+
+use super::PeerLink;
+use super::connection::{Connection, Ending};
+use crate::core::replication::inbox::Released;
+use crate::core::replication::link::LinkState;
+use crate::core::replication::session::{LinkEffect, Reception};
+use crate::core::wire::link::Acknowledgement;
+use crate::core::wire::{PushRefusal, PushResponse};
+use crate::messages::causality::{DeliverBatch, PushAcknowledged};
+use crate::messages::peers::{LinkRole, LivenessReported, PushesDelayed};
+use crate::messages::view::ReceiveHeartbeat;
+
+impl PeerLink {
+    /// Reads, performs the resulting effects, and writes.
+    pub(super) fn exchange(&mut self, context: &mut task::Context<'_>) -> Result<(), Ending> {
+        if self.connection.is_none() {
+            return Ok(());
+        }
+        // A process that was paused must not take the bytes that have piled up for signs of life.
+        if self.link.state(self.now()) == LinkState::Broken {
+            self.count_call_progress();
+            if self.link.state(self.now()) == LinkState::Broken {
+                return Err(Ending::Silent(self.link.silence_ms()));
+            }
+        }
+        let reception = Reception {
+            own_table: &self.announcement.heartbeat.table,
+            refusal: self.push_refusal(),
+            now_us: self.parts.uptime.now_us(),
+        };
+        let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
+        let read = connection.read(&mut self.link, reception, context);
+        // The frames that came before an error or the end of the stream still count.
+        self.perform_effects(context)?;
+        read?;
+        let connection = self.connection.as_mut().ok_or(Ending::Closed)?;
+        Ok(connection.write(context)?)
+    }
+
+    /// Returns why this node refuses the peer's pushes, or `None` if it accepts them.
+    fn push_refusal(&self) -> Option<PushRefusal> {
+        match self.role {
+            LinkRole::Guest => Some(PushRefusal::UnknownSender),
+            LinkRole::Removed => Some(PushRefusal::NotServing),
+            LinkRole::Member if !self.is_steady() => Some(PushRefusal::Unsteady),
+            LinkRole::Member => {
+                (!self.parts.edges.deliver_batch.has_room()).then_some(PushRefusal::Overloaded)
+            }
+        }
+    }
+
+    pub(super) fn is_steady(&self) -> bool {
+        self.link.state(self.now()) == LinkState::Steady
+    }
+
+    fn perform_effects(&mut self, context: &mut task::Context<'_>) -> Result<(), Ending> {
+        let Some(mut connection) = self.connection.take() else {
+            return Ok(());
+        };
+        let mut result = Ok(());
+        while result.is_ok() {
+            match connection.session.next_effect() {
+                Some(effect) => result = self.perform(effect, &mut connection),
+                None if connection.collect_results(context) => {}
+                None => break,
+            }
+        }
+        self.connection = Some(connection);
+        result
+    }
+
+    fn perform(&self, effect: LinkEffect, connection: &mut Connection) -> Result<(), Ending> {
+        let (peer, edges) = (self.peer, &self.parts.edges);
+        match effect {
+            LinkEffect::Heartbeat(heartbeat) => {
+                self.reporter
+                    .set_round_trip(self.link.round_trip().median_us());
+                // The next heartbeat replaces one that finds the mailbox full.
+                let _ = edges
+                    .receive_heartbeat
+                    .offer(ReceiveHeartbeat { heartbeat });
+            }
+            LinkEffect::Liveness(report) => {
+                edges
+                    .liveness_reported
+                    .tell(LivenessReported { peer, report });
+            }
+            LinkEffect::Push(Released::Batch(batch)) => {
+                let reply = connection.expect_response(batch.writer);
+                edges.deliver_batch.tell(DeliverBatch { batch, reply });
+            }
+            LinkEffect::Push(Released::Refused(writer, refusal)) => {
+                let reply = connection.expect_response(writer);
+                let _ = reply.send(PushResponse::Refused(refusal));
+            }
+            LinkEffect::Fetch(id) => connection.fetch(id, self.fetch_write(self.own_address(), id)),
+            LinkEffect::Acknowledged(acknowledgement) => self.pass_on(acknowledgement),
+            LinkEffect::Delayed(arriving) => {
+                edges.pushes_delayed.tell(PushesDelayed { peer, arriving });
+            }
+            LinkEffect::Goodbye => return Err(Ending::Goodbye),
+        }
+        Ok(())
+    }
+
+    fn pass_on(&self, acknowledgement: Acknowledgement) {
+        let Acknowledgement {
+            pushes,
+            writer,
+            response,
+        } = acknowledgement;
+        self.reporter.count_pushes(response.label(), pushes);
+        if let PushResponse::Admitted(upto) = response {
+            let peer = self.peer;
+            let acknowledged = PushAcknowledged { peer, writer, upto };
+            self.parts.edges.push_acknowledged.tell(acknowledged);
+        }
+    }
+}
