@@ -5,6 +5,7 @@
 mod call;
 mod connection;
 mod flow;
+mod meter;
 mod route;
 mod socket;
 mod state;
@@ -13,6 +14,7 @@ mod tests;
 mod transport;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
@@ -251,9 +253,19 @@ impl Network {
         self.0.borrow().stats
     }
 
-    /// Returns the encoded form of the last heartbeat that a node sent.
-    pub(super) fn last_heartbeat(&self, from: Address) -> Option<Bytes> {
-        self.0.borrow().heartbeats.get(&from).cloned()
+    /// Makes the network measure the heartbeats on all later connections.
+    pub(super) fn measure_heartbeats(&self) {
+        self.0.borrow_mut().heartbeat_bytes = Some(BTreeMap::new());
+    }
+
+    /// Returns the size of the last measured heartbeat that a node sent.
+    pub(super) fn heartbeat_bytes(&self, from: Address) -> Option<usize> {
+        self.0
+            .borrow()
+            .heartbeat_bytes
+            .as_ref()?
+            .get(&from)
+            .copied()
     }
 
     /// True if `node` is the process that is now attached at `address`.

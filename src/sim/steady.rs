@@ -113,6 +113,7 @@ impl Run {
             delay_max_us: 1_000,
             ..NetworkConditions::RELIABLE
         });
+        cluster.network.measure_heartbeats();
         let workload = Rc::new(Workload::new(&cluster));
         Self {
             plan,

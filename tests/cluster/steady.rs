@@ -40,6 +40,7 @@ fn run_checked(plan: &SteadyPlan) -> SteadyReport {
 
 fn assert_nothing_grows(report: &SteadyReport) {
     let first = &report.measurements[0];
+    assert!(first.sizes["bytes of a heartbeat"] > 0);
     for later in &report.measurements[1..] {
         let names = grown(first, later);
         assert_eq!(names, [""; 0], "{first:#?} {later:#?}");

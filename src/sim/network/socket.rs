@@ -11,6 +11,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::meter::HeartbeatMeter;
 use crate::core::id::Address;
 use crate::transport::LinkStream;
 
@@ -46,6 +47,7 @@ pub(super) struct Socket {
     pub(super) received: VecDeque<Bytes>,
     /// True if the host must send a reset after the unsent bytes.
     pub(super) owes_reset: bool,
+    pub(super) meter: HeartbeatMeter,
     /// The number of written bytes that the peer has not read.
     outstanding: usize,
     reader: Option<Waker>,
@@ -53,7 +55,7 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    fn new(address: Address) -> Self {
+    fn new(address: Address, has_dialled: bool) -> Self {
         Self {
             address,
             state: SocketState::Open,
@@ -61,6 +63,7 @@ impl Socket {
             unsent: BytesMut::new(),
             received: VecDeque::new(),
             owes_reset: false,
+            meter: HeartbeatMeter::new(has_dialled),
             outstanding: 0,
             reader: None,
             writer: None,
@@ -119,7 +122,7 @@ impl Connection {
     /// Returns a new connection, and the streams of the dialing and the accepting node.
     pub(super) fn new(from: Address, to: Address) -> (Self, [SimStream; 2]) {
         let connection = Self(Arc::new(Mutex::new(SocketPair {
-            sockets: [from, to].map(Socket::new),
+            sockets: [Socket::new(from, true), Socket::new(to, false)],
             is_black_holed: false,
             carrier: None,
         })));

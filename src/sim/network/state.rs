@@ -6,7 +6,6 @@ use std::hash::Hash;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::Notify;
@@ -57,8 +56,8 @@ pub(super) struct NetworkState {
     pub(super) stats: NetworkStats,
     /// The number of processes started so far at each address.
     pub(super) generations: BTreeMap<Address, u64>,
-    /// The last heartbeat that each node sent, encoded.
-    pub(super) heartbeats: BTreeMap<Address, Bytes>,
+    /// The size of the last heartbeat that each node sent; `None` if heartbeats are not measured.
+    pub(super) heartbeat_bytes: Option<BTreeMap<Address, usize>>,
     /// Notified whenever a node is detached.
     pub(super) node_stopped: Rc<Notify>,
 }
@@ -84,7 +83,7 @@ impl NetworkState {
             event_count: 0,
             stats: NetworkStats::default(),
             generations: BTreeMap::new(),
-            heartbeats: BTreeMap::new(),
+            heartbeat_bytes: None,
             node_stopped: Rc::default(),
         }
     }

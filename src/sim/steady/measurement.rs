@@ -76,8 +76,8 @@ pub(super) async fn node_sizes(cluster: &Cluster) -> BTreeMap<String, u64> {
                 record("watermarks", range_state.coverage.watermark.len());
             }
         }
-        if let Some(bytes) = cluster.network.last_heartbeat(*address) {
-            record("bytes of a heartbeat", bytes.len());
+        if let Some(bytes) = cluster.network.heartbeat_bytes(*address) {
+            record("bytes of a heartbeat", bytes);
         }
     }
     for text in cluster.metrics() {
