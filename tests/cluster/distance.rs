@@ -152,6 +152,7 @@ fn an_isolated_node_leaves_the_views_and_converges_in_time_once_its_links_have_s
                 cluster.view(A).await.len() == 2 && cluster.view(C).await.len() == 1
             })
             .await;
+            sleep(Duration::from_secs(1)).await;
             cluster.network.heal();
             let healed = Instant::now();
             let back = until(1_000 + extra_ms, "back", async || {
