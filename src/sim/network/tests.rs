@@ -1,5 +1,6 @@
 use std::io::ErrorKind;
 
+use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
