@@ -171,11 +171,6 @@ impl Default for ReplicationSettings {
 /// that is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipSettings {
-    /// The time between probes; each probe goes to one member.
-    pub probe_period_ms: u64,
-    /// How long a node waits for the response to a probe. It then asks other members to probe the
-    /// same target. This time must be less than `probe_period_ms`.
-    pub probe_rtt_ms: u64,
     /// How long a member stays in the view while neither this node nor any peer hears it.
     pub suspicion_ms: u64,
     /// How long a member from `VIEW` counts as up after the start, if it has not yet responded
@@ -196,8 +191,6 @@ pub struct MembershipSettings {
 impl Default for MembershipSettings {
     fn default() -> Self {
         Self {
-            probe_period_ms: 250,
-            probe_rtt_ms: 80,
             suspicion_ms: 1_000,
             startup_grace_ms: 10_000,
             forget_after_ms: 10 * 24 * 60 * 60 * 1_000,

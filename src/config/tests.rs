@@ -397,7 +397,7 @@ fn every_field_has_a_row_in_the_table_and_every_row_sets_its_own_field() {
         "limits",
         "storage",
     ];
-    let without_flag = ["small-cluster-max", "probe-period-ms", "probe-rtt-ms"];
+    let without_flag = ["small-cluster-max"];
     let fields = printed
         .lines()
         .filter_map(|line| line.trim().split_once(": "));

@@ -47,3 +47,4 @@ mod stored;
 mod timing;
 mod values;
 mod write_concern;
+mod zones;

@@ -20,7 +20,7 @@ pub enum MapChange {
         /// The shard that the node is added to.
         shard: ShardId,
     },
-    /// Spreads the nodes in the view evenly over a number of shards.
+    /// Spreads the nodes in the view evenly over a number of shards, and each shard over the zones.
     Reshard {
         /// The new number of shards.
         shards: usize,
@@ -73,8 +73,9 @@ impl Membership {
         match change {
             MapChange::AddMember { node, shard } => self.build_map_with_member(node, shard, origin),
             MapChange::Reshard { shards } => {
-                let nodes = self.view().into_iter().map(Member::new);
-                let map = newest.resharded(nodes, shards, origin);
+                let view = self.view().into_iter();
+                let nodes = view.map(|node| (Member::new(node), self.zone_of(node)));
+                let map = newest.resharded_over_zones(nodes, shards, origin);
                 map.map_err(|_| MapOutcome::TooFewNodes)
             }
         }
