@@ -421,9 +421,10 @@ fn every_field_has_a_row_in_the_table_and_every_row_sets_its_own_field() {
         let other = number.range.end() - 1;
         number.set(&mut settings, other);
         assert_eq!(number.get(&settings), other, "--{}", setting.flag);
-        let field = format!("{}: {other},", setting.flag.replace('-', "_"));
+        let field = setting.flag.replace('-', "_");
         assert!(
-            format!("{settings:#?}").contains(&field),
+            format!("{settings:#?}").contains(&format!("{field}: {other},"))
+                || format!("{settings:?}").contains(&format!("{field}: Some({other})")),
             "--{} sets another field",
             setting.flag
         );

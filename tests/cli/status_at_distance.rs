@@ -80,9 +80,9 @@ fn assert_well_with(distant: Mock) {
 }
 
 #[test]
-fn a_replica_that_responds_after_three_round_trips_is_well() {
+fn a_replica_that_responds_after_six_round_trips_is_well() {
     assert_well_with(Mock {
-        delay: Duration::from_millis(1_800),
+        delay: Duration::from_millis(3_600),
         ..Mock::default()
     });
 }
