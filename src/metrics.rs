@@ -126,7 +126,7 @@ families! {
     link_breaks: IntCounterVec("causet_link_breaks_total", &["peer"]);
     /// 1 for a peer that shares no protocol version with this node.
     peer_incompatible: IntGaugeVec("causet_peer_incompatible", &["peer"]);
-    /// Smoothed round trip of the link to a peer, in seconds.
+    /// Median round trip of the link to a peer, in seconds.
     link_round_trip: GaugeVec("causet_link_round_trip_seconds", &["peer"]);
     /// Seconds for which a peer has lacked a write that this replica accepted; 0 if it has all.
     replication_lag: GaugeVec("causet_replication_lag_seconds", &["peer"]);

@@ -352,8 +352,9 @@ impl Handler<Mail<PushWrite>> for PeerLink {
 
     fn handle(&mut self, mail: Mail<PushWrite>, _: &mut Context<Self>) {
         let may_push = self.role == LinkRole::Member && self.is_steady();
+        let now_us = self.parts.uptime.now_us();
         if let Some(session) = self.session().filter(|_| may_push)
-            && session.outbox.push(mail.open().pushed).is_err()
+            && session.outbox.push(mail.open().pushed, now_us).is_err()
         {
             self.reporter.report_overflow();
         }

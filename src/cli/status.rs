@@ -9,6 +9,7 @@
 //! and [`render`] formats the result. Every time limit grows with the cluster's round trip.
 
 mod diagnosis;
+mod finding;
 mod links;
 mod poll;
 mod refusals;

@@ -7,6 +7,7 @@ mod connection;
 mod flow;
 mod meter;
 mod route;
+mod segment;
 mod socket;
 mod state;
 #[cfg(test)]

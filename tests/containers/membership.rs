@@ -11,8 +11,8 @@ use crate::support::waiting::{now, sleep, within};
 
 /// The time limit for a stopped replica to leave the views. The contract says "at once". The
 /// replica announces its departure before it exits, so the limit allows only for one message and
-/// the test's polling. Failure detection alone would miss the limit: it takes at least 1.25 s, a
-/// probe period plus the suspicion timeout.
+/// the test's polling. Failure detection alone would miss the limit: it takes at least the
+/// suspicion time of 1 s.
 const DEPARTURE_BOUND: Duration = Duration::from_secs(1);
 
 #[test]
@@ -62,7 +62,7 @@ fn a_running_replica_that_is_deleted_from_the_view_stays_out_until_it_is_added_a
     let again = cluster.change_view(B, "DELETE", C);
     again.expect_error(404, "View has no such replica");
 
-    // If probes could bring the replica back, four probe periods would be enough.
+    // If heartbeats could bring the replica back, four of them would be enough.
     sleep(Duration::from_secs(1));
     for replica in [A, B] {
         cluster.check_view(replica, &[A, B]).unwrap();

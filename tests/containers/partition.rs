@@ -9,8 +9,8 @@ use crate::support::waiting::{now, sleep};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The time limit for a reconnected replica to return to the views. The contract says "at once". In
-/// practice, the last probe from the partition must time out, the next probe must succeed, and all
-/// replicas must learn of it. That takes a few probe periods of 250 ms. The limit is shorter than
+/// practice, each link must dial again, which it does every 250 ms, and complete its handshake.
+/// The limit is shorter than
 /// [`SETTLE_TIME`].
 const REJOIN_BOUND: Duration = Duration::from_millis(1_500);
 

@@ -6,12 +6,14 @@ use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
+use tokio::time::{Sleep, sleep};
 
 use crate::core::causality::write::Write;
 use crate::core::id::writer::{WriteId, Writer};
@@ -52,6 +54,8 @@ pub(super) struct Connection {
     /// The responses to the peer's pushes that are still awaited, oldest first.
     responses: VecDeque<(Writer, oneshot::Receiver<PushResponse>)>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, (WriteId, Option<Write>)>>,
+    /// Runs while the outbox holds writes back.
+    hold: Option<Pin<Box<Sleep>>>,
 }
 
 impl Connection {
@@ -61,6 +65,7 @@ impl Connection {
             stream,
             responses: VecDeque::new(),
             fetches: FuturesUnordered::new(),
+            hold: None,
         }
     }
 
@@ -133,6 +138,7 @@ impl Connection {
 
     /// Writes the session's output to the socket, until either is exhausted.
     pub(super) fn write(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        self.check_hold(context);
         self.session.send_acknowledgements();
         loop {
             self.session.send_pushes();
@@ -146,6 +152,24 @@ impl Connection {
                 Poll::Pending => return Ok(()),
             }
         }
+    }
+
+    /// Releases held writes at the next tick of the runtime's timer, which ticks every millisecond.
+    fn check_hold(&mut self, context: &mut Context<'_>) {
+        let outbox = &mut self.session.outbox;
+        if outbox.is_holding() {
+            let next_tick = || Box::pin(sleep(Duration::from_micros(1)));
+            if self
+                .hold
+                .get_or_insert_with(next_tick)
+                .poll_unpin(context)
+                .is_pending()
+            {
+                return;
+            }
+            outbox.release();
+        }
+        self.hold = None;
     }
 
     /// Closes the connection, and discards the bytes that it has not delivered.

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::finding::Finding;
 use super::links::{allowance, longest_round_trip};
 use super::refusals::refusals;
-use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
 use crate::cli::output::{and_list, format_duration, short_list};
 use crate::core::id::Address;
@@ -26,22 +27,6 @@ pub(super) struct Diagnosis {
     pub(super) problems: Vec<Finding>,
     /// Conditions that deserve attention but do not make the cluster unhealthy.
     pub(super) warnings: Vec<Finding>,
-}
-
-/// One problem or warning.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Finding {
-    /// A description of the condition, without a final full stop.
-    pub(super) what: String,
-    /// Advice on what the operator should do next.
-    pub(super) next: String,
-}
-
-impl Finding {
-    pub(super) fn new(what: String, next: impl Into<String>) -> Self {
-        let next = next.into();
-        Self { what, next }
-    }
 }
 
 impl Diagnosis {
@@ -73,19 +58,6 @@ impl Diagnosis {
     pub(super) fn is_well(&self) -> bool {
         self.problems.is_empty()
     }
-}
-
-/// Returns the ID and the owners of each shard. A shard has no owners if the cluster has forgotten
-/// (stopped waiting for) all of them. The result includes such shards.
-pub(super) fn shards(
-    cluster: &ClusterSnapshot,
-) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
-    (0..cluster.shard_count).map(|number| {
-        let shard = format!("s{number}");
-        let owns = |replica: &&ReplicaSnapshot| replica.shard.as_ref() == Some(&shard);
-        let owners = cluster.replicas.iter().filter(owns).collect();
-        (shard, owners)
-    })
 }
 
 /// Reports each shard for which no owner is up.

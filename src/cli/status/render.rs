@@ -6,7 +6,8 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
-use super::diagnosis::{Diagnosis, Finding};
+use super::diagnosis::Diagnosis;
+use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::cli::output::{Colours, Table, Tone, format_bytes, format_duration, pluralize};
 

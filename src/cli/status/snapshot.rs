@@ -191,3 +191,16 @@ fn diverging_peer(responses: &ClusterResponses, address: Address) -> Option<Addr
     let mut peers = responses.status.members.iter().map(|it| it.address);
     peers.find(|peer| comparable_digest(*peer).is_some_and(|other| digest.diverges_from(other)))
 }
+
+/// Returns the ID and the owners of each shard. A shard has no owners if the cluster has forgotten
+/// (stopped waiting for) all of them. The result includes such shards.
+pub(super) fn shards(
+    cluster: &ClusterSnapshot,
+) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
+    (0..cluster.shard_count).map(|number| {
+        let shard = format!("s{number}");
+        let owns = |replica: &&ReplicaSnapshot| replica.shard.as_ref() == Some(&shard);
+        let owners = cluster.replicas.iter().filter(owns).collect();
+        (shard, owners)
+    })
+}

@@ -3,7 +3,8 @@
 mod links;
 mod zones;
 
-use super::diagnosis::{Diagnosis, Finding};
+use super::diagnosis::Diagnosis;
+use super::finding::Finding;
 use super::render::{LinkDetail, as_json, as_text};
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::admin_client::Metrics;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::diagnosis::{Finding, shards};
-use super::snapshot::{ClusterSnapshot, ReplicaSnapshot};
+use super::finding::Finding;
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, shards};
 use crate::cli::output::{and_list, pluralize};
 use crate::core::sharding::map::REPLICAS_MIN;
 

@@ -1,5 +1,5 @@
 //! The evidence from which a node decides whether a member is up: the status of its own link to the
-//! member, and the reports of its peers (protocol §8).
+//! member, and the reports of its peers (protocol §11).
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ impl Contact {
 pub struct LinkStatus {
     /// Whether the peer is heard.
     pub contact: Contact,
-    /// The smoothed round trip in milliseconds, rounded down; 0 before the first measurement. It
+    /// The median round trip in milliseconds, rounded down; 0 before the first measurement. It
     /// includes the time that bytes spend in queues.
     pub round_trip_ms: u64,
     /// How long the peer may be silent before the link breaks, in milliseconds. It follows the

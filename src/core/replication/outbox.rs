@@ -5,6 +5,9 @@
 //! with its next heartbeat. The outbox asks for an earlier acknowledgement when a client waits for
 //! it, or when the window would otherwise stall.
 //!
+//! A push costs both nodes far more than a write within it. A write that closely follows another is
+//! therefore *held* for a moment, so that a stream of writes shares few pushes.
+//!
 //! Pushes are never retried. If the queue overflows or the connection ends, the peer fetches the
 //! missing writes by a repair.
 
@@ -21,6 +24,12 @@ use crate::core::wire::{ArrivingWrites, WireError, WriteBatch};
 
 /// The outbox asks for an acknowledgement after this many pushes, long before the window is full.
 const UNREQUESTED_MAX: usize = PUSH_WINDOW / 8;
+
+/// A write is held if it comes less than this long after the previous one.
+const CLOSE_US: u64 = 1_000;
+
+/// Held writes leave early once they weigh this much, because a larger push saves little more.
+const HELD_MAX_BYTES: usize = 32 << 10;
 
 /// The size limits of an [`Outbox`] and of its batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +72,9 @@ pub struct Outbox {
     unrequested: usize,
     /// True while a client waits for the acknowledgement of a write that may still be queued.
     is_awaited: bool,
+    /// When the latest write was queued, in microseconds of uptime.
+    last_write_us: Option<u64>,
+    is_holding: bool,
 }
 
 impl Outbox {
@@ -77,32 +89,56 @@ impl Outbox {
             in_flight_bytes: 0,
             unrequested: 0,
             is_awaited: false,
+            last_write_us: None,
+            is_holding: false,
         }
     }
 
-    /// Queues a write.
+    /// Queues a write. If the outbox [is holding](Outbox::is_holding) afterwards, the caller must
+    /// [release](Outbox::release) it within a millisecond.
     ///
     /// # Errors
     /// [`OutboxOverflow`] if the write exceeds a limit of the queue. The outbox then drops this
     /// write and all queued writes. Pushes that were already sent are not affected.
-    pub fn push(&mut self, pushed: PushedWrite) -> Result<(), OutboxOverflow> {
+    pub fn push(&mut self, pushed: PushedWrite, now_us: u64) -> Result<(), OutboxOverflow> {
         let bytes = self.waiting_bytes + pushed.write.weight();
         if self.waiting.len() >= self.limits.writes || bytes > self.limits.bytes {
             self.drop_waiting();
             return Err(OutboxOverflow);
         }
+        let last_us = self.last_write_us.replace(now_us);
+        if self.waiting.is_empty() {
+            self.is_holding = last_us.is_some_and(|last_us| now_us - last_us < CLOSE_US);
+        }
         self.waiting_bytes = bytes;
         self.waiting.push_back(pushed);
+        // Holding must never be the cause of an overflow.
+        self.is_holding &= self.waiting.len() < self.limits.writes / 2
+            && bytes < HELD_MAX_BYTES.min(self.limits.bytes / 2);
         Ok(())
+    }
+
+    /// True while the queued writes wait for further ones to join them.
+    pub fn is_holding(&self) -> bool {
+        self.is_holding
+    }
+
+    /// Lets the held writes leave.
+    pub fn release(&mut self) {
+        self.is_holding = false;
     }
 
     /// Records that a client waits for the acknowledgement of a write that was queued earlier.
     pub fn expedite(&mut self) {
         self.is_awaited = true;
+        self.release();
     }
 
     /// Returns the next frame to send: a push, or a request for an acknowledgement.
     pub fn next_frame(&mut self) -> Option<Frame> {
+        if self.is_holding {
+            return None;
+        }
         let is_sendable = self.waiting.front().map(|next| self.fits_window(next));
         if is_sendable == Some(true) && self.unrequested < UNREQUESTED_MAX {
             return self.next_push();
@@ -196,6 +232,7 @@ impl Outbox {
 
     /// Drops the writes that have not been sent yet.
     pub fn drop_waiting(&mut self) {
+        self.release();
         self.waiting.clear();
         self.waiting_bytes = 0;
     }

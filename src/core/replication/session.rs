@@ -123,6 +123,7 @@ impl LinkSession {
     pub fn send_heartbeat(&mut self, own: &Announcement, now_us: u64) {
         self.inbox.request_acknowledgement();
         self.send_acknowledgements();
+        self.outbox.release();
         self.send_pushes();
         let table = &own.heartbeat.table;
         let announced = self
@@ -164,6 +165,7 @@ impl LinkSession {
 
     /// Tells the peer that this node is shutting down. The session sends nothing afterwards.
     pub fn send_goodbye(&mut self) {
+        self.outbox.release();
         self.send_pushes();
         self.send(&Frame::Goodbye);
         self.has_said_goodbye = true;

@@ -12,7 +12,8 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep_until};
 
 use super::Network;
-use super::flow::{Flow, Segment};
+use super::flow::Flow;
+use super::segment::Segment;
 use crate::core::id::Address;
 use crate::node::Node;
 use crate::service::{PeerError, peer};

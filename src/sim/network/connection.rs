@@ -15,7 +15,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Network;
-use super::flow::{Flow, Segment};
+use super::flow::Flow;
+use super::segment::Segment;
 use super::socket::{Connection, Shutdown, SimStream, Socket, SocketPair, SocketState};
 use super::state::NetworkState;
 use crate::core::id::Address;

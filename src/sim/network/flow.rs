@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
 use rand::RngExt;
 use tokio::time::Instant;
 
+use super::segment::{Schedule, Segment};
 use super::state::NetworkState;
 use crate::core::id::Address;
 
@@ -20,33 +20,6 @@ const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// How many segments in a thousand end at a random byte.
 const SPLIT_PERMILLE: u32 = 100;
-
-#[derive(Debug, Hash)]
-pub(super) enum Segment {
-    Data(Bytes),
-    /// The sender has closed the connection after its last byte.
-    Close,
-    /// The sender does not know the connection, or has aborted it.
-    Reset,
-}
-
-impl Segment {
-    pub(super) fn len(&self) -> usize {
-        match self {
-            Self::Data(bytes) => bytes.len(),
-            Self::Close | Self::Reset => 0,
-        }
-    }
-}
-
-/// The times that the network has chosen for one segment.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Schedule {
-    /// When the segment stops occupying the route.
-    pub(super) departure: Instant,
-    pub(super) arrival: Instant,
-    pub(super) is_retransmitted: bool,
-}
 
 #[derive(Debug)]
 pub(super) struct Flow {

@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::flow::{Schedule, Segment};
 use super::route::{PACKET_BYTES, Route};
+use super::segment::{Schedule, Segment};
 use super::socket::{Connection, Socket, SocketPair};
 use super::{NetworkConditions, NetworkStats};
 use crate::core::id::Address;

@@ -72,6 +72,21 @@ fn writes_are_pushed_without_waiting_and_those_that_come_together_share_a_batch(
 }
 
 #[test]
+fn a_write_that_closely_follows_another_is_held_until_the_next_millisecond() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        for ms in [1, 2] {
+            link.actor.tell(push_write(ms, &[2]));
+            // Lets the actor run without advancing the time.
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(link.take_pushes(), [[1]]);
+        pass(2).await;
+        assert_eq!(link.take_pushes(), [[2]]);
+    });
+}
+
+#[test]
 fn causality_learns_how_far_the_peer_has_acknowledged_the_writer() {
     in_virtual_time(async {
         let mut link = Fixture::steady().await;

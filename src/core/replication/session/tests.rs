@@ -116,7 +116,7 @@ fn a_heartbeat_that_overtakes_queued_writes_names_them_first() {
             write: write_after(1, ms, &[]),
             previous_timestamp: Timestamp::from_ms(ms - 1),
         };
-        one.session.outbox.push(pushed).unwrap();
+        one.session.outbox.push(pushed, 0).unwrap();
     }
     let effects = other.receive(&one.beat(0), 0).unwrap();
     let [
