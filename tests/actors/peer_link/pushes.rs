@@ -142,7 +142,8 @@ fn writes_made_before_the_link_is_up_are_never_pushed() {
 fn an_overflowing_outbox_is_emptied_and_pushing_continues_with_later_writes() {
     in_virtual_time(async {
         let mut link = Fixture::steady().await;
-        link.push(1..=7).await;
+        link.push(1..=6).await;
+        link.push([7]).await;
         assert_eq!(link.take_pushes(), [[7]]);
         assert_eq!(
             link.metrics

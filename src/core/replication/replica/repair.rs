@@ -141,10 +141,10 @@ impl Replica {
         in_flight.any(|request| request.purpose != Purpose::Compare || is_split)
     }
 
-    /// True if the sender of `report` holds slots that this node owns. No other report can lead to
-    /// a repair.
+    /// True if the sender of `report` holds slots that this node holds too. No other report can lead
+    /// to a request. Handoff copies count, because their release may need the peer's stable clock.
     pub fn shares_slots(&self, report: &ProgressReport) -> bool {
-        let mut own = self.range_states.iter();
+        let mut own = self.held_states();
         own.any(|own| (report.range_states.iter()).any(|it| it.slots.intersects(&own.slots)))
     }
 
