@@ -73,6 +73,9 @@ pub struct ViewParts {
 pub struct View {
     /// The peer list that was last sent to `Broadcaster`.
     sent_links: Option<LinksChanged>,
+    /// True if a round trip has changed since the topology was published. It waits for the next
+    /// tick, because the round trips of a busy machine change many times a second.
+    has_new_round_trips: bool,
     /// The earliest uptime for the next warning that the cluster cannot forget (stop waiting for)
     /// any down member.
     next_blocked_log_at: Millis,
@@ -87,6 +90,7 @@ impl View {
     pub fn new(parts: ViewParts) -> Self {
         Self {
             sent_links: None,
+            has_new_round_trips: false,
             next_blocked_log_at: 0,
             timer: None,
             parts,
@@ -105,6 +109,9 @@ impl View {
         effects.extend(self.parts.membership.forget_overdue(now, wall_ms));
         effects.extend(self.parts.membership.check_address_change(now, wall_ms));
         self.perform(effects, ctx);
+        if self.has_new_round_trips {
+            self.publish_topology();
+        }
     }
 
     fn perform(&mut self, effects: Vec<MembershipEffect>, ctx: &mut Context<Self>) {
@@ -138,7 +145,8 @@ impl View {
     }
 
     /// Publishes the routing information if it has changed.
-    fn publish_topology(&self) {
+    fn publish_topology(&mut self) {
+        self.has_new_round_trips = false;
         let current = self.parts.membership.topology();
         if *self.parts.topology.get() != current {
             self.parts.topology.set(current);
@@ -295,9 +303,13 @@ impl Handler<Mail<LinkChanged>> for View {
     fn handle(&mut self, mail: Mail<LinkChanged>, ctx: &mut Context<Self>) {
         let LinkChanged { peer, status } = mail.open();
         let now = self.parts.uptime.now();
+        let before = self.parts.membership.contact(peer);
         let effects = self.parts.membership.set_link(peer, status, now);
         self.perform(effects, ctx);
-        self.publish_topology();
+        self.has_new_round_trips = true;
+        if self.parts.membership.contact(peer) != before {
+            self.publish_topology();
+        }
     }
 }
 

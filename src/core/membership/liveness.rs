@@ -48,10 +48,10 @@ pub struct LinkStatus {
 }
 
 impl LinkStatus {
-    /// True if the contact is the same, and each time differs by at most an eighth or 2 ms. Smaller
+    /// True if the contact is the same, and each time differs by at most an eighth or 4 ms. Smaller
     /// changes are noise, and are not worth a message.
     pub fn resembles(&self, other: &Self) -> bool {
-        let is_close = |one: u64, other: u64| one.abs_diff(other) <= (one.min(other) / 8).max(2);
+        let is_close = |one: u64, other: u64| one.abs_diff(other) <= (one.min(other) / 8).max(4);
         self.contact == other.contact
             && is_close(self.round_trip_ms, other.round_trip_ms)
             && is_close(self.silence_ms, other.silence_ms)

@@ -13,23 +13,40 @@ use crate::core::id::writer::ShardRange;
 use crate::core::sharding::placement::{SLOTS, Slot};
 
 const WORDS: usize = SLOTS as usize / 64;
-const CHUNK: usize = 16;
-const _: () = assert!(WORDS.is_multiple_of(CHUNK));
+
+/// The number of words for each bit of [`SlotSet::occupied`].
+const CHUNK: usize = WORDS / 64;
 
 /// A set of slots. Clones share the bitmap until one of them is modified.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<(Slot, Slot)>")]
-pub struct SlotSet(Arc<[u64; WORDS]>);
+pub struct SlotSet {
+    /// One bit for each chunk of `words` that has a slot. Most sets of different shards are told
+    /// apart by it, without loading their bitmaps from memory.
+    occupied: u64,
+    words: Arc<[u64; WORDS]>,
+}
 
 impl SlotSet {
+    fn from_words(words: &[u64; WORDS]) -> Self {
+        let chunks = words.as_chunks::<CHUNK>().0.iter().rev();
+        Self {
+            occupied: chunks.fold(0, |bits, chunk| bits << 1 | u64::from(*chunk != [0; CHUNK])),
+            words: Arc::new(*words),
+        }
+    }
+
     /// Returns the empty set.
     pub fn empty() -> Self {
-        Self(Arc::new([0; WORDS]))
+        Self {
+            occupied: 0,
+            words: Arc::new([0; WORDS]),
+        }
     }
 
     /// Returns the set of all slots.
     pub fn all() -> Self {
-        Self(Arc::new([u64::MAX; WORDS]))
+        Self::from_words(&[u64::MAX; WORDS])
     }
 
     /// Returns the slots that belong to the shard that `range` names.
@@ -42,12 +59,12 @@ impl SlotSet {
 
     /// True if `slot` is in the set.
     pub fn contains(&self, slot: Slot) -> bool {
-        self.0[usize::from(slot / 64)] >> (slot % 64) & 1 == 1
+        self.words[usize::from(slot / 64)] >> (slot % 64) & 1 == 1
     }
 
     /// Adds a slot.
     pub fn insert(&mut self, slot: Slot) {
-        Arc::make_mut(&mut self.0)[usize::from(slot / 64)] |= 1 << (slot % 64);
+        self.insert_run(slot, slot);
     }
 
     /// Returns the slots that are in both sets.
@@ -69,24 +86,24 @@ impl SlotSet {
     }
 
     fn combine(&self, other: &Self, operation: impl Fn(u64, u64) -> u64) -> Self {
-        let mut words = *self.0;
-        for (word, other) in words.iter_mut().zip(other.0.iter()) {
+        let mut words = *self.words;
+        for (word, other) in words.iter_mut().zip(other.words.iter()) {
             *word = operation(*word, *other);
         }
-        Self(Arc::new(words))
+        Self::from_words(&words)
     }
 
     /// True if the two sets have a slot in common.
     pub fn intersects(&self, other: &Self) -> bool {
-        // Each chunk is compared without a branch, which lets the compiler vectorize it.
-        let (ours, theirs) = (
-            self.0.as_chunks::<CHUNK>().0,
-            other.0.as_chunks::<CHUNK>().0,
-        );
-        ours.iter().zip(theirs).any(|(ours, theirs)| {
-            let words = ours.iter().zip(theirs);
-            words.fold(0, |common, (a, b)| common | a & b) != 0
-        })
+        let mut chunks = self.occupied & other.occupied;
+        while chunks != 0 {
+            let first = usize::from(lowest_bit(chunks)) * CHUNK;
+            if (first..first + CHUNK).any(|at| self.words[at] & other.words[at] != 0) {
+                return true;
+            }
+            chunks &= chunks - 1;
+        }
+        false
     }
 
     /// True if any of the slots lies in the shard range.
@@ -96,7 +113,7 @@ impl SlotSet {
 
     /// True if the set contains no slot.
     pub fn is_empty(&self) -> bool {
-        !self.intersects(self)
+        self.occupied == 0
     }
 
     /// Returns the slots from `first` to `last`, both included.
@@ -108,7 +125,7 @@ impl SlotSet {
 
     /// Returns the slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> + '_ {
-        let words = (0..SLOTS / 64).zip(self.0.iter());
+        let words = (0..SLOTS / 64).zip(self.words.iter());
         words.flat_map(|(index, word)| {
             let bits = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
             let bits = bits.take_while(|rest| *rest != 0);
@@ -125,7 +142,7 @@ impl SlotSet {
     /// `from` whose bit is then set.
     fn find_bit(&self, from: Slot, transform: impl Fn(u64) -> u64) -> Option<Slot> {
         let mut mask = u64::MAX << (from % 64);
-        let words = self.0.get(usize::from(from / 64)..).unwrap_or_default();
+        let words = self.words.get(usize::from(from / 64)..).unwrap_or_default();
         for (index, word) in (from / 64..).zip(words) {
             let found = transform(*word) & mask;
             if found != 0 {
@@ -148,11 +165,12 @@ impl SlotSet {
     }
 
     fn insert_run(&mut self, first: Slot, last: Slot) {
-        let words = Arc::make_mut(&mut self.0);
+        let words = Arc::make_mut(&mut self.words);
         for word in first / 64..=last / 64 {
             let below = if word == first / 64 { first % 64 } else { 0 };
             let above = if word == last / 64 { 63 - last % 64 } else { 0 };
             words[usize::from(word)] |= u64::MAX << below & u64::MAX >> above;
+            self.occupied |= 1 << (usize::from(word) / CHUNK);
         }
     }
 }
@@ -174,7 +192,7 @@ impl FromIterator<Slot> for SlotSet {
         for slot in slots {
             words[usize::from(slot / 64)] |= 1 << (slot % 64);
         }
-        Self(Arc::new(words))
+        Self::from_words(&words)
     }
 }
 

@@ -41,6 +41,11 @@ impl Membership {
         Vec::new()
     }
 
+    /// Returns the state of this node's link to `address`; `None` for a stranger.
+    pub fn contact(&self, address: Address) -> Option<Contact> {
+        self.peer(address).map(PeerRecord::contact)
+    }
+
     /// Records the report of the node at `address`. The next tick evaluates it.
     pub fn set_report(&mut self, address: Address, report: Arc<LivenessReport>) {
         if !self.left && address != self.own_address {
@@ -61,7 +66,7 @@ impl Membership {
     pub fn topology(&self) -> Topology {
         let view = self.view();
         let is_unreachable = |address: &Address| {
-            let contact = self.peer(*address).map(PeerRecord::contact);
+            let contact = self.contact(*address);
             contact.is_some_and(|contact| !contact.is_heard() && contact != Contact::Pending)
         };
         let round_trips = self.known_peers().filter_map(|(address, peer)| {
