@@ -18,13 +18,13 @@ mod connector;
 mod reporting;
 mod traffic;
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
-use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler};
+use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler, SpawnHandle};
 
 use self::connection::{Connection, Ending};
 use self::connector::{ConnectFailure, Connector};
@@ -110,8 +110,8 @@ pub struct PeerLink {
     connection: Option<Connection>,
     /// The latest heartbeat. A new connection sends it at once.
     announcement: Announcement,
-    /// The generation and number of each repair request whose call is in progress.
-    pending_repairs: BTreeSet<(Generation, u64)>,
+    /// The start and the call of each repair in progress, by the request's generation and number.
+    pending_repairs: BTreeMap<(Generation, u64), (Millis, SpawnHandle)>,
     /// True once this node has said goodbye. The link then opens and accepts no connection.
     has_left: bool,
     /// The request to say goodbye. It is dropped once the goodbye has been written.
@@ -130,7 +130,7 @@ impl PeerLink {
             connector: Connector::new(peer, parts.transport.clone(), parts.sender.clone()),
             connection: None,
             announcement,
-            pending_repairs: BTreeSet::new(),
+            pending_repairs: BTreeMap::new(),
             has_left: false,
             goodbye: None,
             reporter: Reporter::new(peer, &parts),
@@ -303,9 +303,10 @@ impl Actor for PeerLink {
 impl Handler<Mail<HeartbeatTick>> for PeerLink {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<HeartbeatTick>, _: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<HeartbeatTick>, ctx: &mut Context<Self>) {
         self.announcement = mail.open().announcement;
         self.tick();
+        self.cancel_outdated_repairs(ctx);
     }
 }
 

@@ -276,8 +276,10 @@ fn in_a_large_cluster_other_shards_are_told_the_stride_and_then_get_every_fourth
             pass(249).await;
             broadcaster.send_heartbeat(sharded.clone()).await;
         }
-        let strides =
-            |peer| Vec::from_iter(broadcaster.take_heartbeats(peer).iter().map(|it| it.stride));
+        let strides = |peer| -> Vec<u8> {
+            let sent = broadcaster.take_heartbeats(peer);
+            sent.iter().map(|it| it.stride).collect()
+        };
         assert_eq!((strides(3), strides(2)), (vec![1; 8], vec![4; 3]));
     });
 }

@@ -124,7 +124,7 @@ fn bad_bytes_close_their_connection_and_change_nothing() {
         &hello[..Hello::HEAD_BYTES],
         &accepted,
     ] {
-        for byte in [0, 0x7f, 0xff] {
+        for byte in [0x63, 0x7f, 0xff] {
             send_until_closed(replica, &[start, &[byte; 200]].concat());
             connections += 1;
         }

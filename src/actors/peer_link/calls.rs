@@ -1,5 +1,6 @@
 //! The calls that a link makes beside its connection: for repair pages, and for large writes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use actix::fut::ActorFutureExt;
@@ -16,6 +17,8 @@ use crate::messages::causality::RepairFetched;
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::{FetchRepair, ReadLargeWrite};
 use crate::transport::Call;
+
+const LONG_OUTAGE: &str = "the link had a long outage during the request";
 
 impl PeerLink {
     /// Calls the peer, and returns the decoded response or a description of the failure.
@@ -65,13 +68,12 @@ impl PeerLink {
         if !self.link.may_repair(sent_at) {
             return self.report_repair(request_id, Ok(None));
         }
-        self.pending_repairs.insert(request_id);
         let call = self.call(Call::Join, &fetch.request).into_actor(self);
-        ctx.spawn(call.map(move |response, actor, _| {
+        let call = ctx.spawn(call.map(move |response, actor, _| {
             actor.count_call_progress();
             let result = match response {
                 _ if actor.link.had_long_outage_since(sent_at, actor.now()) => {
-                    Err("the link had a long outage during the request".to_owned())
+                    Err(LONG_OUTAGE.to_owned())
                 }
                 Ok(RepairResponse::Refused(refusal)) => Err(format!("{refusal:?}")),
                 other => other.map(Some),
@@ -79,11 +81,25 @@ impl PeerLink {
             actor.pending_repairs.remove(&request_id);
             actor.report_repair(request_id, result);
         }));
+        self.pending_repairs.insert(request_id, (sent_at, call));
+    }
+
+    /// Ends the repairs whose responses a long outage has made unusable, so that `Causality` can
+    /// ask another peer without waiting for their timeouts.
+    pub(super) fn cancel_outdated_repairs(&mut self, ctx: &mut Context<Self>) {
+        let (now, pending) = (self.now(), std::mem::take(&mut self.pending_repairs));
+        let (outdated, usable): (BTreeMap<_, _>, _) = (pending.into_iter())
+            .partition(|(_, (sent_at, _))| self.link.had_long_outage_since(*sent_at, now));
+        self.pending_repairs = usable;
+        for (request_id, (_, call)) in outdated {
+            ctx.cancel_future(call);
+            self.report_repair(request_id, Err(LONG_OUTAGE.to_owned()));
+        }
     }
 
     /// Reports the repairs in progress as failed. `Causality` waits for the result of each.
     pub(super) fn abandon_repairs(&mut self) {
-        for request_id in std::mem::take(&mut self.pending_repairs) {
+        for request_id in std::mem::take(&mut self.pending_repairs).into_keys() {
             self.report_repair(request_id, Err("the link has stopped".to_owned()));
         }
     }

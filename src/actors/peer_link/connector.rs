@@ -35,7 +35,7 @@ type Handshake = LocalBoxFuture<'static, Result<Established, ConnectFailure>>;
 /// The reason why an attempt has ended without a connection.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectFailure {
-    #[error("it runs an older release, whose peer protocol is incompatible")]
+    #[error("it runs an older release, with another protocol version")]
     OlderRelease,
     #[error(transparent)]
     Handshake(#[from] HandshakeError),

@@ -39,7 +39,7 @@ pub(crate) struct ClusterArgs {
     nodes: Option<RawSetting>,
     #[arg(long, value_name = "NUMBER", value_parser = RawParser("shards"), help = "Number of shards; each needs at least two replicas [env: SHARD_COUNT] [default: not sharded]")]
     shards: Option<RawSetting>,
-    #[arg(long, value_name = "PORT", value_parser = RawParser("base-port"), help = "Port of the first replica; the others use the following ports [env: CAUSET_BASE_PORT] [default: 8090]")]
+    #[arg(long, value_name = "PORT", value_parser = RawParser("base-port"), help = "Port of the first replica; each further replica uses the next higher port [env: CAUSET_BASE_PORT] [default: 8090]")]
     base_port: Option<RawSetting>,
     #[arg(long, value_name = "DIR", value_parser = RawParser("data-dir"), help = "Directory in which the replicas keep their data between runs [env: CAUSET_DATA_DIR] [default: none, data is kept in memory]")]
     data_dir: Option<RawSetting>,

@@ -49,9 +49,9 @@ mod tests {
 
     fn after(samples_ms: &[u64]) -> (u64, u64) {
         let mut round_trip = RoundTrip::default();
-        samples_ms
-            .iter()
-            .for_each(|ms| round_trip.record(ms * 1_000));
+        for ms in samples_ms {
+            round_trip.record(ms * 1_000);
+        }
         (round_trip.median_us() / 1_000, round_trip.allowance_ms())
     }
 

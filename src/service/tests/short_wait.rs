@@ -122,7 +122,7 @@ async fn a_request_that_is_routed_again_keeps_the_rest_of_its_short_wait() {
     let moved = ClientOutcome::Refused(ClientRefusal::Moved);
     node.actors().outcomes.push_back(moved);
     let routed = with_event(node.router.kvs(get(LOCAL)), || {
-        node.actors().set_map(next_map(1))
+        node.actors().set_map(next_map(1));
     });
     let parked = tokio::time::timeout(Duration::from_millis(50), routed).await;
     assert!(parked.is_err());

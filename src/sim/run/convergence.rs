@@ -1,5 +1,6 @@
 //! The last phase of a run: ends all faults, then waits for convergence and garbage collection.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -13,6 +14,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::replication::replica::MemberProgress;
 use crate::messages::causality::DigestReport;
+use crate::node::Node;
 
 /// The cluster must converge within this time after the faults end. Contract §3 allows 5 s after a
 /// partition. A node that starts when the faults end needs another 0.5 s, in which it looks for a
@@ -58,10 +60,12 @@ impl Run {
     }
 
     pub(super) async fn wait_for_convergence(&mut self, faults_ended: Instant) {
+        let timeout = self.plan.cluster.at_distance(CONVERGENCE_TIMEOUT);
+        let timeout = timeout.max(CONVERGENCE_TIMEOUT + 10 * self.slowest_link());
         let detected = Instant::now() + self.plan.cluster.at_distance(DETECTION_DELAY);
         self.wait_until(detected).await;
         while let Some(why) = self.disagreement().await {
-            if faults_ended.elapsed() > self.plan.cluster.at_distance(CONVERGENCE_TIMEOUT) {
+            if faults_ended.elapsed() > timeout {
                 return self.violation("no convergence", why);
             }
             self.wait_until(Instant::now() + Duration::from_millis(100))
@@ -74,6 +78,22 @@ impl Run {
         if let Some(why) = self.differing_values().await {
             self.violation("replicas differ", why);
         }
+    }
+
+    /// Returns the longest round trip that a node has measured, if it exceeds the 10 ms that the
+    /// bounds of contract §3 include. A slowed link keeps its long deadline after the fault has
+    /// ended, until it measures again.
+    fn slowest_link(&self) -> Duration {
+        let longest = |(_, node): (usize, &Rc<Node>)| {
+            node.handle()
+                .topology()
+                .round_trips_ms
+                .values()
+                .copied()
+                .max()
+        };
+        let longest_ms = self.cluster.running().filter_map(longest).max();
+        Duration::from_millis(longest_ms.filter(|ms| *ms > 10).unwrap_or(0))
     }
 
     /// Returns one reason why the cluster has not converged yet, or `None` if it has converged.

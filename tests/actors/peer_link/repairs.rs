@@ -131,11 +131,24 @@ fn a_pending_repair_is_reported_as_failed_when_the_link_stops() {
 #[test]
 fn a_page_that_arrives_after_a_long_outage_is_discarded() {
     in_virtual_time(async {
-        let mut link = Fixture::steady().await;
+        let link = Fixture::steady().await;
         let call = link.begin_repair().await;
-        link.interrupt(1_250).await;
+        pass(1_250).await;
         call.respond(&page());
         assert!(link.repair_result().await.is_err());
+    });
+}
+
+#[test]
+fn a_long_outage_ends_a_pending_repair_before_its_timeout() {
+    in_virtual_time(async {
+        let link = Fixture::steady().await;
+        let _pending = link.begin_repair().await;
+        pass(1_000).await;
+        link.tick().await;
+        assert!(link.repair_result().await.is_err());
+        pass(5_000).await;
+        assert!(link.repairs.borrow().is_empty());
     });
 }
 
