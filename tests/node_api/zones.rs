@@ -14,9 +14,9 @@ const ZONES: [&str; 6] = ["eu", "asia", "eu", "asia", "us", "us"];
 fn start(zones: &[&str]) -> Cluster {
     let mut builders: Vec<_> = zones.iter().map(|_| Replica::builder()).collect();
     builders.sort_by_key(ReplicaBuilder::address);
-    let zoned = builders.into_iter().zip(zones);
-    let zoned = zoned.map(|(node, zone)| node.settings(&[("zone", zone), ("shard-count", "2")]));
-    let cluster = Cluster::spawn(zoned.collect());
+    let placed = builders.into_iter().zip(zones);
+    let placed = placed.map(|(node, zone)| node.settings(&[("zone", zone), ("shard-count", "2")]));
+    let cluster = Cluster::spawn(placed.collect());
     cluster.await_ready();
     cluster.await_links(TIMEOUT);
     cluster
