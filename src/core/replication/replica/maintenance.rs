@@ -234,7 +234,7 @@ impl Replica {
 
     /// True once the node has copied all slots that the newest shard map assigns to it. If that map
     /// is not active yet, the node must also have fetched the writes that peers made before they
-    /// learned of the map.
+    /// learned of the map. It does not wait for a peer that only other nodes can reach.
     pub(super) fn is_ready(&self) -> bool {
         let next = self.cluster.newest_map().id();
         let is_caught_up = |reports: &PeerReports| {
@@ -246,7 +246,7 @@ impl Replica {
         self.range_states
             .iter()
             .all(|range_state| range_state.bootstrapped)
-            && (!is_pending || self.all_up(is_caught_up))
+            && (!is_pending || self.all_up_and_linked(is_caught_up))
     }
 
     /// Builds the heartbeat to send to all peers. If the node has a data directory, the heartbeat

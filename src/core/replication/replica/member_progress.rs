@@ -5,6 +5,7 @@ use super::Replica;
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Member, ShardRange};
+use crate::core::membership::liveness::Contact;
 use crate::core::replication::stability::{PeerReports, includes_all};
 use crate::core::sharding::map::MapId;
 
@@ -29,6 +30,14 @@ impl Replica {
     pub fn all_up(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
         let others = self.up.iter().copied().filter(|it| *it != self.own);
         self.stability.all(others, &self.cluster, predicate)
+    }
+
+    /// Like [`Replica::all_up`], but skips the peers whose links are broken. Such a peer stays up
+    /// for as long as another node hears it, and sends this node no heartbeat meanwhile.
+    pub(super) fn all_up_and_linked(&self, predicate: impl Fn(&PeerReports) -> bool) -> bool {
+        let is_linked = |it: &Member| *it != self.own && self.link(*it).contact != Contact::Absent;
+        let linked = self.up.iter().copied().filter(is_linked);
+        self.stability.all(linked, &self.cluster, predicate)
     }
 
     /// True if this node and all peers that are up have activated this map or a later one.
