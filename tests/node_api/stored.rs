@@ -99,7 +99,7 @@ fn start_resharded(dir: &TempDir, count: u8) -> Cluster {
     cluster
 }
 
-/// What the client that wrote the fixture [`RESHARDED`] left behind: the existing keys, the deleted
+/// The state of the client that wrote the fixture [`RESHARDED`]: the existing keys, the deleted
 /// keys and its last metadata.
 struct Expected {
     contents: Contents,

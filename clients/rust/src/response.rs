@@ -48,7 +48,7 @@ fn present_even_if_null<'de, D: Deserializer<'de>>(
     Box::<RawValue>::deserialize(deserializer).map(Some)
 }
 
-/// What a response means for the call: it has completed, needs a retry, or has failed.
+/// The effect of a response on the call: the call has completed, needs a retry, or has failed.
 #[derive(Debug)]
 pub(crate) enum Disposition {
     /// The node executed the request, or reported that the key is absent (404) or has changed

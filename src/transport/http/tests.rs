@@ -39,7 +39,7 @@ fn no_call_is_lost_on_a_connection_that_the_peer_has_closed_while_it_was_idle() 
     });
 }
 
-/// Else a write that was passed on to a host that has vanished would fail, though another one could take it.
+/// Otherwise a write forwarded to a vanished host would fail, though another owner could take it.
 #[test]
 fn a_peer_to_whom_no_connection_can_be_made_has_not_acted_on_the_call() {
     actix_rt::System::new().block_on(async {
@@ -63,7 +63,7 @@ fn a_peer_to_whom_no_connection_can_be_made_has_not_acted_on_the_call() {
     });
 }
 
-/// Else a write that was passed on would be passed on to somebody else as well.
+/// Otherwise the node would forward the same write to a second owner.
 #[test]
 fn a_peer_that_hangs_up_without_an_answer_may_have_acted_on_the_call() {
     actix_rt::System::new().block_on(async {
