@@ -5,6 +5,8 @@
 //! Commands on keys also use 3 for an absent key, and 4 for a failed `--if-unchanged` check.
 
 mod cluster;
+#[allow(dead_code)]
+mod encoding;
 mod export;
 mod forget;
 mod health;
