@@ -8,6 +8,7 @@ mod cluster;
 #[allow(dead_code)]
 mod encoding;
 mod export;
+mod export_format;
 mod forget;
 mod health;
 mod import;
