@@ -3,7 +3,6 @@
 use std::fs::{File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::mpsc;
 use std::thread;
 
@@ -32,6 +31,8 @@ enum Command {
     Finish,
 }
 
+type Reply = oneshot::Sender<PersistOutcome>;
+
 /// A [`Disk`] that appends to the log of a data directory from a dedicated thread.
 #[derive(Debug)]
 pub struct DataDirectory {
@@ -51,7 +52,9 @@ impl DataDirectory {
         let thread = thread::Builder::new().name("disk".to_owned());
         thread.spawn(move || {
             let _lock = lock;
-            if let Err(error) = run_writer(&mut log, (&path, generation), &receiver) {
+            let mut unanswered = None;
+            let commands = (&receiver, &mut unanswered);
+            if let Err(error) = run_writer(&mut log, (&path, generation), commands) {
                 let _ = failed.send(DiskError::WriteFailed { path, error });
             }
         })?;
@@ -83,7 +86,11 @@ impl Disk for DataDirectory {
 ///
 /// `cluster` is the configured cluster name. `wall_ms` and `random` determine the new generation.
 /// `random` also becomes the ID of a new directory. If a later disk write fails, the writer thread
-/// sends the error to `failed` and persists nothing more.
+/// sends the error to `failed` and persists nothing more. It does so before it reports the failure
+/// to the caller of [`Disk::persist`] or [`Disk::finish`].
+///
+/// The call blocks while it replays the log, and logs its progress. Any thread may make it, and the
+/// process may exit at any point during it.
 ///
 /// # Errors
 /// Returns a [`DiskError`] if the directory cannot be used. Its stored data is then unchanged.
@@ -93,7 +100,7 @@ pub fn open(
     wall_ms: u64,
     random: u64,
     failed: oneshot::Sender<DiskError>,
-) -> Result<RecoveredState, DiskError> {
+) -> Result<RecoveredState<DataDirectory>, DiskError> {
     let format_file = FormatFile::open_or_create(path, cluster, random)?;
     let lock = lock(path)?;
     let mut recovery = Recovery::start();
@@ -119,7 +126,7 @@ pub fn open(
     let started = DataDirectory::start(log, (path.to_owned(), generation), lock, failed);
     let directory = started.map_err(|error| io_error(path, "start a thread for", error))?;
     Ok(RecoveredState {
-        disk: Rc::new(directory),
+        disk: directory,
         directory_id,
         generation,
         checkpoint,
@@ -133,11 +140,12 @@ pub fn open(
 fn run_writer(
     log: &mut Log,
     (path, generation): (&Path, Generation),
-    commands: &mpsc::Receiver<(Command, oneshot::Sender<PersistOutcome>)>,
+    (commands, unanswered): (&mpsc::Receiver<(Command, Reply)>, &mut Option<Reply>),
 ) -> io::Result<()> {
     let (mut encoder, mut segment) = (CheckpointEncoder::default(), log.current_segment());
     let (mut written, mut full) = (0, is_full(path));
     for (command, reply) in commands {
+        *unanswered = Some(reply);
         match command {
             Command::Persist(batch) => {
                 // Older segments get deleted, so a checkpoint must not refer back to them.
@@ -164,7 +172,9 @@ fn run_writer(
                 );
             }
         }
-        let _ = reply.send(PersistOutcome::Persisted { disk_full: full });
+        if let Some(reply) = unanswered.take() {
+            let _ = reply.send(PersistOutcome::Persisted { disk_full: full });
+        }
     }
     Ok(())
 }

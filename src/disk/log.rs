@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::progress::Progress;
 use super::record::Record;
 use crate::core::sharding::placement::{SLOTS, Slot};
 use crate::core::sharding::slots::SlotSet;
@@ -77,7 +78,12 @@ impl Log {
     ) -> Result<Self, LogError> {
         let mut numbers = segment_numbers(directory).map_err(io_error_at(directory))?;
         numbers.sort_unstable();
-        let mut superseded_stack = superseded_slots(directory, &numbers)?;
+        let sizes = numbers
+            .iter()
+            .map(|it| fs::metadata(segment_path(directory, *it)));
+        let total = sizes.flatten().map(|it| it.len()).sum();
+        let mut superseded_stack = superseded_slots(directory, &numbers, total)?;
+        let mut progress = Progress::start("replaying", total);
         let mut superseded = Arc::default();
         let first = numbers.first().copied().unwrap_or(1);
         let mut rewritten_in = vec![first; usize::from(SLOTS)];
@@ -96,6 +102,7 @@ impl Log {
                     needed = first..*number;
                 }
                 replay(record, &superseded);
+                progress.advance(length);
                 read += length;
             }
             if read == 0 && Some(number) != numbers.last() {
@@ -203,7 +210,12 @@ impl Log {
 
 /// For each checkpoint, returns the slots of which a later checkpoint holds a complete copy. Replay
 /// can skip these slots. The result starts with the last checkpoint.
-fn superseded_slots(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<SlotSet>>, LogError> {
+fn superseded_slots(
+    directory: &Path,
+    numbers: &[u64],
+    total_bytes: u64,
+) -> Result<Vec<Arc<SlotSet>>, LogError> {
+    let mut progress = Progress::start("checking", total_bytes);
     let mut complete = Vec::new();
     for number in numbers {
         let path = segment_path(directory, *number);
@@ -211,6 +223,7 @@ fn superseded_slots(directory: &Path, numbers: &[u64]) -> Result<Vec<Arc<SlotSet
         let mut rest = &bytes[..];
         while let Some(Frame { record, length, .. }) = parse_frame(rest) {
             complete.extend(Record::decode_complete_slots(record));
+            progress.advance(length);
             rest = &rest[length..];
         }
     }

@@ -9,6 +9,7 @@ mod error;
 mod format1;
 mod format_file;
 mod log;
+mod progress;
 mod record;
 mod replay_pool;
 
@@ -59,10 +60,13 @@ pub trait Disk: fmt::Debug {
 }
 
 /// The state that a node recovers from its data directory at startup.
+///
+/// [`open`] returns a `RecoveredState<DataDirectory>`, which can move between threads.
+/// [`into_local`](RecoveredState::into_local) converts it for the actors' thread.
 #[derive(Debug)]
-pub struct RecoveredState {
+pub struct RecoveredState<D = Rc<dyn Disk>> {
     /// The disk to which the node persists from now on.
-    pub disk: Rc<dyn Disk>,
+    pub disk: D,
     /// The directory's random ID. Only copies of the directory have the same one.
     pub directory_id: String,
     /// The generation that identifies this run of the node. It is later than every other generation
@@ -72,4 +76,17 @@ pub struct RecoveredState {
     pub checkpoint: Option<ReplicaCheckpoint>,
     /// The current version of each key.
     pub versions: Store,
+}
+
+impl RecoveredState<DataDirectory> {
+    /// Converts the state to the form that the actors of one thread share.
+    pub fn into_local(self) -> RecoveredState {
+        RecoveredState {
+            disk: Rc::new(self.disk),
+            directory_id: self.directory_id,
+            generation: self.generation,
+            checkpoint: self.checkpoint,
+            versions: self.versions,
+        }
+    }
 }

@@ -78,7 +78,7 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     if is_used.map_err(cannot_listen)? {
         return Err(ServeError::AddressInUse(settings.address));
     }
-    let (disk_failed, disk_failure) = oneshot::channel();
+    let (disk_failed, mut disk_failure) = oneshot::channel();
     let recovered = open_disk(&settings, &dialer, disk_failed).await?;
     raise_open_files_limit(&settings.limits);
     let environment = Environment {
@@ -101,13 +101,17 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
             let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
             result.map_err(ServeError::Http)?;
         }
-        Ok(failure) = disk_failure => return Err(failure.into()),
+        Ok(failure) = &mut disk_failure => return Err(failure.into()),
         () = stop => {}
     }
     node.stop().await;
     // Without a timeout, idle connections would hold up the graceful stop.
     let _ = tokio::time::timeout(LAST_RESPONSES, server_handle.stop(true)).await;
-    Ok(())
+    // The last sync may have failed.
+    match disk_failure.try_recv() {
+        Ok(failure) => Err(failure.into()),
+        Err(_) => Ok(()),
+    }
 }
 
 fn start_http(
@@ -166,7 +170,7 @@ async fn open_disk(
     }
     let keys = recovered.versions.summary().keys;
     log::info!("loaded {keys} keys from {}", path.display());
-    Ok(Some(recovered))
+    Ok(Some(recovered.into_local()))
 }
 
 /// Raises the soft limit on open files to the hard limit, because the soft limit is often only
