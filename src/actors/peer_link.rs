@@ -321,6 +321,7 @@ impl Handler<Mail<SetRole>> for PeerLink {
             session.outbox.drop_waiting();
         }
         if self.role != LinkRole::Guest {
+            self.reporter.export_series();
             self.dial();
         }
     }

@@ -240,6 +240,16 @@ impl PushResponse {
             Self::Refused(refusal) => refusal.label(),
         }
     }
+
+    /// Returns the metric labels of all responses.
+    pub fn labels() -> impl Iterator<Item = &'static str> {
+        use PushRefusal::{NotFetched, NotServing, Overloaded, UnknownSender, Unsteady};
+        let refusals = [Unsteady, NotServing, UnknownSender, Overloaded, NotFetched];
+        let responses = refusals.into_iter().map(Self::Refused);
+        responses
+            .chain([Self::Admitted(Timestamp::default())])
+            .map(Self::label)
+    }
 }
 
 impl PushRefusal {

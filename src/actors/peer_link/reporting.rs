@@ -1,4 +1,7 @@
 //! Reports the state of one link: to the other actors, in the metrics, and in the log.
+//!
+//! A guest has no time series and its failures are not errors. Each probe of a forgotten node
+//! starts a guest link, which would otherwise raise an alarm about a node that is not a member.
 
 use prometheus::{Gauge, IntCounter, IntGauge};
 
@@ -8,6 +11,7 @@ use super::{PeerLinkEdges, PeerLinkParts};
 use crate::core::id::Address;
 use crate::core::membership::liveness::{Contact, LinkStatus};
 use crate::core::replication::link::LinkChange;
+use crate::core::wire::PushResponse;
 use crate::core::wire::link::HelloError;
 use crate::messages::peers::LinkChanged;
 use crate::metrics::{Metrics, as_gauge};
@@ -16,6 +20,33 @@ use crate::transport::handshake::HandshakeError;
 /// The `kind` label of malformed bytes on a link.
 const MALFORMED_KIND: &str = "link";
 
+/// The time series of the link to a member.
+#[derive(Debug)]
+struct LinkSeries {
+    state: IntGauge,
+    round_trip: Gauge,
+    outbox_writes: IntGauge,
+    breaks: IntCounter,
+    overflows: IntCounter,
+}
+
+impl LinkSeries {
+    /// Creates all series of `peer`. A counter that first appeared at 1 would hide its first event
+    /// from `increase()`.
+    fn new(metrics: &Metrics, peer: &str) -> Self {
+        for result in PushResponse::labels() {
+            metrics.pushes.with_label_values(&[peer, result]);
+        }
+        Self {
+            state: metrics.link_state.with_label_values(&[peer]),
+            round_trip: metrics.link_round_trip.with_label_values(&[peer]),
+            outbox_writes: metrics.outbox_writes.with_label_values(&[peer]),
+            breaks: metrics.link_breaks.with_label_values(&[peer]),
+            overflows: metrics.outbox_overflows.with_label_values(&[peer]),
+        }
+    }
+}
+
 /// The reports about the link to one peer.
 #[derive(Debug)]
 pub(super) struct Reporter {
@@ -23,10 +54,8 @@ pub(super) struct Reporter {
     peer: Address,
     edges: PeerLinkEdges,
     metrics: Metrics,
-    state: IntGauge,
-    round_trip: Gauge,
-    outbox_writes: IntGauge,
-    breaks: IntCounter,
+    /// `None` until the peer is known as a member.
+    series: Option<LinkSeries>,
     /// The status that the other actors were last told.
     reported: LinkStatus,
     /// The last failure that was logged as an error. Its repetitions are not logged.
@@ -35,17 +64,36 @@ pub(super) struct Reporter {
 
 impl Reporter {
     pub(super) fn new(peer: Address, parts: &PeerLinkParts) -> Self {
-        let (metrics, label) = (&parts.metrics, [peer.to_string()]);
         Self {
             peer,
             edges: parts.edges.clone(),
-            state: metrics.link_state.with_label_values(&label),
-            round_trip: metrics.link_round_trip.with_label_values(&label),
-            outbox_writes: metrics.outbox_writes.with_label_values(&label),
-            breaks: metrics.link_breaks.with_label_values(&label),
-            metrics: metrics.clone(),
+            metrics: parts.metrics.clone(),
+            series: None,
             reported: LinkStatus::default(),
             logged_failure: None,
+        }
+    }
+
+    /// Starts to export the link's time series, because the peer is a member.
+    pub(super) fn export_series(&mut self) {
+        self.series = Some(LinkSeries::new(&self.metrics, &self.peer.to_string()));
+        self.export_contact();
+    }
+
+    fn export_contact(&self) {
+        let Some(series) = &self.series else {
+            return;
+        };
+        series.state.set(match self.reported.contact {
+            Contact::Steady => 2,
+            Contact::Settling => 1,
+            Contact::Pending | Contact::Absent | Contact::Incompatible | Contact::Left => 0,
+        });
+        let (incompatible, label) = (&self.metrics.peer_incompatible, [self.peer.to_string()]);
+        if self.reported.contact == Contact::Incompatible {
+            incompatible.with_label_values(&label).set(1);
+        } else {
+            let _ = incompatible.remove_label_values(&label);
         }
     }
 
@@ -55,17 +103,9 @@ impl Reporter {
             return;
         }
         let before = std::mem::replace(&mut self.reported, status).contact;
-        self.state.set(match status.contact {
-            Contact::Steady => 2,
-            Contact::Settling => 1,
-            Contact::Pending | Contact::Absent | Contact::Incompatible | Contact::Left => 0,
-        });
-        let (incompatible, label) = (&self.metrics.peer_incompatible, [self.peer.to_string()]);
-        match (before, status.contact) {
-            (_, Contact::Incompatible) => incompatible.with_label_values(&label).set(1),
-            (Contact::Incompatible, _) => drop(incompatible.remove_label_values(&label)),
-            (Contact::Settling, Contact::Steady) => log::info!("link to {} is steady", self.peer),
-            _ => {}
+        self.export_contact();
+        if (before, status.contact) == (Contact::Settling, Contact::Steady) {
+            log::info!("link to {} is steady", self.peer);
         }
         self.announce(Some(status));
     }
@@ -83,12 +123,16 @@ impl Reporter {
     }
 
     pub(super) fn set_round_trip(&self, micros: u64) {
-        let seconds = std::time::Duration::from_micros(micros).as_secs_f64();
-        self.round_trip.set(seconds);
+        if let Some(series) = &self.series {
+            let seconds = std::time::Duration::from_micros(micros).as_secs_f64();
+            series.round_trip.set(seconds);
+        }
     }
 
     pub(super) fn set_backlog(&self, writes: usize) {
-        self.outbox_writes.set(as_gauge(writes));
+        if let Some(series) = &self.series {
+            series.outbox_writes.set(as_gauge(writes));
+        }
     }
 
     pub(super) fn count_pushes(&self, result: &str, pushes: usize) {
@@ -98,10 +142,11 @@ impl Reporter {
     }
 
     pub(super) fn report_overflow(&self) {
-        let peer = self.peer.to_string();
+        let peer = self.peer;
         log::info!("outbox for {peer} overflowed; a repair will deliver the dropped writes");
-        let overflows = &self.metrics.outbox_overflows;
-        overflows.with_label_values(&[peer]).inc();
+        if let Some(series) = &self.series {
+            series.overflows.inc();
+        }
     }
 
     pub(super) fn report_connection(&mut self, change: LinkChange) {
@@ -117,7 +162,9 @@ impl Reporter {
     }
 
     pub(super) fn report_ending(&self, ending: &Ending) {
-        self.breaks.inc();
+        if let Some(series) = &self.series {
+            series.breaks.inc();
+        }
         if let Ending::Malformed(error) = ending {
             let malformed = &self.metrics.peer_messages_malformed;
             malformed.with_label_values(&[MALFORMED_KIND]).inc();
@@ -137,7 +184,9 @@ impl Reporter {
             _ if failure.is_incompatibility() => format!("{peer} is incompatible: {failure}"),
             _ => format!("{peer} is not a causet node, or has this node's address: {failure}"),
         };
-        if self.logged_failure.as_ref() != Some(&message) {
+        if self.series.is_none() {
+            log::debug!("{message}");
+        } else if self.logged_failure.as_ref() != Some(&message) {
             log::error!("{message}");
             self.logged_failure = Some(message);
         }

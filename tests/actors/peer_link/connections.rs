@@ -221,3 +221,23 @@ fn a_halted_link_closes_its_connections_and_reports_its_end() {
         assert_eq!(link.changes[0].borrow().last().unwrap().status, None);
     });
 }
+
+#[test]
+fn a_guest_has_no_time_series_and_the_counters_of_a_member_start_at_zero() {
+    in_virtual_time(async {
+        let (link, peer) = (Fixture::guest(2), address(2));
+        link.actor.tell(ProbePeer { peer });
+        pass(1).await;
+        assert!(!link.metrics.to_text().contains(super::PEER));
+        link.set_role(LinkRole::Member).await;
+        let (text, label) = (link.metrics.to_text(), format!("peer=\"{peer}\""));
+        for series in [
+            format!("causet_link_breaks_total{{{label}}} 0"),
+            format!("causet_outbox_overflows_total{{{label}}} 0"),
+            format!("causet_pushes_total{{{label},result=\"admitted\"}} 0"),
+            format!("causet_pushes_total{{{label},result=\"failed\"}} 0"),
+        ] {
+            assert!(text.contains(&series), "{series} is missing from {text}");
+        }
+    });
+}
