@@ -17,14 +17,19 @@ RUN touch src/main.rs src/lib.rs clients/rust/src/lib.rs \
  && cargo build --release --locked
 
 FROM debian:bookworm-slim
-# A new volume that is mounted at /data inherits the owner of that directory.
-RUN useradd --system --no-create-home --shell /usr/sbin/nologin causet \
+# Existing volumes belong to 999:999, so these IDs must never change. A new volume that is mounted at
+# /data inherits the owner of that directory.
+RUN groupadd --system --gid 999 causet \
+ && useradd --system --uid 999 --gid 999 --no-create-home --shell /usr/sbin/nologin causet \
  && install --directory --owner causet --group causet /data
 COPY --from=build /build/target/release/causet /usr/local/bin/causet
 COPY LICENSE-MIT LICENSE-APACHE /usr/share/doc/causet/
-USER causet
+# Kubernetes can verify `runAsNonRoot` only for a numeric user.
+USER 999:999
+# Flags without a command start one replica, which runs alone unless SOCKET_ADDRESS or VIEW is set.
+ENV CAUSET_ALONE_AT=127.0.0.1:8090
 EXPOSE 8090/tcp
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=3 CMD ["/usr/local/bin/causet", "health"]
 ENTRYPOINT ["/usr/local/bin/causet"]
 # Without settings, the container runs a single replica that serves on the published port.
-CMD ["replica", "--alone-at", "127.0.0.1:8090"]
+CMD ["replica"]

@@ -1,6 +1,8 @@
-# `docker compose up` (or `docker-compose up`) runs three replicas at http://localhost:8082, 8083 and
+# `docker compose up` (or `docker-compose up`) runs three replicas at http://127.0.0.1:8082, 8083 and
 # 8084. Each stores its data in a volume, which survives `docker compose down`. `down --volumes`
 # deletes the data.
+#
+# The ports are published on loopback only, because causet has no authentication.
 
 x-replica: &replica
   image: causet
@@ -15,7 +17,7 @@ services:
       SOCKET_ADDRESS: alice:8090
       VIEW: &view alice:8090,bob:8090,carol:8090
       CAUSET_DATA_DIR: &data /data
-    ports: ["8082:8090"]
+    ports: ["127.0.0.1:8082:8090"]
     volumes: ["alice:/data"]
   bob:
     <<: *replica
@@ -24,7 +26,7 @@ services:
       SOCKET_ADDRESS: bob:8090
       VIEW: *view
       CAUSET_DATA_DIR: *data
-    ports: ["8083:8090"]
+    ports: ["127.0.0.1:8083:8090"]
     volumes: ["bob:/data"]
   carol:
     <<: *replica
@@ -33,7 +35,7 @@ services:
       SOCKET_ADDRESS: carol:8090
       VIEW: *view
       CAUSET_DATA_DIR: *data
-    ports: ["8084:8090"]
+    ports: ["127.0.0.1:8084:8090"]
     volumes: ["carol:/data"]
 
 volumes:

@@ -45,3 +45,24 @@ fn compose_neither_warns_nor_contacts_a_registry() {
         assert!(lines[index + 1].trim().starts_with("pull_policy: never"));
     }
 }
+
+/// causet has no authentication, and Docker's published ports bypass the host's firewall.
+#[test]
+fn compose_and_the_examples_publish_ports_on_loopback_only() {
+    let mut published = Vec::new();
+    for file in ["compose.yaml", "docs/guides/deploy.md"] {
+        let text = fs::read_to_string(Path::new(ROOT).join(file)).unwrap();
+        for start in ["ports: [\"", " -p "] {
+            published.extend(
+                text.split(start)
+                    .skip(1)
+                    .map(|it| it.lines().take(1).collect()),
+            );
+        }
+    }
+    let is_local = |port: &String| port.starts_with("127.0.0.1:");
+    assert!(
+        published.len() > 6 && published.iter().all(is_local),
+        "{published:#?}"
+    );
+}

@@ -102,6 +102,51 @@ fn without_settings_one_replica_serves_and_stays_within_a_small_memory_limit() {
 }
 
 #[test]
+fn flags_without_a_command_start_one_replica_that_is_reachable_from_outside() {
+    let options = [PUBLISH, "--volume=/data"];
+    let Some(container) = Container::run("flags", &options, &["--data-dir", "/data"]) else {
+        return;
+    };
+    let address = container.await_serving();
+    let view = send(address, &Request::new("GET", "/view")).json();
+    assert_eq!(view, json!({"view": ["127.0.0.1:8090"]}));
+    send(address, &put("k", "1", &Metadata::none())).expect_status(201);
+
+    docker::run(&["restart", &container.0]);
+    let address = container.await_serving();
+    http::await_status(address, "/kvs/k", 200);
+}
+
+#[test]
+fn commands_help_and_the_flags_of_a_cluster_are_not_taken_for_those_of_a_replica() {
+    for (test, arguments, text) in [
+        ("version", &["--version"][..], env!("CARGO_PKG_VERSION")),
+        ("help", &["--help"], "Commands:"),
+        ("command", &["cluster", "--log", "off"], "127.0.0.1:8092"),
+        ("nodes", &["--nodes", "2", "--log", "off"], "127.0.0.1:8091"),
+    ] {
+        let Some(container) = Container::run(test, &[], arguments) else {
+            return;
+        };
+        within(now(), HEALTH_TIMEOUT, || {
+            let log = docker::run(&["logs", &container.0]);
+            log.contains(text).then_some(()).ok_or(log)
+        });
+    }
+}
+
+/// Existing volumes belong to these IDs, and Kubernetes accepts only a numeric user as non-root.
+#[test]
+fn the_user_is_numeric_and_owns_the_data_directory() {
+    let Some(container) = Container::run("user", &[], &[]) else {
+        return;
+    };
+    docker::check(&container.0, "{{.Config.User}}", "999:999").unwrap();
+    let owner = docker::run(&["exec", &container.0, "stat", "--format=%u:%g", "/data"]);
+    assert_eq!(owner, "999:999");
+}
+
+#[test]
 fn a_nearly_full_disk_refuses_new_values_but_allows_reads_and_deletes() {
     let options = [PUBLISH, "--read-only", "--tmpfs=/disk:size=128m,mode=1777"];
     let arguments = ["replica", "--alone-at=127.0.0.1:8090", "--data-dir=/disk"];
