@@ -23,7 +23,7 @@ use self::logs::LogMerger;
 pub(super) use self::plan::ClusterArgs;
 use self::plan::{ClusterPlan, PortInUse};
 use self::process::ReplicaProcess;
-use super::output::print;
+use super::output::{OutputError, print};
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
@@ -49,6 +49,8 @@ enum ClusterError {
     Signals(std::io::Error),
     #[error("{0}")]
     NotReady(String),
+    #[error(transparent)]
+    Output(OutputError),
     #[error("all replicas have ended")]
     AllEnded,
     #[error("aborted by a second signal")]
@@ -98,7 +100,9 @@ async fn serve(
     let (client, first) = (AdminClient::new().without_timeout(), plan.addresses[0]);
     let status = client.status(&first.into()).await;
     let status = status.map_err(|_| ClusterError::NotReady(format!("{first} does not respond")))?;
-    print(&walkthrough::text(plan, &status, &pids));
+    if let Err(error @ OutputError::Failed(_)) = print(&walkthrough::text(plan, &status, &pids)) {
+        return Err(ClusterError::Output(error));
+    }
     tokio::select! {
         biased;
         _ = signals.next() => {}

@@ -5,9 +5,9 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
 use super::node_args::NodeArgs;
-use super::output::{eprint_line, print};
+use super::output::eprint_line;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::admin_client::{AdminClient, AdminError, Endpoint, ForgetOutcome};
 use crate::core::id::Address;
 
@@ -61,10 +61,7 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
         return fail(FAILED, &"nothing was done");
     }
     match block_on(forget(address, node)) {
-        Ok(()) => {
-            print(&format!("{address} is forgotten\n"));
-            ExitCode::SUCCESS
-        }
+        Ok(()) => succeed(&format!("{address} is forgotten\n")),
         Err(reason) => fail(FAILED, &reason),
     }
 }

@@ -1,32 +1,30 @@
 //! `causet get`, `put`, `delete` and `list`: read and write keys through the `causet-client`
 //! library.
 
+mod invocation;
 mod session_file;
+mod value;
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
-use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use causet_client::{Error, Session, Version};
-use futures::future::{Either, select};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
+use self::invocation::{Invocation, KeyError};
 use self::session_file::SessionFile;
 use super::node_args::{DEFAULT_NODE, NODE_VARIABLE, with_hint};
-use super::output::{eprint_line, stdin_with_hint};
+use super::output::print;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
 
 /// The exit code if the key does not exist.
 const ABSENT: u8 = 3;
 /// The exit code if the key's version is not the one given to `--if-unchanged`.
 const CHANGED: u8 = 4;
-
-/// After this time, a command that is still running tells the user so on the terminal.
-const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(1);
 
 /// The maximum number of keys that `list` fetches in one request.
 const PAGE_SIZE: usize = 100;
@@ -58,11 +56,12 @@ struct CommonArgs {
 /// Print the value of a key.
 ///
 /// A string is printed without quotes, and any other value as JSON. With --json, the output also
-/// has the key's remaining "ttl", and its "version" for use with --if-unchanged.
+/// has the key's remaining "ttl", and its "version" for use with --if-unchanged. On a
+/// terminal, control characters other than line breaks and tabs are escaped.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = GET_AFTER_HELP)]
 pub(super) struct GetArgs {
-    /// The key: 1 to 50 characters of any kind
+    /// The key: characters of any kind, up to the replicas' --key-max-chars (by default 50)
     key: String,
     #[command(flatten)]
     common: CommonArgs,
@@ -72,7 +71,7 @@ pub(super) struct GetArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = PUT_AFTER_HELP)]
 pub(super) struct PutArgs {
-    /// The key: 1 to 50 characters of any kind
+    /// The key: characters of any kind, up to the replicas' --key-max-chars (by default 50)
     key: String,
     /// The value: JSON if it parses as JSON, else a string; `-` reads standard input, without a
     /// final line break [default: -]
@@ -94,7 +93,7 @@ pub(super) struct PutArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = DELETE_AFTER_HELP)]
 pub(super) struct DeleteArgs {
-    /// The key: 1 to 50 characters of any kind
+    /// The key: characters of any kind, up to the replicas' --key-max-chars (by default 50)
     key: String,
     #[command(flatten)]
     condition: ConditionArgs,
@@ -103,6 +102,9 @@ pub(super) struct DeleteArgs {
 }
 
 /// Print the keys that start with a prefix, in sorted order.
+///
+/// A key that contains control characters, such as a line break, is printed as a JSON string. Use
+/// -0 or --json to pass exact keys to another program.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = LIST_AFTER_HELP)]
 pub(super) struct ListArgs {
@@ -112,6 +114,9 @@ pub(super) struct ListArgs {
     /// Also print each value as JSON, after a tab
     #[arg(long)]
     values: bool,
+    /// Print exact keys, and end each key and each value with a NUL byte, as for xargs -0
+    #[arg(short = '0', long, conflicts_with = "json")]
+    null: bool,
     /// Print at most this many keys
     #[arg(long, value_name = "KEYS")]
     limit: Option<usize>,
@@ -148,9 +153,10 @@ Examples:
 Exit codes: 0 written, 1 failure, 2 bad arguments, 4 the key has changed (--if-unchanged).";
 
 const LIST_AFTER_HELP: &str = "\
-Example:
+Examples:
 
   causet list user/ --values --limit 20
+  causet list -0 tmp/ | xargs -0 -r -n 1 causet delete --
 
 Exit codes: 0 success, even if no key matches, 1 failure, 2 bad arguments.";
 
@@ -163,37 +169,32 @@ fn parse_seconds(text: &str) -> Result<Duration, String> {
 /// Prints the value of a key.
 pub(super) fn get(args: &GetArgs, variables: &Variables) -> ExitCode {
     let GetArgs { key, common } = args;
-    common.run(variables, async |session| {
-        let Some(entry) = session.get::<Box<RawValue>>(key).await? else {
-            return Ok(absent(key));
+    common.run(variables, async |invocation| {
+        let Some(entry) = invocation.session.get::<Box<RawValue>>(key).await? else {
+            return Err(KeyError::Absent(key.clone()));
         };
+        if !common.json {
+            return invocation.print(&value_line(&entry.value));
+        }
         let line = JsonLine {
             value: Some(entry.value),
             ttl: entry.expires_in.map(|remaining| remaining.as_secs_f64()),
             version: version_json(&entry.version),
             ..JsonLine::new(key)
         };
-        match &line.value {
-            Some(value) if !common.json => print_line(&display_value(value)),
-            _ => print_line(&line.json()),
-        };
-        Ok(ExitCode::SUCCESS)
+        invocation.print(&line.text())
     })
 }
 
 /// Writes the value of a key.
 pub(super) fn put(args: &PutArgs, variables: &Variables) -> ExitCode {
     let PutArgs { key, common, .. } = args;
-    let text = match args.value.as_deref() {
-        None | Some("-") => read_stdin(),
-        Some(value) => Ok(value.to_owned()),
-    };
-    let value = match text {
-        Ok(text) => parse_value(text, args.text),
+    let value = match value::read(args.value.as_deref(), args.text) {
+        Ok(value) => value,
         Err(error) => return fail(FAILED, &format_args!("cannot read the value: {error}")),
     };
-    common.run(variables, async |session| {
-        let mut put = session.put(key, &value);
+    common.run(variables, async |invocation| {
+        let mut put = invocation.session.put(key, &value);
         if let Some(ttl) = args.ttl {
             put = put.ttl(ttl);
         }
@@ -203,64 +204,78 @@ pub(super) fn put(args: &PutArgs, variables: &Variables) -> ExitCode {
         let version = version_json(&put.await?);
         if common.json {
             let key = JsonLine::new(key);
-            print_line(&JsonLine { version, ..key }.json());
+            invocation.print(&JsonLine { version, ..key }.text())?;
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     })
 }
 
 /// Deletes a key.
 pub(super) fn delete(args: &DeleteArgs, variables: &Variables) -> ExitCode {
     let DeleteArgs { key, common, .. } = args;
-    common.run(variables, async |session| {
-        let mut delete = session.delete(key);
+    common.run(variables, async |invocation| {
+        let mut delete = invocation.session.delete(key);
         if let Some(version) = &args.condition.if_unchanged {
             delete = delete.if_unchanged(version);
         }
-        let existed = delete.await?;
-        Ok(if existed {
-            ExitCode::SUCCESS
+        if delete.await? {
+            Ok(())
         } else {
-            absent(key)
-        })
+            Err(KeyError::Absent(key.clone()))
+        }
     })
 }
 
 /// Prints matching keys until the list ends, the limit is reached, or standard output is closed.
 pub(super) fn list(args: &ListArgs, variables: &Variables) -> ExitCode {
-    let common = &args.common;
-    common.run(variables, async |session| {
-        let mut remaining = args.limit.unwrap_or(usize::MAX);
-        let mut keys = session
-            .list(&args.prefix)
-            .page_size(remaining.clamp(1, PAGE_SIZE));
+    args.common.run(variables, async |invocation| {
+        let limit = args.limit.unwrap_or(usize::MAX);
+        let keys = invocation.session.list(&args.prefix);
+        let mut keys = keys.page_size(limit.clamp(1, PAGE_SIZE));
         if args.values {
             let mut entries = keys.with_values();
-            while remaining > 0
-                && let Some((key, value)) = entries.next::<Box<RawValue>>().await?
-                && print_line(&common.line(&key, Some(value)))
-            {
-                remaining -= 1;
+            for _ in 0..limit {
+                let Some((key, value)) = entries.next::<Box<RawValue>>().await? else {
+                    break;
+                };
+                invocation.print(&args.record(&key, Some(value))?)?;
             }
         } else {
-            while remaining > 0
-                && let Some(key) = keys.next().await?
-                && print_line(&common.line(&key, None))
-            {
-                remaining -= 1;
+            for _ in 0..limit {
+                let Some(key) = keys.next().await? else { break };
+                invocation.print(&args.record(&key, None)?)?;
             }
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(())
     })
 }
 
+impl ListArgs {
+    /// Formats the output for one key, including its terminator.
+    fn record(&self, key: &str, value: Option<Box<RawValue>>) -> Result<String, KeyError> {
+        if self.common.json {
+            let key = JsonLine::new(key);
+            return Ok(JsonLine { value, ..key }.text());
+        }
+        // The reader would take the two halves for other keys, and might delete those.
+        if self.null && key.contains('\0') {
+            return Err(KeyError::ContainsNul(key.to_owned()));
+        }
+        Ok(match value.map(|value| escape::json(value.get())) {
+            Some(value) if self.null => format!("{key}\0{value}\0"),
+            None if self.null => format!("{key}\0"),
+            Some(value) => format!("{}\t{value}\n", escape::key(key)),
+            None => format!("{}\n", escape::key(key)),
+        })
+    }
+}
+
 impl CommonArgs {
-    /// Loads the client session from its file and runs `work` with it. Then saves the session for
-    /// the next command.
+    /// Loads the client session from its file, runs `work` with it, and returns the exit code.
     fn run(
         &self,
         variables: &Variables,
-        work: impl AsyncFnOnce(&Session) -> Result<ExitCode, Error>,
+        work: impl AsyncFnOnce(&Invocation) -> Result<(), KeyError>,
     ) -> ExitCode {
         let named = variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE);
         let session = match &*self.nodes {
@@ -272,59 +287,33 @@ impl CommonArgs {
             Err(error) => return fail(USAGE_ERROR, &error),
         };
         let file = SessionFile::load(self.session.as_deref(), variables, &session, self.fresh);
-        let file = match file {
-            Ok(file) => file,
+        let invocation = match file {
+            Ok(file) => Invocation::new(session, file),
             Err(reason) => return fail(FAILED, &reason),
         };
-        let result = block_on(async {
-            let work = pin!(work(&session));
-            match select(work, pin!(tokio::time::sleep(SLOW_NOTICE_AFTER))).await {
-                Either::Left((result, _)) => result,
-                Either::Right(((), work)) => {
-                    if io::stderr().is_terminal() {
-                        eprint_line("no response yet; trying for up to 10 s");
-                    }
-                    work.await
-                }
-            }
-        });
-        let saved = file.map_or(Ok(()), |file| file.save(&session));
-        match (result, saved) {
-            (Ok(code), Ok(())) => code,
-            (Ok(_), Err(reason)) => fail(FAILED, &reason),
-            (Err(error), _) => self.report_error(&error),
+        match block_on(invocation.run(work)) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(KeyError::Client(error)) => self.report_error(&error),
+            Err(KeyError::Output(error)) => exit_after(Err(error), ExitCode::SUCCESS),
+            Err(error @ KeyError::Absent(_)) => fail(ABSENT, &error),
+            Err(error @ (KeyError::NotSaved(_) | KeyError::ContainsNul(_))) => fail(FAILED, &error),
         }
     }
 
     fn report_error(&self, error: &Error) -> ExitCode {
         match error {
-            Error::Changed(changed) => {
-                if self.json {
-                    let line = JsonLine {
-                        value: changed.value().ok().flatten(),
-                        version: version_json(&changed.version),
-                        ..JsonLine::new(&changed.key)
-                    };
-                    print_line(&line.json());
-                }
-                fail(CHANGED, error)
+            Error::Changed(changed) if self.json => {
+                let line = JsonLine {
+                    value: changed.value().ok().flatten(),
+                    version: version_json(&changed.version),
+                    ..JsonLine::new(&changed.key)
+                };
+                exit_after(print(&line.text()), fail(CHANGED, error))
             }
+            Error::Changed(_) => fail(CHANGED, error),
             Error::Input(_) => fail(USAGE_ERROR, error),
             Error::NoAnswer { .. } => fail(FAILED, &with_hint(error)),
             _ => fail(FAILED, error),
-        }
-    }
-
-    /// Formats one line of the output of `list`.
-    fn line(&self, key: &str, value: Option<Box<RawValue>>) -> String {
-        match &value {
-            _ if self.json => JsonLine {
-                value,
-                ..JsonLine::new(key)
-            }
-            .json(),
-            Some(value) => format!("{key}\t{}", on_one_line(value.get())),
-            None => key.to_owned(),
         }
     }
 }
@@ -351,8 +340,9 @@ impl<'a> JsonLine<'a> {
         }
     }
 
-    fn json(&self) -> String {
-        on_one_line(&serde_json::to_string(self).expect("strings and raw JSON always serialize"))
+    fn text(&self) -> String {
+        let json = serde_json::to_string(self).expect("strings and raw JSON always serialize");
+        escape::json(&json) + "\n"
     }
 }
 
@@ -360,48 +350,13 @@ fn version_json(version: &Version) -> Option<Box<RawValue>> {
     RawValue::from_string(version.to_string()).ok()
 }
 
-fn absent(key: &str) -> ExitCode {
-    fail(ABSENT, &format_args!("{key:?} does not exist"))
-}
-
-/// Reads all of standard input, and removes a leading byte order mark and a final line break.
-fn read_stdin() -> io::Result<String> {
-    let text = io::read_to_string(stdin_with_hint())?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
-    Ok(line.unwrap_or(text).to_owned())
-}
-
-/// Converts `text` to a JSON value. Valid JSON stays unchanged, unless `as_text` is set. Any other
-/// text becomes a JSON string. Prints a warning if the text looks like malformed JSON.
-fn parse_value(text: String, as_text: bool) -> Box<RawValue> {
-    let quoted = serde_json::value::to_raw_value(&text).expect("a string always serializes");
-    if as_text {
-        return quoted;
+/// Returns the line to print for a value: a string without its quotes, or any other value as JSON.
+/// A file or a pipe gets the exact value.
+fn value_line(value: &RawValue) -> String {
+    let text: String = serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned());
+    if io::stdout().is_terminal() {
+        escape::lines(&text) + "\n"
+    } else {
+        text + "\n"
     }
-    let looks_like_json = text.trim_start().starts_with(['{', '[', '"']);
-    RawValue::from_string(text).unwrap_or_else(|error| {
-        if looks_like_json {
-            eprint_line(&format!(
-                "written as a string, because it is not valid JSON: {error}"
-            ));
-        }
-        quoted
-    })
-}
-
-/// Returns the text to print for a value: a string without its quotes, or any other value as JSON.
-fn display_value(value: &RawValue) -> String {
-    serde_json::from_str(value.get()).unwrap_or_else(|_| value.get().to_owned())
-}
-
-/// Replaces line breaks with spaces. The JSON value stays the same, because a JSON string cannot
-/// contain a raw line break.
-fn on_one_line(json: &str) -> String {
-    json.replace(['\n', '\r'], " ")
-}
-
-/// Prints a line. Returns false if standard output is closed, for example by `head`.
-fn print_line(line: &str) -> bool {
-    writeln!(io::stdout(), "{line}").is_ok()
 }

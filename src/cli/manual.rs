@@ -8,8 +8,7 @@ use std::process::ExitCode;
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use super::output::print;
-use super::{Cli, FAILED, USAGE_ERROR, fail};
+use super::{Cli, FAILED, USAGE_ERROR, fail, succeed};
 
 /// Print a completion script for a shell
 #[derive(Debug, clap::Args)]
@@ -47,7 +46,7 @@ Examples:
 pub(super) fn complete(args: &CompletionsArgs) -> ExitCode {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "causet", &mut script);
-    print_and_succeed(&script)
+    succeed(&String::from_utf8_lossy(&script))
 }
 
 /// Runs `causet man`.
@@ -69,12 +68,7 @@ pub(super) fn man(args: &ManArgs) -> ExitCode {
     };
     let mut text = Vec::new();
     match clap_mangen::Man::new(page.clone()).render(&mut text) {
-        Ok(()) => print_and_succeed(&text),
+        Ok(()) => succeed(&String::from_utf8_lossy(&text)),
         Err(error) => fail(FAILED, &error),
     }
-}
-
-fn print_and_succeed(text: &[u8]) -> ExitCode {
-    print(&String::from_utf8_lossy(text));
-    ExitCode::SUCCESS
 }

@@ -5,8 +5,10 @@
 //! Commands on keys also use 3 for an absent key, and 4 for a failed `--if-unchanged` check.
 
 mod cluster;
+mod default_command;
 #[allow(dead_code)]
 mod encoding;
+mod escape;
 mod export;
 mod export_format;
 mod forget;
@@ -38,8 +40,8 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
 
+use self::output::OutputError;
 use self::variables::Variables;
-use crate::config::{SETTINGS, Setting};
 
 /// The exit code of a command that failed.
 const FAILED: u8 = 1;
@@ -49,7 +51,8 @@ const USAGE_ERROR: u8 = 2;
 /// A causally consistent, replicated key-value store.
 ///
 /// With no command, causet runs `replica` if `SOCKET_ADDRESS`, `VIEW` or `SHARD_COUNT` is set or
-/// given as a flag, and `cluster` otherwise.
+/// given as a flag, and `cluster` otherwise. In the container image, flags without a command mean
+/// one replica.
 #[derive(Debug, Parser)]
 #[command(name = "causet", version, max_term_width = 110)]
 struct Cli {
@@ -121,39 +124,7 @@ pub fn run() -> ExitCode {
 /// Parses `arguments`, which start with the program's name. If they name no command, the
 /// environment `variables` help to choose between `replica` and `cluster`.
 fn parse(arguments: Vec<OsString>, variables: &Variables) -> Result<Cli, clap::Error> {
-    let replica = implies_replica(&arguments, variables);
-    Cli::try_parse_from(with_default_command(arguments, replica))
-}
-
-/// True if any of `SOCKET_ADDRESS`, `VIEW` and `SHARD_COUNT` is given, as a variable or as a flag.
-fn implies_replica(arguments: &[OsString], variables: &Variables) -> bool {
-    let cluster_settings = SETTINGS
-        .iter()
-        .filter(|setting| !setting.variable.starts_with("CAUSET_"));
-    let flags = arguments
-        .iter()
-        .filter_map(|argument| argument.to_str()?.strip_prefix("--"));
-    let is_given = |setting: &Setting| {
-        let is_flag = |flag: &str| flag.split('=').next() == Some(setting.flag);
-        variables.text(setting.variable).is_some() || flags.clone().any(is_flag)
-    };
-    cluster_settings.into_iter().any(is_given)
-}
-
-/// Inserts the default command if the arguments name none, so that clap accepts that command's
-/// flags. The default is `replica` if `replica` is true, and `cluster` otherwise.
-fn with_default_command(mut arguments: Vec<OsString>, replica: bool) -> Vec<OsString> {
-    let first = arguments.get(1).map(|argument| argument.to_string_lossy());
-    let needs_default = match first.as_deref() {
-        None => true,
-        Some("-h" | "--help" | "-V" | "--version") => false,
-        Some(argument) => argument.starts_with('-'),
-    };
-    if needs_default {
-        let command = if replica { "replica" } else { "cluster" };
-        arguments.insert(arguments.len().min(1), command.into());
-    }
-    arguments
+    Cli::try_parse_from(default_command::insert(arguments, variables))
 }
 
 /// Prints a clap error as one line. Clap also reports `--help` and `--version` as errors; those are
@@ -163,9 +134,8 @@ fn report_parse_error(error: &clap::Error, first: Option<&OsString>) -> ExitCode
         error.kind(),
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion
     ) {
-        // A closed pipe (`causet --help | head -1`) is not an error.
-        let _ = error.print();
-        return ExitCode::SUCCESS;
+        let printed = error.print().and_then(|()| std::io::stdout().flush());
+        return exit_after(printed.map_err(OutputError::from), ExitCode::SUCCESS);
     }
     let text = error.to_string();
     let lines = text.lines().take_while(|line| !line.trim().is_empty());
@@ -199,8 +169,23 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
     output.expect("the future has completed")
 }
 
+/// Prints the result of a command that succeeded, and returns the exit code.
+fn succeed(text: &str) -> ExitCode {
+    exit_after(output::print(text), ExitCode::SUCCESS)
+}
+
+/// Returns `code`, unless the command's output was lost. A reader that closes the pipe, as `head`
+/// does, has lost nothing that it wanted.
+fn exit_after(printed: Result<(), OutputError>, code: ExitCode) -> ExitCode {
+    match printed {
+        Ok(()) | Err(OutputError::Closed) => code,
+        Err(error) => fail(FAILED, &error),
+    }
+}
+
 /// Prints `reason` as one line on standard error, and returns `code` as the exit code.
 fn fail(code: u8, reason: &dyn Display) -> ExitCode {
+    let reason = escape::line(&reason.to_string());
     // If standard error is closed, the exit code still reports the failure.
     let _ = writeln!(std::io::stderr(), "causet: {reason}");
     ExitCode::from(code)
@@ -210,34 +195,8 @@ fn fail(code: u8, reason: &dyn Display) -> ExitCode {
 mod tests {
     use super::*;
 
-    fn completed(arguments: &[&str], replica: bool) -> Vec<String> {
-        let arguments = arguments.iter().map(OsString::from).collect();
-        let completed = with_default_command(arguments, replica);
-        completed
-            .iter()
-            .map(|a| a.to_string_lossy().into_owned())
-            .collect()
-    }
-
     #[test]
     fn the_command_is_well_formed() {
         Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn the_default_command_is_inserted_only_if_no_command_is_given() {
-        assert_eq!(completed(&["causet"], true), ["causet", "replica"]);
-        assert_eq!(completed(&["causet"], false), ["causet", "cluster"]);
-        assert_eq!(
-            completed(&["causet", "--log", "warn"], true),
-            ["causet", "replica", "--log", "warn"]
-        );
-        for explicit in [
-            &["causet", "--help"],
-            &["causet", "-V"],
-            &["causet", "health"],
-        ] {
-            assert_eq!(completed(explicit, true), explicit);
-        }
     }
 }

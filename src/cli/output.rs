@@ -3,17 +3,34 @@
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
 
+use super::escape;
 use super::variables::Variables;
 
-/// Writes `text` to standard output and ignores errors, such as a closed pipe.
-pub(super) fn print(text: &str) {
-    let _ = try_print(text);
+/// The reason why text did not reach standard output.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OutputError {
+    /// The reader has closed the pipe.
+    #[error("standard output was closed")]
+    Closed,
+    /// The write failed, for example on a full disk. The output is incomplete.
+    #[error("cannot write to standard output: {0}")]
+    Failed(io::Error),
 }
 
-/// Writes `text` to standard output and flushes it.
-pub(super) fn try_print(text: &str) -> io::Result<()> {
+impl From<io::Error> for OutputError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::BrokenPipe => Self::Closed,
+            _ => Self::Failed(error),
+        }
+    }
+}
+
+/// Writes `text` to standard output and flushes it. The caller must [`escape`] any part that comes
+/// from a user or a server.
+pub(super) fn print(text: &str) -> Result<(), OutputError> {
     let mut out = io::stdout().lock();
-    out.write_all(text.as_bytes()).and_then(|()| out.flush())
+    Ok(out.write_all(text.as_bytes()).and_then(|()| out.flush())?)
 }
 
 /// Writes `line` and a line break to standard error, and ignores errors.
@@ -86,7 +103,9 @@ impl Table {
     /// Appends a row, which must have one cell for each column.
     pub(super) fn row(&mut self, cells: Vec<(String, Tone)>) {
         debug_assert_eq!(cells.len(), self.names.len());
-        self.rows.push(cells);
+        let cells = cells.into_iter();
+        let escaped = cells.map(|(text, tone)| (escape::line(&text), tone));
+        self.rows.push(escaped.collect());
     }
 
     /// Renders the table. Every line ends with a line break.

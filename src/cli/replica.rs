@@ -10,6 +10,7 @@ use std::time::Duration;
 use log::{error, info, warn};
 use tokio::sync::oneshot;
 
+use super::default_command::ALONE_VARIABLE;
 use super::settings::SettingsArgs;
 use super::signals::Signals;
 use super::variables::Variables;
@@ -29,7 +30,7 @@ pub(super) struct ReplicaArgs {
     #[arg(
         long,
         value_name = "IP:PORT",
-        help = "Address to use if neither SOCKET_ADDRESS nor VIEW is set; the replica then runs alone"
+        help = "Address to use if neither SOCKET_ADDRESS nor VIEW is set; the replica then runs alone [env: CAUSET_ALONE_AT]"
     )]
     alone_at: Option<Address>,
     /// Stop when standard input ends, so that the replica never outlives its parent process.
@@ -46,14 +47,10 @@ impl ReplicaArgs {
     fn raw(&self, variables: &Variables) -> Vec<RawSetting> {
         let mut raw = self.settings.with_variables(variables);
         let named = |raw: &RawSetting| matches!(raw.flag, "socket-address" | "view");
-        if let Some(address) = self.alone_at
-            && !raw.iter().any(named)
-        {
-            raw.push(RawSetting::new(
-                "socket-address",
-                ALONE,
-                &address.to_string(),
-            ));
+        if !raw.iter().any(named) {
+            let flag = self.alone_at.map(|address| address.to_string());
+            let flag = flag.map(|address| RawSetting::new("socket-address", ALONE, &address));
+            raw.extend(variables.flag_or(flag.as_ref(), "socket-address", ALONE_VARIABLE));
         }
         raw
     }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::node_args::{NODE_HINT, NodeArgs, with_hint};
-use super::output::{eprint_line, pluralize, print};
+use super::output::{eprint_line, pluralize};
 use super::progress::copy_progress;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, escape, fail, succeed};
 use crate::admin_client::{AdminClient, AdminError, ClusterStatus, Endpoint};
 use crate::core::id::Address;
 
@@ -132,10 +132,9 @@ fn run_change(
         Err(reason) => return fail(USAGE_ERROR, &reason),
     };
     match block_on(send_with_progress(&node, request)) {
-        Ok(body) => print(&format!("{}\n", success.unwrap_or(body))),
-        Err(reason) => return fail(FAILED, &reason),
+        Ok(body) => succeed(&format!("{}\n", success.unwrap_or(escape::json(&body)))),
+        Err(reason) => fail(FAILED, &reason),
     }
-    ExitCode::SUCCESS
 }
 
 /// Sends the request and reports progress until the response arrives, however long that takes.

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::node_args::{NodeArgs, with_hint};
 use super::output::{Colours, Table, Tone, print};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
 use crate::admin_client::{AdminClient, AdminError, Endpoint};
 use crate::core::id::Address;
 
@@ -44,16 +44,17 @@ pub(super) fn run(args: &ShardsArgs, variables: &Variables) -> ExitCode {
         Ok(shards) => shards,
         Err(error) => return fail(FAILED, &with_hint(error)),
     };
-    print(&if args.json {
+    let printed = print(&if args.json {
         as_json(&shards)
     } else {
         as_table(&shards).text(Colours::for_stdout(variables))
     });
     let uncounted = shards.iter().find(|shard| shard.keys.is_none());
-    uncounted.map_or(ExitCode::SUCCESS, |Shard { id, .. }| {
+    let code = uncounted.map_or(ExitCode::SUCCESS, |Shard { id, .. }| {
         let reason = format!("no replica of {id} responds; see causet status");
         fail(FAILED, &reason)
-    })
+    });
+    exit_after(printed, code)
 }
 
 async fn read_all(node: &Endpoint) -> Result<Vec<Shard>, AdminError> {
@@ -73,7 +74,7 @@ fn as_json(shards: &[Shard]) -> String {
         json!({"id": shard.id, "keys": shard.keys, "members": members})
     };
     let shards: Vec<_> = shards.iter().map(shard).collect();
-    format!("{}\n", json!({"shards": shards}))
+    format!("{}\n", escape::json(&json!({"shards": shards}).to_string()))
 }
 
 fn as_table(shards: &[Shard]) -> Table {

@@ -29,9 +29,9 @@ use self::diagnosis::Diagnosis;
 use self::render::LinkDetail;
 use self::snapshot::ClusterSnapshot;
 use super::node_args::{NodeArgs, with_hint};
-use super::output::{Colours, print, try_print};
+use super::output::{Colours, print};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The ANSI sequence that moves the cursor to the top left and clears the screen.
@@ -73,20 +73,24 @@ pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
             };
             let (text, is_well) = match poll::poll(&node).await {
                 Ok(responses) => report(&responses.into(), args, colours),
-                Err(error) if args.watch => (format!("not well: {}\n", with_hint(error)), false),
+                Err(error) if args.watch => (
+                    format!("not well: {}\n", escape::line(&with_hint(error))),
+                    false,
+                ),
                 Err(error) => return fail(FAILED, &with_hint(error)),
             };
             if !args.watch {
-                print(&text);
-                return ExitCode::from(if is_well { 0 } else { FAILED });
+                let code = if is_well { 0 } else { FAILED };
+                return exit_after(print(&text), code.into());
             }
             let clear = if io::stdout().is_terminal() {
                 CLEAR_SCREEN
             } else {
                 ""
             };
-            if try_print(&format!("{clear}{text}")).is_err() {
-                return ExitCode::from(FAILED);
+            let printed = print(&format!("{clear}{text}"));
+            if printed.is_err() {
+                return exit_after(printed, FAILED.into());
             }
             sleep(WATCH_INTERVAL).await;
         }
@@ -102,7 +106,7 @@ fn report(cluster: &ClusterSnapshot, args: &StatusArgs, colours: Colours) -> (St
         LinkDetail::Unsteady
     };
     let text = if args.json {
-        format!("{}\n", render::as_json(cluster, &diagnosis))
+        escape::json(&render::as_json(cluster, &diagnosis).to_string()) + "\n"
     } else {
         render::as_text(cluster, &diagnosis, detail, colours)
     };

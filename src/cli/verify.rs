@@ -10,7 +10,7 @@ use super::node_args::{NODE_VARIABLE, parse_node_variable};
 use super::output::{eprint_line, print};
 use super::signals::Signals;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
 use crate::admin_client::Endpoint;
 use crate::checker::{History, text};
 use crate::verify::{NoNodeResponds, OPERATIONS_MAX, Verdict, VerifyPlan, verify};
@@ -126,13 +126,13 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
         Ok(verdict) => verdict,
         Err(error) => return fail(FAILED, &error),
     };
-    print(&verdict.to_string());
+    let printed = print(&escape::lines(&verdict.to_string()));
     if let Some(file) = &args.history
         && let Err(reason) = write_histories(file, &verdict.histories)
     {
         return fail(FAILED, &reason);
     }
-    if verdict.holds(args.allow_lost) {
+    let code = if verdict.holds(args.allow_lost) {
         ExitCode::SUCCESS
     } else if verdict.is_conclusive() {
         fail(FAILED, &"verification failed")
@@ -141,7 +141,8 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
             FAILED,
             &"inconclusive: no write was acknowledged and then read",
         )
-    }
+    };
+    exit_after(printed, code)
 }
 
 /// The reason why `causet verify` ended before it could decide whether the cluster is consistent.

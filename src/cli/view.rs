@@ -3,9 +3,8 @@
 use std::process::ExitCode;
 
 use super::node_args::{NodeArgs, with_hint};
-use super::output::print;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail};
+use super::{FAILED, USAGE_ERROR, block_on, escape, fail, succeed};
 use crate::admin_client::{AdminClient, AdminError, Endpoint, ViewOutcome};
 use crate::core::id::Address;
 
@@ -60,10 +59,7 @@ pub(super) fn run(args: &ViewArgs, variables: &Variables) -> ExitCode {
         Some(change) => block_on(apply(&node, change, args.json)),
     };
     match output {
-        Ok(text) => {
-            print(&format!("{text}\n"));
-            ExitCode::SUCCESS
-        }
+        Ok(text) => succeed(&format!("{text}\n")),
         Err(reason) => fail(FAILED, &reason),
     }
 }
@@ -98,7 +94,7 @@ async fn apply(node: &Endpoint, change: Change, json: bool) -> Result<String, St
                  forget stops the cluster from waiting for a replica that is down"
             ));
         }
-        _ if json => return Ok(applied.body),
+        _ if json => return Ok(escape::json(&applied.body)),
         ViewOutcome::Added => "is added; if it does not respond, it leaves the view after 10 s",
         ViewOutcome::AlreadyPresent => "was already in the view",
         ViewOutcome::Removed => {

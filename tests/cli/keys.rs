@@ -1,5 +1,9 @@
 //! `causet get`, `put`, `delete` and `list`: their output, their exit codes and the session file.
 
+mod escaping;
+mod session;
+mod values;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

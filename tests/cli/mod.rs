@@ -2,6 +2,7 @@
 
 mod chunked;
 mod cluster;
+mod default_command;
 mod demo;
 mod distance;
 mod dns;
@@ -11,8 +12,12 @@ mod forget;
 mod health;
 mod help;
 mod keys;
+mod output;
+mod packages;
+mod redirect;
 mod replica;
 mod repository;
+mod scripted_node;
 mod settings;
 mod status;
 mod status_at_distance;

@@ -1,6 +1,11 @@
 //! The file that keeps the client's causal metadata between runs of `causet get`, `put`, `delete`
 //! and `list`.
+//!
+//! Several commands may use one file at once. The file holds a set of metadata tokens, and each save
+//! is a three-way merge under a lock: a command replaces the tokens that it has read from the file,
+//! and keeps those that other commands have added since.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::io::{self, Write};
@@ -8,7 +13,10 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use causet_client::Session;
+use serde_json::value::RawValue;
 
+use crate::cli::escape;
+use crate::cli::output::eprint_line;
 use crate::cli::variables::Variables;
 
 /// A session file that was loaded and can be saved again.
@@ -17,8 +25,10 @@ pub(super) struct SessionFile {
     path: PathBuf,
     /// True if the user chose the path. A failed save is then an error; otherwise it is a warning.
     is_explicit: bool,
-    /// The contents of the file when it was loaded.
-    initial: String,
+    /// The contents of the file when this command last read or wrote it.
+    base: String,
+    /// True once a save has failed. The failure is reported only once.
+    has_failed: bool,
 }
 
 impl SessionFile {
@@ -52,34 +62,42 @@ impl SessionFile {
         Ok(Some(Self {
             path,
             is_explicit,
-            initial,
+            base: initial,
+            has_failed: false,
         }))
     }
 
-    /// Saves the session. If other commands have changed the file since this command loaded it,
-    /// their sessions are merged in first.
-    pub(super) fn save(&self, session: &Session) -> Result<(), String> {
-        let Err(error) = write(&self.path, &self.initial, session) else {
+    /// Saves the session if it has changed. The session first takes in the tokens that other
+    /// commands have added to the file.
+    pub(super) fn save(&mut self, session: &Session) -> Result<(), String> {
+        if self.has_failed || session.save() == self.base {
+            return Ok(());
+        }
+        let Err(error) = write(&self.path, &self.base, session) else {
+            self.base = session.save();
             return Ok(());
         };
+        self.has_failed = true;
         let path = self.path.display();
         let reason = format!("the next command may see older data: cannot write {path}: {error}");
         if self.is_explicit {
             return Err(reason);
         }
         // A user without a home directory, as in a container, can still read and write keys.
-        let _ = writeln!(io::stderr(), "causet: {reason}");
+        eprint_line(&format!("causet: {}", escape::line(&reason)));
         Ok(())
     }
 }
 
 /// Replaces the session file atomically, while holding a lock on its directory. Only the current
 /// user can read the new file.
-fn write(path: &Path, initial: &str, session: &Session) -> io::Result<()> {
+fn write(path: &Path, base: &str, session: &Session) -> io::Result<()> {
     // A device, such as /dev/null, must not be replaced by a file.
     if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
         return fs::write(path, session.save());
     }
+    // Replacing a symbolic link would separate this command from those that use its target.
+    let path = &fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let directory = match path.parent() {
         Some(directory) if directory != Path::new("") => directory,
         _ => Path::new("."),
@@ -90,11 +108,10 @@ fn write(path: &Path, initial: &str, session: &Session) -> io::Result<()> {
         .create(directory)?;
     let lock = File::open(directory)?;
     lock.lock()?;
-    if let Ok(current) = read(path)
-        && current != initial
-    {
-        // A damaged file is overwritten, because this command does not depend on its contents.
-        let _ = restore(session, &current);
+    // A damaged file is overwritten, because this command does not depend on its contents.
+    let (current, known) = (read(path).unwrap_or_default(), tokens(base));
+    for token in tokens(&current).difference(&known) {
+        let _ = session.restore(token);
     }
     // The temporary name is fixed, so that files left by killed commands cannot pile up.
     let mut name = path.file_name().unwrap_or_default().to_owned();
@@ -107,6 +124,14 @@ fn write(path: &Path, initial: &str, session: &Session) -> io::Result<()> {
     file.write_all(session.save().as_bytes())?;
     file.persist(path)?;
     Ok(())
+}
+
+/// Returns the tokens of a saved session, which is a JSON array or a single token.
+fn tokens(saved: &str) -> BTreeSet<&str> {
+    match serde_json::from_str::<Vec<&RawValue>>(saved) {
+        Ok(tokens) => tokens.into_iter().map(RawValue::get).collect(),
+        Err(_) => BTreeSet::from([saved]),
+    }
 }
 
 /// Reads the file. A missing file gives an empty string, which starts a new session.

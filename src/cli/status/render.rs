@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::diagnosis::Diagnosis;
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::cli::escape;
 use crate::cli::output::{Colours, Table, Tone, format_bytes, format_duration, pluralize};
 
 /// The figures shown for each replica, as (table column, JSON field, metric name).
@@ -43,14 +44,14 @@ pub(super) fn as_text(
             _ => "also:".to_owned(),
         };
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "{prefix} {}; {}", problem.what, problem.next);
+        let _ = writeln!(text, "{prefix} {}", sentence(problem));
     }
     if diagnosis.is_well() {
         let well = colours.paint("well:", Tone::Good);
         let _ = writeln!(text, "{well} {}", summary(cluster));
     }
     for warning in &diagnosis.warnings {
-        let _ = writeln!(text, "warning: {}; {}", warning.what, warning.next);
+        let _ = writeln!(text, "warning: {}", sentence(warning));
     }
     text.push('\n');
     text += &table(cluster).text(colours);
@@ -71,6 +72,11 @@ pub(super) fn as_text(
         );
     }
     text
+}
+
+/// Returns a finding on one line. It may quote any text that a node has sent.
+fn sentence(finding: &Finding) -> String {
+    escape::line(&format!("{}; {}", finding.what, finding.next))
 }
 
 /// Returns the summary of a healthy cluster, which is printed after `well:`.

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::transcript::{LabelledMetadata, Step, Transcript};
 use crate::admin_client::{AdminClient, KeyRequest, KeyResponse};
 use crate::cli::cluster::process::{self, ReplicaProcess};
-use crate::cli::output::{and_list, try_print};
+use crate::cli::output::{self, and_list};
 use crate::core::id::Address;
 
 /// The pause after each paragraph of narration.
@@ -24,7 +24,6 @@ const DELIVERY_TIME: Duration = Duration::from_millis(200);
 
 const QUESTION_JSON: &str = r#""Where do we eat?""#;
 const REPLY_JSON: &str = r#""At the harbour!""#;
-const OUTPUT_CLOSED: &str = "standard output was closed";
 
 /// The metadata that a client holds, or `None` if it has seen nothing.
 type Seen = Option<LabelledMetadata>;
@@ -100,7 +99,7 @@ impl Story {
         expected: u16,
     ) -> Result<Seen, String> {
         let seen = self.transcript.print(step, response);
-        let seen = seen.map_err(|_| OUTPUT_CLOSED)?;
+        let seen = seen.map_err(|error| error.to_string())?;
         match response.http.status {
             status if status == expected => Ok(seen),
             status => Err(format!(
@@ -245,5 +244,5 @@ async fn wait_until(description: &str, mut holds: impl AsyncFnMut() -> bool) -> 
 }
 
 fn print(text: &str) -> Result<(), String> {
-    try_print(text).map_err(|_| OUTPUT_CLOSED.to_owned())
+    output::print(text).map_err(|error| error.to_string())
 }

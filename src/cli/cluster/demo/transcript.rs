@@ -2,10 +2,9 @@
 //! label: V1, V2 and so on.
 
 use std::fmt::Write;
-use std::io;
 
 use crate::admin_client::{KeyRequest, KeyResponse};
-use crate::cli::output::try_print;
+use crate::cli::output::{OutputError, print};
 use crate::core::id::Address;
 
 /// The `causal-metadata` of one response, with the short label that the demo prints in its place.
@@ -52,7 +51,7 @@ impl Transcript {
         &mut self,
         step: &Step<'_>,
         response: &KeyResponse,
-    ) -> io::Result<Option<LabelledMetadata>> {
+    ) -> Result<Option<LabelledMetadata>, OutputError> {
         let request = step.with_metadata(step.seen.map(|seen| &*seen.label));
         let prefer = request.wait_s.map(|wait| format!("Prefer: wait={wait}  "));
         let mut text = format!(
@@ -78,7 +77,7 @@ impl Transcript {
         {
             let _ = writeln!(text, "    ({label} is {json})");
         }
-        try_print(&text)?;
+        print(&text)?;
         Ok(seen)
     }
 }

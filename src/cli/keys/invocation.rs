@@ -1,0 +1,93 @@
+//! One run of a key command: its session, and the only way in which it prints while it runs.
+//!
+//! The reader of the output may start another command at once, as in `causet list | while read …`.
+//! That command must find the session that the output depends on, so the session is saved first.
+
+use std::cell::{Cell, RefCell};
+use std::io::{self, IsTerminal};
+use std::pin::pin;
+use std::time::Duration;
+
+use causet_client::Session;
+use futures::future::{Either, select};
+
+use super::session_file::SessionFile;
+use crate::cli::output::{self, OutputError, eprint_line};
+
+/// After this time, a command that has printed nothing tells the user so on the terminal.
+const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(1);
+
+/// The reason why a key command did not succeed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeyError {
+    #[error(transparent)]
+    Client(#[from] causet_client::Error),
+    #[error(transparent)]
+    Output(#[from] OutputError),
+    #[error("{0:?} does not exist")]
+    Absent(String),
+    /// The session file could not be written. The output that depends on it was not printed.
+    #[error("{0}")]
+    NotSaved(String),
+    #[error("the list is incomplete: -0 cannot print {0:?}, which contains NUL; use --json")]
+    ContainsNul(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Invocation {
+    pub(super) session: Session,
+    /// `None` if the session has no file.
+    file: RefCell<Option<SessionFile>>,
+    has_printed: Cell<bool>,
+}
+
+impl Invocation {
+    pub(super) fn new(session: Session, file: Option<SessionFile>) -> Self {
+        Self {
+            session,
+            file: RefCell::new(file),
+            has_printed: Cell::new(false),
+        }
+    }
+
+    /// Runs `work`, and then saves the session. An error also depends on the session: "does not
+    /// exist" may be the effect of a delete.
+    pub(super) async fn run(
+        &self,
+        work: impl AsyncFnOnce(&Self) -> Result<(), KeyError>,
+    ) -> Result<(), KeyError> {
+        let (work, slow) = (
+            pin!(work(self)),
+            pin!(tokio::time::sleep(SLOW_NOTICE_AFTER)),
+        );
+        let result = match select(work, slow).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), work)) => {
+                if !self.has_printed.get() && io::stderr().is_terminal() {
+                    eprint_line("no response yet; trying for up to 10 s");
+                }
+                work.await
+            }
+        };
+        let saved = self.save();
+        match result {
+            // The client's error takes precedence, because it tells whether a write has happened.
+            Err(KeyError::Client(_)) => result,
+            _ => saved.and(result),
+        }
+    }
+
+    /// Saves the session, and then writes `text` to standard output.
+    pub(super) fn print(&self, text: &str) -> Result<(), KeyError> {
+        self.save()?;
+        self.has_printed.set(true);
+        Ok(output::print(text)?)
+    }
+
+    fn save(&self) -> Result<(), KeyError> {
+        match &mut *self.file.borrow_mut() {
+            Some(file) => file.save(&self.session).map_err(KeyError::NotSaved),
+            None => Ok(()),
+        }
+    }
+}
