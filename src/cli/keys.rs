@@ -312,7 +312,7 @@ impl CommonArgs {
             }
             Error::Changed(_) => fail(CHANGED, error),
             Error::Input(_) => fail(USAGE_ERROR, error),
-            Error::NoAnswer { .. } => fail(FAILED, &with_hint(error)),
+            Error::NoAnswer { .. } if error.status().is_none() => fail(FAILED, &with_hint(error)),
             _ => fail(FAILED, error),
         }
     }

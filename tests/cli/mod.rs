@@ -9,6 +9,7 @@ mod dns;
 mod export;
 mod foreign_cluster;
 mod forget;
+mod gateways;
 mod health;
 mod help;
 mod keys;

@@ -1,4 +1,7 @@
-//! The Rust and Python client libraries, against replicas that are killed and frozen.
+//! The Rust and Python client libraries, against replicas that are killed and frozen, and behind
+//! faulty proxies.
 
+mod cases;
 mod python;
 mod rust;
+mod rust_driver;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::source::{ItemPath, SOURCES, Source};
+use crate::source::{ItemPath, SOURCES, Source, sources_in};
 
 /// Maps each module to the siblings that it depends on. Each dependency comes with the path of one
 /// file that causes it.
@@ -91,6 +91,11 @@ fn cyclic_dependencies(sources: &[Source]) -> Vec<String> {
 #[test]
 fn no_modules_import_each_other_in_a_cycle() {
     crate::assert_none(&cyclic_dependencies(&SOURCES));
+}
+
+#[test]
+fn no_modules_of_the_rust_client_import_each_other_in_a_cycle() {
+    crate::assert_none(&cyclic_dependencies(&sources_in("clients/rust/src")));
 }
 
 /// Returns the cyclic dependencies in a test tree of the modules `x`, `x::a`, `x::b` and `x::b::c`.

@@ -237,10 +237,16 @@ fn comment_or_literal_length(text: &str) -> Option<usize> {
 pub(crate) static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);
 
 fn read_sources() -> Vec<Source> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let sources = sources_in("src");
+    assert!(sources.len() > 30, "the source tree was not found");
+    sources
+}
+
+/// Returns the Rust files below a folder of the repository.
+pub(crate) fn sources_in(folder: &str) -> Vec<Source> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let mut sources = Vec::new();
     collect(&root, &root, &mut sources);
-    assert!(sources.len() > 30, "the source tree was not found");
     sources
 }
 

@@ -11,6 +11,8 @@ pub(crate) mod cluster;
 pub(crate) mod contents;
 pub(crate) mod fake_clock;
 pub(crate) mod files;
+pub(crate) mod full_replica;
+pub(crate) mod gateway;
 pub(crate) mod http;
 pub(crate) mod metadata;
 pub(crate) mod metrics;

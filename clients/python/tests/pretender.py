@@ -18,7 +18,15 @@ class Asked(NamedTuple):
     def metadata(self) -> List[Any]:
         """All that came of `causal-metadata`, in the body and in the header."""
         header = self.headers.get("causal-metadata", "")
-        return [self.body["causal-metadata"], *json.loads(f"[{header}]")]
+        in_body = self.body.get("causal-metadata")
+        return [*([] if in_body is None else [in_body]), *json.loads(f"[{header}]")] or [None]
+
+    @property
+    def rejection(self) -> Optional[str]:
+        """The error of a node if this is a probe, which has a malformed body or header."""
+        if self.body == 0:
+            return "Request body is not a JSON object"
+        return "causal-metadata is malformed" if self.headers.get("causal-metadata", "").endswith(",0") else None
 
 
 Reply = Optional[bytes]  # None: the connection ends without an answer.
@@ -42,7 +50,7 @@ def cut_off(connection: socket.socket) -> bool:
 
 
 class Pretender:
-    """`answer` is called for each request, in a thread for each connection."""
+    """`answer` is called for each request but a probe, in a thread for each connection."""
 
     def __init__(self, answer: Callable[[Asked], Reply]) -> None:
         self.answer = answer
@@ -86,12 +94,18 @@ class Pretender:
             for line in iter(stream.readline, b""):
                 headers = dict(header.split(": ", 1) for header in iter(lambda: stream.readline().decode().strip(), ""))
                 headers = {name.lower(): value for name, value in headers.items()}
-                body = json.loads(stream.read(int(headers["content-length"])))
-                self.asked.append(Asked(line.decode().rpartition(" ")[0], headers, body))
-                answer = self.answer(self.asked[-1])
+                body = json.loads(stream.read(int(headers.get("content-length", 0))) or "{}")
+                asked = Asked(line.decode().rpartition(" ")[0], headers, body)
+                if asked.rejection:
+                    connection.sendall(reply(400, error=asked.rejection))
+                    continue
+                self.asked.append(asked)
+                answer = self.answer(asked)
                 if answer is None:
                     connection.shutdown(socket.SHUT_RDWR)
                     return
+                if "causal-metadata" in headers:
+                    answer = answer.replace(b"\r\n", b"\r\nCausal-Metadata: {}\r\n", 1)
                 connection.sendall(answer)
 
 

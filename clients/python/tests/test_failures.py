@@ -57,7 +57,7 @@ class TheNextNode(unittest.TestCase):
             return None
 
         with Pretender(say_nothing) as silent, Pretender(works) as second:
-            with mock.patch("causet.node.SILENCE", 0.1):
+            with mock.patch("causet.cluster.SILENCE", 0.1):
                 causet.Session([silent.address, second.address]).put("a", 1)
             self.assertTrue(cut_off(silent.connections[0]))
             over.set()

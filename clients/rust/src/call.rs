@@ -1,165 +1,112 @@
-//! The retry loop: tries one node after another until one responds or the deadline passes.
+//! The retry loop: tries one node after another until one serves the call or the deadline passes.
 
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use hyper::{Method, StatusCode};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::cluster::Limits;
-use crate::connection::FailureKind;
-use crate::request::{Operation, OperationKind};
-use crate::response::{Disposition, ResponseBody, classify};
-use crate::{Error, Fate, Session, Version};
+use crate::attempt::Attempt;
+use crate::cluster::{Cluster, lock};
+use crate::context::CausalContext;
+use crate::error::Error;
+use crate::failures::Failures;
+use crate::patience::Limits;
+use crate::request::Operation;
+use crate::response::Reply;
+use crate::route::Route;
+
+/// The maximum number of concurrent calls per session; further calls wait. Each concurrent call may
+/// add a metadata token to the session's causal context, so this also limits the size of that
+/// context.
+const IN_FLIGHT_MAX: usize = 32;
 
 /// The initial timeout for connecting, and again for the response. `attempt_timeout` raises it
 /// after repeated timeouts.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The most metadata tokens that one request carries. A node accepts at most 96 headers.
-const TOKENS_MAX: usize = 64;
+/// No retry starts this close to the deadline. It would only leave the outcome of a write unknown.
+const RETRY_MARGIN: Duration = Duration::from_millis(50);
 
-/// The response that completed a call.
+/// Executes the operations of one session. Clones share the causal context.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    cluster: Arc<Cluster>,
+    state: Arc<SharedState>,
+    pub(crate) deadline: Duration,
+}
+
 #[derive(Debug)]
-pub(crate) struct Reply {
-    pub(crate) status: StatusCode,
-    pub(crate) version: Version,
-    pub(crate) body: ResponseBody,
+struct SharedState {
+    context: Mutex<CausalContext>,
+    permits: Semaphore,
 }
 
-/// Executes an operation, with retries, within the session's deadline.
-pub(crate) async fn call(session: &Session, operation: &Operation) -> Result<Reply, Error> {
-    let deadline = Instant::now() + session.deadline();
-    let mut attempts = Attempts::new(session, operation);
-    let Ok(_permit) = timeout_at(deadline, session.acquire_permit()).await else {
-        return Err(attempts.no_answer());
-    };
-    // The metadata of a response covers every token of its request, so dummy reads shrink the
-    // context until it fits into one request.
-    while session.context().len() > TOKENS_MAX {
-        let merge = Operation::key(OperationKind::Read, Method::GET, "-")?;
-        Attempts::new(session, &merge).run(deadline).await?;
-    }
-    attempts.run(deadline).await
-}
-
-/// The state of a call across its attempts.
-#[derive(Debug)]
-struct Attempts<'a> {
-    session: &'a Session,
-    operation: &'a Operation,
-    /// Whether the write took effect in any of the failed attempts so far. Unused for a read.
-    write: Fate,
-    /// The latest error of each node, by index; `None` if the node has not failed in this call.
-    last_errors: Vec<Option<String>>,
-    /// The number of attempts that timed out.
-    timeouts: usize,
-}
-
-impl<'a> Attempts<'a> {
-    fn new(session: &'a Session, operation: &'a Operation) -> Self {
+impl Caller {
+    /// Returns a caller with an empty causal context.
+    pub(crate) fn new(cluster: Arc<Cluster>, deadline: Duration) -> Self {
+        let state = Arc::new(SharedState {
+            context: Mutex::default(),
+            permits: Semaphore::new(IN_FLIGHT_MAX),
+        });
         Self {
-            session,
-            operation,
-            write: Fate::DidNotHappen,
-            last_errors: vec![None; session.cluster().len()],
-            timeouts: 0,
+            cluster,
+            state,
+            deadline,
         }
     }
 
-    async fn run(&mut self, deadline: Instant) -> Result<Reply, Error> {
-        loop {
-            let (node, not_before) = self.session.cluster().next();
-            if not_before >= deadline {
-                return Err(self.no_answer());
-            }
-            sleep_until(not_before).await;
-            if let Some(reply) = self.attempt(node, deadline).await? {
-                return Ok(reply);
-            }
-            if self.operation.kind == OperationKind::ConditionalWrite
-                && self.write > Fate::DidNotHappen
-            {
-                return Err(self.no_answer());
-            }
-        }
+    /// Returns a caller with an empty causal context and the same nodes and deadline.
+    pub(crate) fn another(&self) -> Self {
+        Self::new(Arc::clone(&self.cluster), self.deadline)
     }
 
-    /// Sends the request to `node` once. Returns `None` if the attempt failed but another may
-    /// succeed.
-    async fn attempt(&mut self, node: usize, deadline: Instant) -> Result<Option<Reply>, Error> {
-        let (session, cluster) = (self.session, self.session.cluster());
-        let sent = session.context().first(TOKENS_MAX);
-        let request = self.operation.request(cluster.address(node), &sent)?;
-        // The node may be closing an idle connection right now, which would leave the outcome
-        // unknown. A conditional write cannot be retried after that.
-        let new_connection = self.operation.kind == OperationKind::ConditionalWrite;
-        let step = attempt_timeout(self.timeouts, cluster.len());
-        let limits = Limits { step, deadline };
-        let response = match cluster.send(node, request, new_connection, limits).await {
-            Ok(response) => response,
-            Err(failure) => {
-                self.timeouts += usize::from(failure.kind == FailureKind::Timeout);
-                if failure.kind != FailureKind::Idle {
-                    cluster.failed(node);
-                }
-                self.record_failure(node, failure.write, &failure.reason);
-                return Ok(None);
-            }
+    pub(crate) fn context(&self) -> MutexGuard<'_, CausalContext> {
+        lock(&self.state.context)
+    }
+
+    /// Executes an operation, with retries, within the deadline.
+    pub(crate) async fn call(&self, operation: &Operation) -> Result<Reply, Error> {
+        let (cluster, deadline) = (&*self.cluster, Instant::now() + self.deadline);
+        let mut failures = Failures::new(cluster, operation.kind);
+        let Ok(_permit) = timeout_at(deadline, self.state.permits.acquire()).await else {
+            return Err(failures.into_error());
         };
-        match classify(&response) {
-            Disposition::Completed {
-                status,
-                metadata,
-                body,
-            } => {
-                cluster.responded(node);
-                session.context().update(&sent, &metadata);
-                let version = Version::new(&metadata);
-                Ok(Some(Reply {
-                    status,
-                    version,
-                    body,
-                }))
+        let mut needed = self.context().clone();
+        let mut routes = vec![Route::default(); cluster.len()];
+        let mut margin = Duration::ZERO;
+        while let Some((node, not_before)) = cluster.next(|node| failures.may_try(node))
+            && not_before + margin < deadline
+        {
+            sleep_until(not_before).await;
+            let mut attempt = Attempt {
+                cluster,
+                node,
+                route: &mut routes[node],
+                limits: Limits {
+                    step: attempt_timeout(failures.timeouts(), cluster.len()),
+                    deadline,
+                    has_alternative: failures.has_untried_besides(node),
+                },
+                session: &self.state.context,
+                needed: &mut needed,
+            };
+            match attempt.run(operation).await {
+                Ok(reply) => {
+                    cluster.responded(node);
+                    return Ok(reply);
+                }
+                Err(setback) => failures.record(node, setback, Instant::now() >= deadline)?,
             }
-            Disposition::Retry { write, reason } => {
-                cluster.failed(node);
-                self.record_failure(node, write, &reason);
-                Ok(None)
-            }
-            Disposition::Refused { status, reason } => Err(Error::Refused {
-                node: cluster.address(node).to_string(),
-                status: status.as_u16(),
-                reason,
-                write: self.fate(),
-            }),
+            margin = RETRY_MARGIN;
         }
-    }
-
-    fn record_failure(&mut self, node: usize, write: Fate, reason: &str) {
-        self.write = self.write.max(write);
-        let address = self.session.cluster().address(node);
-        self.last_errors[node] = Some(format!("{address}: {reason}"));
-    }
-
-    fn fate(&self) -> Option<Fate> {
-        (self.operation.kind != OperationKind::Read).then_some(self.write)
-    }
-
-    fn no_answer(&self) -> Error {
-        let mut said: Vec<String> = self.last_errors.iter().flatten().cloned().collect();
-        if said.is_empty() {
-            said.push("the deadline passed before any node was tried".to_owned());
-        }
-        Error::NoAnswer {
-            write: self.fate(),
-            said,
-        }
+        Err(failures.into_error())
     }
 }
 
 /// Returns the timeout of the next attempt, given the number of `timeouts` so far. With 3 nodes, it
-/// doubles after every third timeout, up to 256 times its initial value. This gives a large value
-/// time to cross a slow link.
+/// doubles after every third timeout, up to 256 times its initial value. This lets a call succeed
+/// when all nodes are slow.
 fn attempt_timeout(timeouts: usize, nodes: usize) -> Duration {
     let rounds = (timeouts / nodes).min(8);
     ATTEMPT_TIMEOUT * (1 << rounds)

@@ -1,34 +1,17 @@
 //! The nodes of a cluster, with the connection pools and failure records that sessions share.
 
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::connection::{Connection, Failure, FailureKind, Request};
+use crate::connection::{Connection, Failure, FailureKind, RawResponse, Request};
 use crate::dialer::Dialer;
 use crate::nodes::{Address, NodeSelector};
-use crate::response::RawResponse;
+use crate::patience::Limits;
 
 /// The most idle connections kept per node; further ones are closed.
 const IDLE_MAX: usize = 32;
-
-/// The time limits of one attempt.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Limits {
-    /// Connecting may take this long, and so may the exchange that follows. The limits are separate
-    /// so that a slow lookup or a distant node leaves a sent write the full time for its response.
-    pub(crate) step: Duration,
-    /// The deadline of the whole call.
-    pub(crate) deadline: Instant,
-}
-
-impl Limits {
-    fn step_deadline(self) -> Instant {
-        self.deadline.min(Instant::now() + self.step)
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -41,6 +24,7 @@ struct Node {
     address: Address,
     dialer: Dialer,
     idle: Mutex<Vec<Connection>>,
+    echoes: Mutex<Option<bool>>,
 }
 
 impl Cluster {
@@ -51,6 +35,7 @@ impl Cluster {
                 dialer: Dialer::new(address.as_str()),
                 address,
                 idle: Mutex::default(),
+                echoes: Mutex::default(),
             })
         };
         let nodes: Vec<Node> = nodes.into_iter().map(node).collect::<Result<_, Error>>()?;
@@ -69,9 +54,18 @@ impl Cluster {
         &self.nodes[node].address
     }
 
-    /// Returns the node to try next and the earliest time to try it.
-    pub(crate) fn next(&self) -> (usize, Instant) {
-        lock(&self.selector).next(Instant::now())
+    /// Returns the eligible node to try next and the earliest time to try it.
+    pub(crate) fn next(&self, is_eligible: impl Fn(usize) -> bool) -> Option<(usize, Instant)> {
+        lock(&self.selector).next(Instant::now(), is_eligible)
+    }
+
+    /// Returns whether the node echoed the latest `Causal-Metadata` header; `None` before the first.
+    pub(crate) fn echoes(&self, node: usize) -> Option<bool> {
+        *lock(&self.nodes[node].echoes)
+    }
+
+    pub(crate) fn set_echoes(&self, node: usize, echoes: bool) {
+        *lock(&self.nodes[node].echoes) = Some(echoes);
     }
 
     /// Records that the node completed a request.
@@ -102,9 +96,9 @@ impl Cluster {
         let was_pooled = pooled.is_some();
         let mut connection = match pooled {
             Some(pooled) => pooled,
-            None => Connection::open(dialer, limits.step_deadline()).await?,
+            None => Connection::open(dialer, limits).await?,
         };
-        let result = connection.send(request, limits.step_deadline()).await;
+        let result = connection.send(request, limits).await;
         let mut idle = lock(idle);
         match result {
             Ok(_) if idle.len() < IDLE_MAX => idle.push(connection),
@@ -121,6 +115,6 @@ impl Cluster {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("no code panics while holding the lock")
 }

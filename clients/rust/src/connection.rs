@@ -7,26 +7,48 @@ use std::error::Error;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
 use http_body_util::{BodyExt, Full};
+use hyper::StatusCode;
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::RETRY_AFTER;
+use hyper::header::{AGE, RETRY_AFTER};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::Fate;
 use crate::dialer::Dialer;
-use crate::response::RawResponse;
+use crate::metered::{Metered, Traffic};
+use crate::patience::{Limits, Patience};
 
 pub(crate) type Request = hyper::Request<Full<Bytes>>;
+
+/// The header that carries metadata tokens, separated by commas.
+pub(crate) const CAUSAL_METADATA: &str = "causal-metadata";
+
+/// An HTTP response whose body has not been parsed.
+#[derive(Debug, Default)]
+pub(crate) struct RawResponse {
+    pub(crate) status: StatusCode,
+    /// True if the response has a `Retry-After` header. With status 503, that header means that the
+    /// request had no effect.
+    pub(crate) has_retry_after: bool,
+    /// True if the response has a `Causal-Metadata` header.
+    pub(crate) has_echo: bool,
+    /// The time that the response has spent in a cache, by its `Age` header; 0 without one.
+    pub(crate) age_s: u64,
+    pub(crate) body: Vec<u8>,
+}
 
 /// A connection that carries one request at a time.
 #[derive(Debug)]
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    driver: http1::Connection<TokioIo<TcpStream>, Full<Bytes>>,
+    driver: http1::Connection<TokioIo<Metered>, Full<Bytes>>,
+    traffic: Arc<Traffic>,
 }
 
 /// A request that got no complete response.
@@ -74,50 +96,74 @@ impl Failure {
 }
 
 impl Connection {
-    /// Opens a connection. Fails if it is not open by `deadline`.
-    pub(crate) async fn open(dialer: &Dialer, deadline: Instant) -> Result<Self, Failure> {
+    /// Opens a connection. Fails if it is not open within one step.
+    pub(crate) async fn open(dialer: &Dialer, limits: Limits) -> Result<Self, Failure> {
+        let deadline = Patience::new(limits, Instant::now()).expires();
         let opened = async {
             let stream = dialer.connect().await?;
             stream.set_nodelay(true)?;
             // With zero linger, closing resets the connection, so the kernel does not send the rest
             // of an abandoned request.
             stream.set_zero_linger()?;
+            let (stream, traffic) = Metered::new(stream);
             let opened = http1::handshake(TokioIo::new(stream)).await;
-            opened.map_err(io::Error::other)
+            let (sender, driver) = opened.map_err(io::Error::other)?;
+            io::Result::Ok(Self {
+                sender,
+                driver,
+                traffic,
+            })
         };
         match timeout_at(deadline, opened).await {
-            Ok(Ok((sender, driver))) => Ok(Self { sender, driver }),
+            Ok(Ok(connection)) => Ok(connection),
             Ok(Err(error)) => Err(Failure::broken(Fate::DidNotHappen, &error)),
             Err(_) => Err(Failure::timeout(Fate::DidNotHappen)),
         }
     }
 
-    /// Sends a request and waits for the whole response until `deadline`.
+    /// Sends a request and waits for the whole response, for as long as [`Patience`] allows.
     pub(crate) async fn send(
         &mut self,
         request: Request,
-        deadline: Instant,
+        limits: Limits,
     ) -> Result<RawResponse, Failure> {
-        let Self { sender, driver } = self;
-        let mut exchange = pin!(exchange(sender, request));
-        let mut driver = Some(driver);
-        let result = poll_fn(|context| {
-            let ended = driver
-                .as_mut()
-                .map(|open| Pin::new(&mut **open).poll(context));
-            if ended.is_some_and(|ended| ended.is_ready()) {
-                driver = None;
+        if Instant::now() >= limits.deadline {
+            return Err(Failure::timeout(Fate::DidNotHappen));
+        }
+        let has_succeeded = AtomicBool::new(false);
+        let mut exchange = pin!(exchange(&mut self.sender, request, &has_succeeded));
+        let (mut driver, traffic) = (Some(&mut self.driver), &self.traffic);
+        let mut patience = Patience::new(limits, Instant::now());
+        let mut timer = pin!(sleep_until(patience.expires()));
+        poll_fn(|context| {
+            driver.take_if(|open| Pin::new(&mut **open).poll(context).is_ready());
+            let (sent, received) = traffic.take();
+            if let Poll::Ready(result) = exchange.as_mut().poll(context) {
+                return Poll::Ready(result);
             }
-            exchange.as_mut().poll(context)
-        });
-        let result = timeout_at(deadline, result).await;
-        result.unwrap_or_else(|_| Err(Failure::timeout(Fate::MayHaveHappened)))
+            patience.sent(sent, Instant::now());
+            patience.received(received, Instant::now());
+            timer.as_mut().reset(patience.expires());
+            let timed_out = |()| Err(Failure::timeout(fate_once_sent(&has_succeeded)));
+            timer.as_mut().poll(context).map(timed_out)
+        })
+        .await
     }
 }
 
+fn fate_once_sent(has_succeeded: &AtomicBool) -> Fate {
+    if has_succeeded.load(Ordering::Relaxed) {
+        Fate::Happened
+    } else {
+        Fate::MayHaveHappened
+    }
+}
+
+/// Sends a request and reads its response. Sets `has_succeeded` as soon as a 2xx status arrives.
 async fn exchange(
     sender: &mut SendRequest<Full<Bytes>>,
     request: Request,
+    has_succeeded: &AtomicBool,
 ) -> Result<RawResponse, Failure> {
     let ready = sender.ready().await;
     ready.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
@@ -130,19 +176,16 @@ async fn exchange(
         };
         Failure::broken(write, &error)
     })?;
-    let status = response.status();
-    let has_retry_after = response.headers().contains_key(RETRY_AFTER);
-    let body = response.into_body().collect().await.map_err(|error| {
-        let write = if status.is_success() {
-            Fate::Happened
-        } else {
-            Fate::MayHaveHappened
-        };
-        Failure::broken(write, &error)
-    })?;
+    let (head, body) = response.into_parts();
+    has_succeeded.store(head.status.is_success(), Ordering::Relaxed);
+    let body = body.collect().await;
+    let body = body.map_err(|error| Failure::broken(fate_once_sent(has_succeeded), &error))?;
+    let age = head.headers.get(AGE).and_then(|age| age.to_str().ok());
     Ok(RawResponse {
-        status,
-        has_retry_after,
+        status: head.status,
+        has_retry_after: head.headers.contains_key(RETRY_AFTER),
+        has_echo: head.headers.contains_key(CAUSAL_METADATA),
+        age_s: age.and_then(|age| age.parse().ok()).unwrap_or(0),
         body: body.to_bytes().into(),
     })
 }

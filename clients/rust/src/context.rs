@@ -1,9 +1,10 @@
 //! A session's causal context: a set of opaque `causal-metadata` tokens.
 //!
 //! A replica merges the tokens of a request, and the token in its response covers all of them. A
-//! response therefore replaces exactly the tokens that its request carried. Tokens that concurrent
+//! response therefore replaces exactly the tokens that reached the node. Tokens that concurrent
 //! requests added in the meantime stay.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use serde_json::value::RawValue;
@@ -18,18 +19,14 @@ pub(crate) type Token = Arc<str>;
 pub(crate) struct CausalContext(Vec<Token>);
 
 impl CausalContext {
-    /// Returns up to `max` tokens for a request to carry.
-    pub(crate) fn first(&self, max: usize) -> Vec<Token> {
-        self.0.iter().take(max).cloned().collect()
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
+    pub(crate) fn tokens(&self) -> &[Token] {
+        &self.0
     }
 
     /// Removes the tokens that a request carried (`sent`), and adds the token from its response
     /// (`received`).
     pub(crate) fn update(&mut self, sent: &[Token], received: &RawValue) {
+        let sent: HashSet<&Token> = sent.iter().collect();
         self.0.retain(|token| !sent.contains(token));
         self.add(token(received));
     }
@@ -93,12 +90,12 @@ mod tests {
     #[test]
     fn a_response_replaces_only_the_tokens_that_its_request_carried() {
         let mut session = context(r#"[{"a":1}]"#);
-        let sent = session.first(9);
+        let sent = session.tokens().to_vec();
         // Two requests were concurrent. The later response must not remove the earlier one's token.
         session.update(&sent, &raw(r#"{"a":2}"#));
         session.update(&sent, &raw(r#"{"a":1,"b":1}"#));
         assert_eq!(session, context(r#"[{"a":2},{"a":1,"b":1}]"#));
-        let sent = session.first(9);
+        let sent = session.tokens().to_vec();
         session.update(&sent, &raw(r#"{"a":2,"b":1}"#));
         assert_eq!(session, context(r#"[{"a":2,"b":1}]"#));
     }
@@ -106,7 +103,7 @@ mod tests {
     #[test]
     fn a_response_with_an_unchanged_token_keeps_the_context() {
         let mut session = context(r#"{"a":1}"#);
-        let sent = session.first(9);
+        let sent = session.tokens().to_vec();
         session.update(&sent, &raw(r#"{"a":1}"#));
         session.update(&[], &raw(r#"{"a":1}"#));
         assert_eq!(session, context(r#"{"a":1}"#));
@@ -126,7 +123,7 @@ mod tests {
     #[test]
     fn pretty_printed_json_still_fits_into_a_header() {
         let session = context("[\n  {\n    \"a\": 1\r\n  }\n]\n");
-        assert!(!session.first(1)[0].contains(['\n', '\r']));
+        assert!(!session.tokens()[0].contains(['\n', '\r']));
     }
 
     #[test]

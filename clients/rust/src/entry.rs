@@ -1,13 +1,12 @@
-//! The result of a read, and the version that a conditional write expects a key to have.
+//! The result of a read, and the parser of its version.
 
-use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::value::RawValue;
 
-use crate::Error;
+use crate::error::Error;
+use crate::version::Version;
 
 /// A key's value, expiry and version, as returned by a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,35 +17,6 @@ pub struct Entry<T> {
     pub expires_in: Option<Duration>,
     /// Pass this to `if_unchanged` to write only if the key has not changed since this read.
     pub version: Version,
-}
-
-/// Identifies the state of a key when a session read or wrote it.
-///
-/// A version is opaque. It converts to and from text, so it can be passed on, for example to a
-/// browser.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Version(Arc<str>);
-
-impl Version {
-    /// Returns the version of a key that does not exist. Pass it to `if_unchanged` to write only if
-    /// the key is absent.
-    pub fn absent() -> Self {
-        Self("null".into())
-    }
-
-    pub(crate) fn new(metadata: &RawValue) -> Self {
-        Self(metadata.get().into())
-    }
-
-    pub(crate) fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
 }
 
 impl FromStr for Version {

@@ -42,7 +42,7 @@ pub enum Error {
     Changed(Changed),
 
     /// A node rejected the request in a way that a retry would not fix. The client tried no further
-    /// node.
+    /// node, unless the status is 507: then no other node served the request either.
     #[error("{node} answers {status} {reason}{}", fate_suffix(*write))]
     Refused {
         /// The node, as `http://HOST:PORT`.
@@ -58,12 +58,25 @@ pub enum Error {
 
     /// No node completed the request before the deadline. A conditional write also fails with this
     /// error if its response is lost, because the client cannot safely retry it.
-    #[error("no answer{}: {}", fate_suffix(*write), said.join("; "))]
+    #[error("{}{}: {}", summary(said), fate_suffix(*write), said.join("; "))]
     NoAnswer {
         /// Whether the write took effect; `None` for a read.
         write: Option<Fate>,
-        /// The latest error of each node that was tried, as `http://HOST:PORT: …`.
+        /// The latest error of each node that was tried, as `http://HOST:PORT: …`. If the node
+        /// responded at all, the text starts with the status of its last response.
         said: Vec<String>,
+    },
+
+    /// No node can receive the session's metadata or the write's condition, because of a proxy. The
+    /// client did not rely on any response that lacked them, and the session has lost nothing.
+    #[error("the request cannot reach {node} intact{}: {reason}", fate_suffix(*write))]
+    Undeliverable {
+        /// The first node, as `http://HOST:PORT`.
+        node: String,
+        /// The fault of the path to that node.
+        reason: String,
+        /// Whether an earlier attempt applied the write; `None` for a read.
+        write: Option<Fate>,
     },
 
     /// The value does not deserialize into the requested type. The session's causal context still
@@ -81,14 +94,40 @@ fn fate_suffix(write: Option<Fate>) -> String {
     write.map_or_else(String::new, |fate| format!(", and {fate}"))
 }
 
+fn summary(said: &[String]) -> &'static str {
+    match first_status(said) {
+        Some(_) => "no node served the request",
+        None => "no answer",
+    }
+}
+
+/// Finds a status in the texts of [`Error::NoAnswer`]. A field for it would break the patterns of
+/// existing programs.
+fn first_status(said: &[String]) -> Option<u16> {
+    said.iter().find_map(|text| {
+        let (_node, error) = text.split_once(": ")?;
+        error.split(' ').next()?.parse().ok()
+    })
+}
+
 impl Error {
+    /// Returns the HTTP status behind an [`Error::Refused`] or [`Error::NoAnswer`]. For the latter,
+    /// it is from the last response of the first node that responded, and `None` if no node did.
+    pub fn status(&self) -> Option<u16> {
+        match self {
+            Self::Refused { status, .. } => Some(*status),
+            Self::NoAnswer { said, .. } => first_status(said),
+            _ => None,
+        }
+    }
+
     /// Returns whether the failed write took effect. For a failed read, returns
     /// `Fate::DidNotHappen`.
     pub fn write(&self) -> Fate {
         match self {
-            Self::Refused { write, .. } | Self::NoAnswer { write, .. } => {
-                write.unwrap_or(Fate::DidNotHappen)
-            }
+            Self::Refused { write, .. }
+            | Self::NoAnswer { write, .. }
+            | Self::Undeliverable { write, .. } => write.unwrap_or(Fate::DidNotHappen),
             Self::Input(_) | Self::Changed(_) | Self::OtherType { .. } => Fate::DidNotHappen,
         }
     }

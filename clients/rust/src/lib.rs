@@ -56,6 +56,7 @@
 //! It looks up host names on short-lived threads, which hold up neither a call's deadline nor the
 //! shutdown of the runtime.
 
+mod attempt;
 mod call;
 mod cluster;
 mod connection;
@@ -63,18 +64,24 @@ mod context;
 mod dialer;
 mod entry;
 mod error;
+mod failures;
 mod list;
+mod metered;
 mod nodes;
+mod patience;
 mod request;
 mod response;
+mod route;
 mod session;
+mod version;
 mod write;
 
 // Shared with the `causet` command; not part of the supported API.
 #[doc(hidden)]
 pub use dialer::Dialer;
-pub use entry::{Entry, Version};
+pub use entry::Entry;
 pub use error::{Changed, Error, Fate};
 pub use list::{Entries, Keys};
 pub use session::Session;
+pub use version::Version;
 pub use write::{Delete, Put};

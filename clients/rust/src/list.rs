@@ -5,10 +5,9 @@ use std::collections::VecDeque;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::call::call;
-use crate::error::parse_value;
+use crate::call::Caller;
+use crate::error::{Error, parse_value};
 use crate::request::Operation;
-use crate::{Error, Session};
 
 /// A cursor over keys, sorted by their UTF-8 bytes. Nothing is fetched before the first call of
 /// [`Keys::next`].
@@ -21,7 +20,7 @@ pub struct Entries(Pages);
 
 #[derive(Debug)]
 struct Pages {
-    session: Session,
+    caller: Caller,
     prefix: String,
     limit: Option<usize>,
     values: bool,
@@ -31,9 +30,9 @@ struct Pages {
 }
 
 impl Keys {
-    pub(crate) fn new(session: &Session, prefix: &str) -> Self {
+    pub(crate) fn new(caller: &Caller, prefix: &str) -> Self {
         Self(Pages {
-            session: session.clone(),
+            caller: caller.clone(),
             prefix: prefix.to_owned(),
             limit: None,
             values: false,
@@ -65,7 +64,8 @@ impl Keys {
     /// Returns the next key, or `None` after the last one.
     ///
     /// # Errors
-    /// [`Error::NoAnswer`] or [`Error::Refused`]. Calling again resumes at the same position.
+    /// [`Error::NoAnswer`], [`Error::Refused`] or [`Error::Undeliverable`]. Calling again resumes at
+    /// the same position.
     pub async fn next(&mut self) -> Result<Option<String>, Error> {
         Ok(self.0.next().await?.map(|(key, _)| key))
     }
@@ -97,7 +97,7 @@ impl Pages {
             query.extend(limit.as_deref().map(|limit| ("limit", limit)));
             query.extend(self.values.then_some(("values", "true")));
             query.retain(|(_, value)| !value.is_empty());
-            let listed = call(&self.session, &Operation::list(&query)).await?.body;
+            let listed = self.caller.call(&Operation::list(&query)).await?.body;
             let values = listed.values.into_iter().map(Some);
             let values = values.chain(std::iter::repeat_with(|| None));
             self.page = listed.keys.into_iter().zip(values).collect();

@@ -72,17 +72,20 @@ impl NodeSelector {
         Self(vec![None; nodes])
     }
 
-    /// Returns the node to try next and the earliest time to try it. If all nodes have failed
+    /// Returns the eligible node to try next and the earliest time to try it. If all have failed
     /// recently, this is the one that failed longest ago.
-    pub(crate) fn next(&self, now: Instant) -> (usize, Instant) {
-        let is_usable = |failed: &Option<Instant>| failed.is_none_or(|at| now >= at + AVOIDED_FOR);
-        if let Some(first) = self.0.iter().position(is_usable) {
-            return (first, now);
-        }
-        let longest_ago = self.0.iter().enumerate().min_by_key(|(_, failed)| **failed);
-        longest_ago.map_or((0, now), |(node, failed)| {
-            (node, failed.map_or(now, |at| at + RETRY_PAUSE).max(now))
-        })
+    pub(crate) fn next(
+        &self,
+        now: Instant,
+        is_eligible: impl Fn(usize) -> bool,
+    ) -> Option<(usize, Instant)> {
+        let recent = |node: &usize| self.0[*node].filter(|at| now < *at + AVOIDED_FOR);
+        let eligible = (0..self.0.len()).filter(|node| is_eligible(*node));
+        let node = eligible.min_by_key(recent)?;
+        Some((
+            node,
+            recent(&node).map_or(now, |at| now.max(at + RETRY_PAUSE)),
+        ))
     }
 
     pub(crate) fn failed(&mut self, node: usize, now: Instant) {
@@ -103,12 +106,18 @@ mod tests {
         let start = Instant::now();
         let after = |ms| start + Duration::from_millis(ms);
         let mut selector = NodeSelector::new(3);
-        assert_eq!(selector.next(start), (0, start));
+        assert_eq!(selector.next(start, |_| true), Some((0, start)));
         selector.failed(0, start);
-        assert_eq!(selector.next(after(1)), (1, after(1)));
+        assert_eq!(selector.next(after(1), |_| true), Some((1, after(1))));
         selector.responded(1);
-        assert_eq!(selector.next(after(29_999)), (1, after(29_999)));
-        assert_eq!(selector.next(after(30_000)), (0, after(30_000)));
+        assert_eq!(
+            selector.next(after(29_999), |_| true),
+            Some((1, after(29_999)))
+        );
+        assert_eq!(
+            selector.next(after(30_000), |_| true),
+            Some((0, after(30_000)))
+        );
     }
 
     #[test]
@@ -118,11 +127,17 @@ mod tests {
         let mut selector = NodeSelector::new(2);
         selector.failed(0, start);
         selector.failed(1, after(10));
-        assert_eq!(selector.next(after(20)), (0, after(100)));
+        assert_eq!(selector.next(after(20), |_| true), Some((0, after(100))));
         selector.failed(0, after(100));
-        assert_eq!(selector.next(after(2_000)), (1, after(2_000)));
+        assert_eq!(
+            selector.next(after(2_000), |_| true),
+            Some((1, after(2_000)))
+        );
         selector.responded(1);
-        assert_eq!(selector.next(after(2_001)), (1, after(2_001)));
+        assert_eq!(
+            selector.next(after(2_001), |_| true),
+            Some((1, after(2_001)))
+        );
     }
 
     #[test]

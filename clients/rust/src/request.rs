@@ -1,18 +1,46 @@
 //! Operations, and their encoding as HTTP requests.
 
-use hyper::Method;
-use hyper::header::HOST;
+use std::time::Duration;
+
+use hyper::header::{CACHE_CONTROL, HOST, HeaderValue};
+use hyper::{Method, http};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::connection::Request;
-use crate::context::Token;
+use crate::connection::{CAUSAL_METADATA, Request};
+use crate::error::Error;
 use crate::nodes::Address;
-use crate::{Error, Version};
+use crate::route::Envelope;
+use crate::version::Version;
 
-/// The value of the `Prefer` header. It lets a replica wait up to one second for writes that the
-/// session has seen and the replica lacks. A replica whose process was paused for longer than that
-/// refuses a write, so that the write is not applied late.
-const PREFER_WAIT: &str = "wait=1";
+/// With less time left, a request asks the node not to wait. The caller then gets the node's reason
+/// instead of a timeout.
+const WAIT_NEEDS: Duration = Duration::from_secs(2);
+
+/// No node accepts a longer key, whatever its settings.
+const KEY_MAX_CHARS: usize = 1_024;
+
+/// JSON that is neither metadata nor a request body.
+const MALFORMED: &str = "0";
+
+/// A request that tests whether one channel reaches the node. It changes no key, even if its
+/// malformed content is lost.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Probe<'a> {
+    /// Tests a header as large as that of this envelope.
+    Header(&'a Envelope),
+    /// Tests the body, with the method of the operation.
+    Body,
+}
+
+impl Probe<'_> {
+    /// Returns the error of a node that has received the malformed content.
+    pub(crate) fn expected_error(self) -> &'static str {
+        match self {
+            Self::Header(_) => "causal-metadata is malformed",
+            Self::Body => "Request body is not a JSON object",
+        }
+    }
+}
 
 /// The kind of an operation. It decides whether the client may retry after an attempt whose outcome
 /// is unknown.
@@ -31,7 +59,7 @@ pub(crate) enum OperationKind {
 #[derive(Debug, Clone)]
 pub(crate) struct Operation {
     pub(crate) kind: OperationKind,
-    method: Method,
+    pub(crate) method: Method,
     target: String,
     /// JSON fields of the body, each followed by a comma.
     members: String,
@@ -60,6 +88,11 @@ impl Operation {
         )
     }
 
+    /// Creates a read whose only purpose is the metadata of its response.
+    pub(crate) fn dummy_read() -> Self {
+        Self::new(OperationKind::Read, Method::GET, "/kvs/-".to_owned())
+    }
+
     fn new(kind: OperationKind, method: Method, target: String) -> Self {
         Self {
             kind,
@@ -81,25 +114,63 @@ impl Operation {
         self.with("if-unchanged", version.as_str())
     }
 
-    /// Builds the HTTP request. The first token of `context` goes into the body, which has room for
-    /// a longer token than a header does. The other tokens go into `Causal-Metadata` headers.
-    pub(crate) fn request(&self, to: &Address, context: &[Token]) -> Result<Request, Error> {
-        let (first, others) = match context.split_first() {
-            Some((first, others)) => (&**first, others),
-            None => ("null", context),
-        };
-        let body = format!(r#"{{{}"causal-metadata":{first}}}"#, self.members);
-        let request = hyper::Request::builder()
-            .method(&self.method)
-            .uri(&self.target)
-            .header(HOST, to.as_str())
-            .header("Prefer", PREFER_WAIT);
-        let request = others.iter().fold(request, |request, token| {
-            request.header("Causal-Metadata", token.as_bytes())
-        });
-        let request = request.body(body.into());
-        request.map_err(|error| Error::Input(format!("cannot build the request: {error}")))
+    /// True if the request has a value or a condition, for which there is no header.
+    pub(crate) fn needs_body(&self) -> bool {
+        !self.members.is_empty()
     }
+
+    /// Builds the HTTP request. It has a body only if it needs one.
+    pub(crate) fn request(&self, envelope: &Envelope) -> http::Result<Request> {
+        let mut request = hyper::Request::builder()
+            .method(&self.method)
+            .uri(&self.target);
+        if !envelope.header.is_empty() {
+            request = request.header(CAUSAL_METADATA, envelope.header.join(","));
+        }
+        let body = match envelope.body.as_deref() {
+            None if !self.needs_body() => String::new(),
+            token => {
+                let token = token.unwrap_or("null");
+                format!(r#"{{{}"causal-metadata":{token}}}"#, self.members)
+            }
+        };
+        request.body(body.into())
+    }
+
+    /// Builds a probe. Its target starts like that of the operation, so that a proxy applies the
+    /// same rules to both.
+    pub(crate) fn probe(&self, probe: Probe<'_>) -> http::Result<Request> {
+        match probe {
+            Probe::Header(envelope) => {
+                let header = format!("{},{MALFORMED}", envelope.header.join(","));
+                let request = hyper::Request::get(&self.target);
+                request.header(CAUSAL_METADATA, header).body("".into())
+            }
+            Probe::Body if self.method == Method::DELETE => {
+                let no_key = format!("{}{}", self.target, "-".repeat(KEY_MAX_CHARS));
+                hyper::Request::delete(no_key).body(MALFORMED.into())
+            }
+            Probe::Body => hyper::Request::get(&self.target).body(MALFORMED.into()),
+        }
+    }
+}
+
+/// Adds the headers that every request to a node has.
+///
+/// `Prefer: wait=1` lets a replica wait up to one second for writes that the session has seen and
+/// the replica lacks. With either wait, a replica whose process was paused for longer than a second
+/// refuses a write, so that the write is not applied late.
+pub(crate) fn address(request: &mut Request, to: &Address, time_left: Duration) {
+    let host = HeaderValue::from_str(to.as_str()).expect("an authority is a valid header value");
+    let wait = if time_left < WAIT_NEEDS {
+        "wait=0"
+    } else {
+        "wait=1"
+    };
+    let headers = request.headers_mut();
+    headers.insert(HOST, host);
+    headers.insert("prefer", HeaderValue::from_static(wait));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
 }
 
 fn encoded(text: &str) -> impl std::fmt::Display {
@@ -109,39 +180,33 @@ fn encoded(text: &str) -> impl std::fmt::Display {
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt;
-    use hyper::header::HeaderValue;
 
     use super::*;
 
     #[tokio::test]
-    async fn the_first_token_goes_into_the_body_and_the_others_into_headers() {
+    async fn a_request_has_each_token_in_its_channel() {
         let operation = Operation::key(OperationKind::Write, Method::PUT, "a/b ä").unwrap();
         let operation = operation
             .with("value", "7")
             .if_unchanged(&Version::absent());
-        let context = [
-            r#"{"a":1}"#.into(),
-            r#"{"b":1}"#.into(),
-            r#"{"c":1}"#.into(),
-        ];
-        let request = operation
-            .request(&"a:1".parse().unwrap(), &context)
-            .unwrap();
+        let envelope = Envelope {
+            body: Some(r#"{"a":1}"#.into()),
+            header: vec![r#"{"b":1}"#.into(), r#"{"c":1}"#.into()],
+        };
+        let request = operation.request(&envelope).unwrap();
         assert_eq!(request.uri(), "/kvs/a%2Fb%20%C3%A4");
-        let headers = request.headers().get_all("causal-metadata");
-        let headers: Vec<&[u8]> = headers.iter().map(HeaderValue::as_bytes).collect();
-        assert_eq!(headers, [br#"{"b":1}"#, br#"{"c":1}"#]);
+        assert_eq!(request.headers()[CAUSAL_METADATA], r#"{"b":1},{"c":1}"#);
         let body = request.into_body().collect().await.unwrap().to_bytes();
         let expected = br#"{"value":7,"if-unchanged":null,"causal-metadata":{"a":1}}"#;
         assert_eq!(body, expected[..]);
     }
 
     #[tokio::test]
-    async fn an_empty_context_is_sent_as_null() {
+    async fn a_read_without_a_token_in_the_body_has_no_body() {
         let operation = Operation::list(&[("prefix", "a&b="), ("limit", "7")]);
-        let request = operation.request(&"a:1".parse().unwrap(), &[]).unwrap();
+        let request = operation.request(&Envelope::default()).unwrap();
         assert_eq!(request.uri(), "/kvs?prefix=a%26b%3D&limit=7");
         let body = request.into_body().collect().await.unwrap().to_bytes();
-        assert_eq!(body, br#"{"causal-metadata":null}"#[..]);
+        assert!(body.is_empty());
     }
 }

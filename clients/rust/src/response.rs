@@ -7,17 +7,9 @@ use hyper::StatusCode;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use crate::Fate;
-
-/// An HTTP response whose body has not been parsed.
-#[derive(Debug)]
-pub(crate) struct RawResponse {
-    pub(crate) status: StatusCode,
-    /// True if the response has a `Retry-After` header. With status 429 or 503, that header means
-    /// that the request had no effect.
-    pub(crate) has_retry_after: bool,
-    pub(crate) body: Vec<u8>,
-}
+use crate::connection::{Failure, RawResponse};
+use crate::error::Fate;
+use crate::version::Version;
 
 /// The JSON fields that a response can have. Missing fields get their defaults.
 #[derive(Debug, Default, Deserialize)]
@@ -48,51 +40,113 @@ fn present_even_if_null<'de, D: Deserializer<'de>>(
     Box::<RawValue>::deserialize(deserializer).map(Some)
 }
 
-/// The effect of a response on the call: the call has completed, needs a retry, or has failed.
+/// The response of a node that executed the request, or reported that the key is absent (404) or
+/// has changed (409).
 #[derive(Debug)]
-pub(crate) enum Disposition {
-    /// The node executed the request, or reported that the key is absent (404) or has changed
-    /// (409).
-    Completed {
-        status: StatusCode,
-        metadata: Box<RawValue>,
-        body: ResponseBody,
-    },
+pub(crate) struct Reply {
+    pub(crate) status: StatusCode,
+    pub(crate) metadata: Box<RawValue>,
+    /// True if the response proves that the request's `Causal-Metadata` header arrived.
+    pub(crate) has_echo: bool,
+    pub(crate) body: ResponseBody,
+}
+
+impl Reply {
+    pub(crate) fn version(&self) -> Version {
+        Version::new(&self.metadata)
+    }
+}
+
+/// The reason why an attempt did not complete the call.
+#[derive(Debug)]
+pub(crate) enum Setback {
+    /// The connection failed. Another attempt may succeed.
+    NoResponse(Failure),
     /// Another attempt may succeed. If the request was a write, `write` tells whether it may have
-    /// taken effect at this node.
-    Retry { write: Fate, reason: String },
+    /// taken effect at this node. `reason` starts with the status.
+    Transient { write: Fate, reason: String },
+    /// This node has no room, but another may have. Nothing was applied.
+    Full(Refusal),
+    /// The path to this node cannot carry the request. Nothing was applied.
+    Undeliverable(String),
     /// The request itself was rejected, so a retry would not help.
-    Refused { status: StatusCode, reason: String },
+    Refused(Refusal),
+    /// The request is not valid HTTP. Nothing was sent.
+    Unsendable(String),
+}
+
+impl Setback {
+    /// Returns whether the attempt took effect, if it was a write.
+    pub(crate) fn write(&self) -> Fate {
+        match self {
+            Self::NoResponse(Failure { write, .. }) | Self::Transient { write, .. } => *write,
+            Self::Refused(refusal) => refusal.write,
+            Self::Full(_) | Self::Undeliverable(_) | Self::Unsendable(_) => Fate::DidNotHappen,
+        }
+    }
+
+    /// Marks the setback of a request that only prepared the call's operation.
+    pub(crate) fn without_effect(mut self) -> Self {
+        if let Self::NoResponse(Failure { write, .. })
+        | Self::Transient { write, .. }
+        | Self::Refused(Refusal { write, .. }) = &mut self
+        {
+            *write = Fate::DidNotHappen;
+        }
+        self
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) status: u16,
+    pub(crate) reason: String,
+    /// False if the body is not a causet error.
+    pub(crate) is_from_node: bool,
+    write: Fate,
+}
+
+impl Refusal {
+    /// True for the responses that proxies give to a header that is too large.
+    pub(crate) fn may_concern_header(&self) -> bool {
+        matches!(self.status, 431 | 494) || (self.status == 400 && !self.is_from_node)
+    }
 }
 
 /// Classifies a response by its status, `Retry-After` header and body.
-pub(crate) fn classify(received: &RawResponse) -> Disposition {
+pub(crate) fn classify(received: &RawResponse) -> Result<Reply, Setback> {
     let status = received.status;
     let mut body: ResponseBody = serde_json::from_slice(&received.body).unwrap_or_default();
     // Among errors, only 404 and 409 carry metadata. A server other than causet never sends any.
     let may_have_metadata = status.is_success() || matches!(status.as_u16(), 404 | 409);
     if may_have_metadata && let Some(metadata) = body.causal_metadata.take() {
-        return Disposition::Completed {
+        return Ok(Reply {
             status,
             metadata,
+            has_echo: received.has_echo,
             body,
-        };
+        });
     }
-    let reason = reason(&body, &received.body);
-    let had_no_effect = match status.as_u16() {
-        // The node did not receive the whole request.
-        408 => true,
-        429 | 503 => received.has_retry_after,
-        500 | 502 | 504 => false,
-        _ => return Disposition::Refused { status, reason },
+    let write = match status.as_u16() {
+        503 if received.has_retry_after => Fate::DidNotHappen,
+        // A success without metadata may be the response of a node, damaged on its way.
+        200..300 | 500 | 502..=504 => Fate::MayHaveHappened,
+        _ => Fate::DidNotHappen,
     };
-    let write = if had_no_effect {
-        Fate::DidNotHappen
-    } else {
-        Fate::MayHaveHappened
+    let refusal = Refusal {
+        status: status.as_u16(),
+        reason: reason(&body, &received.body),
+        is_from_node: body.error.is_some(),
+        write,
     };
-    let reason = format!("{} {reason}", status.as_u16());
-    Disposition::Retry { write, reason }
+    Err(match refusal.status {
+        408 | 429 | 500 | 502..=504 => Setback::Transient {
+            write,
+            reason: format!("{} {}", refusal.status, refusal.reason),
+        },
+        507 => Setback::Full(refusal),
+        _ => Setback::Refused(refusal),
+    })
 }
 
 /// Returns the error text in the response. If the body is not a causet error, returns a message
@@ -114,11 +168,12 @@ fn reason(body: &ResponseBody, text: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    fn classified(status: u16, has_retry_after: bool, body: &str) -> Disposition {
+    fn classified(status: u16, has_retry_after: bool, body: &str) -> Result<Reply, Setback> {
         classify(&RawResponse {
             status: StatusCode::from_u16(status).unwrap(),
             has_retry_after,
             body: body.as_bytes().to_vec(),
+            ..RawResponse::default()
         })
     }
 
@@ -139,14 +194,11 @@ mod tests {
                 r#"{"error":"Key has changed","value":null,"causal-metadata":{"a":7.0}}"#,
             ),
         ] {
-            let Disposition::Completed {
+            let Reply {
                 metadata,
                 body: parsed,
                 ..
-            } = classified(status, false, body)
-            else {
-                panic!("{status}");
-            };
+            } = classified(status, false, body).unwrap();
             assert_eq!(metadata.get(), r#"{"a":7.0}"#);
             assert_eq!(parsed.value.is_some(), body.contains("value"), "{status}");
         }
@@ -156,7 +208,7 @@ mod tests {
     fn transient_errors_are_retried() {
         let retried =
             |status, has_retry_after, body| match classified(status, has_retry_after, body) {
-                Disposition::Retry { write, reason } => (write, reason),
+                Err(Setback::Transient { write, reason }) => (write, reason),
                 other => panic!("{other:?}"),
             };
         let overloaded = r#"{"error":"Overloaded; try again later"}"#;
@@ -172,13 +224,14 @@ mod tests {
             (Fate::MayHaveHappened, expected)
         );
         assert_eq!(retried(408, false, "{}").0, Fate::DidNotHappen);
+        assert_eq!(retried(429, false, "{}").0, Fate::DidNotHappen);
         assert_eq!(retried(502, true, "<html>").0, Fate::MayHaveHappened);
     }
 
     #[test]
     fn permanent_errors_are_refused_with_the_error_text_of_the_node() {
         let refused = |status, body| match classified(status, true, body) {
-            Disposition::Refused { reason, .. } => reason,
+            Err(Setback::Refused(refusal)) => refusal.reason,
             other => panic!("{other:?}"),
         };
         let body = r#"{"error":"Key is too long"}"#;
@@ -186,10 +239,6 @@ mod tests {
         assert_eq!(
             refused(404, r#"{"error":"No such route"}"#),
             "No such route"
-        );
-        assert_eq!(
-            refused(507, r#"{"error":"Store is full"}"#),
-            "Store is full"
         );
         let other = refused(200, "<html>\n  <p>Hello");
         assert_eq!(other, r#"not a causet response: "<html> <p>Hello""#);

@@ -7,10 +7,11 @@ use std::time::Duration;
 use hyper::{Method, StatusCode};
 use serde::Serialize;
 
-use crate::call::{Reply, call};
+use crate::call::Caller;
 use crate::error::Changed;
 use crate::request::{Operation, OperationKind};
-use crate::{Error, Session, Version};
+use crate::response::Reply;
+use crate::{Error, Version};
 
 type WriteFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
@@ -26,7 +27,7 @@ pub struct Delete<'a>(Write<'a>);
 
 #[derive(Debug)]
 struct Write<'a> {
-    session: &'a Session,
+    caller: &'a Caller,
     key: String,
     /// The request to send, or the error that an invalid argument caused. The caller gets the error
     /// when it awaits the write.
@@ -40,10 +41,10 @@ impl Write<'_> {
     }
 
     async fn execute(self) -> Result<Reply, Error> {
-        let reply = call(self.session, &self.operation?).await?;
+        let reply = self.caller.call(&self.operation?).await?;
         if reply.status == StatusCode::CONFLICT {
             return Err(Error::Changed(Changed {
-                version: reply.version,
+                version: reply.version(),
                 key: self.key,
                 value: reply.body.value.map(Into::into),
             }));
@@ -53,14 +54,14 @@ impl Write<'_> {
 }
 
 impl<'a> Put<'a> {
-    pub(crate) fn new<T: Serialize + ?Sized>(session: &'a Session, key: &str, value: &T) -> Self {
+    pub(crate) fn new<T: Serialize + ?Sized>(caller: &'a Caller, key: &str, value: &T) -> Self {
         let value = serde_json::to_string(value)
             .map_err(|error| Error::Input(format!("the value of {key:?} is not JSON: {error}")));
         let operation = Operation::key(OperationKind::Write, Method::PUT, key);
         let operation = operation.and_then(|operation| Ok(operation.with("value", &value?)));
         let key = key.to_owned();
         Self(Write {
-            session,
+            caller,
             key,
             operation,
         })
@@ -86,16 +87,16 @@ impl<'a> IntoFuture for Put<'a> {
     type IntoFuture = WriteFuture<'a, Version>;
 
     fn into_future(self) -> WriteFuture<'a, Version> {
-        Box::pin(async { Ok(self.0.execute().await?.version) })
+        Box::pin(async { Ok(self.0.execute().await?.version()) })
     }
 }
 
 impl<'a> Delete<'a> {
-    pub(crate) fn new(session: &'a Session, key: &str) -> Self {
+    pub(crate) fn new(caller: &'a Caller, key: &str) -> Self {
         let operation = Operation::key(OperationKind::Write, Method::DELETE, key);
         let key = key.to_owned();
         Self(Write {
-            session,
+            caller,
             key,
             operation,
         })

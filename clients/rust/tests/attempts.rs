@@ -72,8 +72,15 @@ async fn serve(
     requests: Arc<Mutex<Vec<String>>>,
 ) {
     while let Some(request) = request(&mut stream).await {
-        requests.lock().unwrap().push(request);
-        let behavior = {
+        let echo = if request.contains("\r\ncausal-metadata: ") {
+            "Causal-Metadata: {}\r\n"
+        } else {
+            ""
+        };
+        let behavior = if let Some(rejection) = probe_rejection(&request) {
+            Respond(400, rejection)
+        } else {
+            requests.lock().unwrap().push(request);
             let mut script = script.lock().unwrap();
             if script.len() > 1 {
                 script.pop_front().unwrap()
@@ -86,7 +93,7 @@ async fn serve(
             format!("HTTP/1.1 {status} X\r\n{headers}Content-Length: {length}\r\n\r\n{body}")
         };
         let text = match behavior {
-            Respond(status, body) => response(status, "", body),
+            Respond(status, body) => response(status, echo, body),
             RetryAfter(status, body) => response(status, "Retry-After: 1\r\n", body),
             Truncated => "HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n{".to_owned(),
             HangsUp => return,
@@ -99,13 +106,23 @@ async fn serve(
     }
 }
 
+/// Returns a node's response to a request with a malformed body or header. Such probes are not part
+/// of a script.
+fn probe_rejection(request: &str) -> Option<&'static str> {
+    if request.ends_with("\r\n\r\n0") {
+        return Some(r#"{"error":"Request body is not a JSON object"}"#);
+    }
+    let has_malformed_header = request.contains(",0\r\n");
+    has_malformed_header.then_some(r#"{"error":"causal-metadata is malformed"}"#)
+}
+
 async fn request(stream: &mut TcpStream) -> Option<String> {
     let mut text = String::new();
     loop {
         if let Some((head, body)) = text.split_once("\r\n\r\n") {
             let mut lines = head.lines();
             let length = lines.find_map(|line| line.strip_prefix("content-length: "));
-            if body.len() == length.unwrap().parse::<usize>().unwrap() {
+            if body.len() == length.unwrap_or("0").parse::<usize>().unwrap() {
                 return Some(text);
             }
         }
@@ -274,10 +291,9 @@ async fn each_request_carries_the_observed_and_the_merged_context() {
     assert_eq!(session.save(), r#"[{"a":2},{"b":1}]"#);
     session.get::<u8>("a").await.unwrap();
     let requests = node.requests();
-    assert!(requests[0].ends_with(r#"{"causal-metadata":null}"#));
-    assert!(requests[1].ends_with(r#"{"causal-metadata":{"a":1}}"#));
-    assert!(requests[2].ends_with(r#"{"causal-metadata":{"a":2}}"#));
-    assert!(requests[2].contains("\r\ncausal-metadata: {\"b\":1}\r\n"));
+    assert!(!requests[0].contains("causal-metadata"));
+    assert!(requests[1].contains("\r\ncausal-metadata: {\"a\":1}\r\n"));
+    assert!(requests[2].contains("\r\ncausal-metadata: {\"a\":2},{\"b\":1}\r\n"));
     assert_eq!(session.save(), r#"[{"a":1}]"#);
 }
 
@@ -285,13 +301,14 @@ async fn each_request_carries_the_observed_and_the_merged_context() {
 async fn a_context_too_large_for_one_request_is_merged_by_extra_requests_first() {
     let node = MockNode::start(&[FOUND]).await;
     let session = session(&[&node]);
-    let tokens: Vec<String> = (0..200).map(|n| format!(r#"{{"s{n}":1}}"#)).collect();
+    let tokens: Vec<String> = (0..200).map(|n| format!(r#"{{"s{n:01000}":1}}"#)).collect();
     session.restore(&format!("[{}]", tokens.join(","))).unwrap();
     session.put("k", &7).await.unwrap();
     let requests = node.requests();
+    assert_eq!(requests.len(), 3);
     let was_sent = |token: &String| requests.iter().any(|request| request.contains(token));
     assert!(tokens.iter().all(was_sent));
-    assert!(requests.iter().all(|request| request.lines().count() < 96));
+    assert!(requests.iter().all(|request| request.len() < 128 << 10));
     assert_eq!(session.save(), r#"[{"a":1}]"#);
 }
 

@@ -8,7 +8,7 @@
 A `Session` is never shown anything older than what it has seen, whichever node answers.
 """
 
-from .errors import Error, Happened, KeyChanged, Refused, Unavailable
+from .errors import Error, Happened, KeyChanged, Refused, Unavailable, Undecodable
 from .session import ANYHOW, Entry, Session
 
 __all__ = [
@@ -20,4 +20,5 @@ __all__ = [
     "Refused",
     "Session",
     "Unavailable",
+    "Undecodable",
 ]

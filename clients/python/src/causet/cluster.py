@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from typing import Dict, Iterable, Iterator, List
 
-from .errors import Happened, Refused, Unavailable
-from .node import Answer, Failure, Node, Request
+from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
+from .failures import Failures
+from .node import Answer, Failure, Node
+from .patience import Limits
+from .route import Route
 
+SILENCE = 2.0  # An attempt is abandoned after this many silent seconds; doubled whenever all nodes have timed out.
+RETRY_MARGIN = 0.05  # No retry starts this close to the deadline: it would only leave the outcome of a write unknown.
 REST = 30.0  # So many seconds a node that has failed is asked after all others.
 PAUSE = 0.05  # Before all are asked once more; doubled each time.
 PAUSE_MAX = 1.0
@@ -21,27 +27,29 @@ class Cluster:
         if not self._nodes:
             raise ValueError("a session needs at least one node")
 
-    def ask(self, request: Request, deadline: float) -> Answer:
-        asked = f"{request.method} {request.path}"
-        said: Dict[str, str] = {}
-        happened = Happened.NO
+    def ask(self, operation: Operation, needed: Needed, deadline: float) -> Answer:
         ends = time.monotonic() + deadline
-        for node in self._turns(ends):
-            try:
-                answer = node.ask(request, ends)
-            except Failure as failure:
-                node.rests_until = time.monotonic() + REST
-                said[node.name] = failure.said
-                if request.method != "GET":
-                    happened = max(happened, failure.happened)
-                if happened and request.once:
-                    break
+        failures = Failures(operation, [node.name for node in self._nodes])
+        routes: Dict[str, Route] = defaultdict(Route)
+        for node in self._turns(ends - min(RETRY_MARGIN, deadline / 2)):
+            if not failures.may_try(node.name):
                 continue
-            node.rests_until = 0.0
-            if "causal-metadata" in answer.members:
+            step = SILENCE * 2 ** min(failures.timeouts // len(self._nodes), 8)
+            limits = Limits(step, ends, failures.has_untried_besides(node.name))
+            try:
+                answer = Attempt(node, routes[node.name], limits, needed).run(operation)
+            except Failure as failure:
+                failures.record(node.name, failure, is_late=time.monotonic() >= ends)
+            except (Rejected, Undeliverable) as reason:
+                node.rests_until = 0.0  # A node that refuses the request itself has not failed.
+                failures.exclude(node.name, reason)
+            else:
+                node.rests_until = 0.0
                 return answer
-            raise refusal(asked, answer, happened)
-        raise Unavailable(asked, said, happened)
+            node.rests_until = time.monotonic() + REST
+            if failures.is_final:
+                break
+        raise failures.error()
 
     def _turns(self, ends: float) -> Iterator[Node]:
         """All nodes, again and again, until the time is over."""
@@ -62,10 +70,3 @@ class Cluster:
             # This call finds out whether it works again. Meanwhile the others keep away from it.
             order[0].rests_until = now + REST
         return order
-
-
-def refusal(asked: str, answer: Answer, happened: Happened) -> Refused:
-    said = dict(answer.members)
-    reason = said.pop("error", "the answer is not that of a causet node")
-    detail = said.get("detail") or ", ".join(f"{name}: {value}" for name, value in said.items())
-    return Refused(asked, answer.status, reason, detail, happened)

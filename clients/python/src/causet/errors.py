@@ -40,7 +40,7 @@ class KeyChanged(Error):
 
 
 class Refused(Error):
-    """A node has said that this request cannot be done, and so would all others."""
+    """A node has said that this request cannot be done, and so would all others; after 429 or 507, none has done it."""
 
     def __init__(self, asked: str, status: int, reason: str, detail: str, happened: Happened) -> None:
         super().__init__(asked, status, reason, detail, happened)
@@ -59,6 +59,8 @@ class Refused(Error):
 class Unavailable(Error):
     """No node has done it in time; or one that is not to be done twice is in doubt."""
 
+    status: Optional[int] = None  # From the last response of the first node that responded. None: no node did.
+
     def __init__(self, asked: str, said: Dict[str, str], happened: Happened) -> None:
         super().__init__(asked, said, happened)
         self.asked = asked
@@ -68,3 +70,16 @@ class Unavailable(Error):
     def __str__(self) -> str:
         done = ("was not done", "may have been done", "was done, but its answer is lost")[self.happened]
         return f"{self.asked} {done}: " + ", ".join(f"{node}: {text}" for node, text in self.said.items())
+
+
+class Undecodable(Error):
+    """A key has a value that this Python cannot represent. The session has recorded the read."""
+
+    def __init__(self, key: str, reason: str, version: Optional[str]) -> None:
+        super().__init__(key, reason, version)
+        self.key = key
+        self.reason = reason
+        self.version = version  # For `if_unchanged`, to replace the value. None in a list.
+
+    def __str__(self) -> str:
+        return f"the value of {self.key!r} cannot be decoded: {self.reason}"

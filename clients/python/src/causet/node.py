@@ -10,13 +10,14 @@ import re
 import socket
 import struct
 import time
-from typing import Any, Dict, List, NamedTuple
+from typing import Any, Dict, List, NamedTuple, Optional
 
 from .dialer import Dialer
 from .errors import Happened
+from .patience import Limits, Patience, PatientSocket
+from .values import decode
 
-SILENCE = 2.0  # So many seconds without a sign of life, and an attempt is given up.
-PIECE = 64 * 1024  # So many bytes at a time count as one: a large value may take longer.
+WAIT_NEEDS = 2.0  # With fewer seconds left, a node is asked not to wait: its reason says more than a timeout.
 
 ADDRESS = re.compile(r"(?:http://)?(?:\[(?P<ipv6>[\da-f:.]+)\]|(?P<host>[^\s/:?#@\[\]]+)):(?P<port>\d{1,5})/?", re.I)
 
@@ -25,22 +26,34 @@ class Request(NamedTuple):
     method: str
     path: str
     body: bytes
-    metadata: str  # What has no place in the body, for the header `Causal-Metadata`.
-    once: bool  # It must not be done twice.
+    metadata: str  # For the header `Causal-Metadata`. Empty: there is no such header.
 
 
 class Answer(NamedTuple):
     status: int
     members: Dict[str, Any]
+    is_foreign: bool  # The body is not that of a node.
+    has_echo: bool  # The response has a `Causal-Metadata` header.
+    has_oversized: bool  # A value may contain a `values.Oversized`.
+
+    @property
+    def token(self) -> str:
+        return json.dumps(self.members["causal-metadata"], separators=(",", ":"))
 
 
 class Failure(Exception):
     """An attempt has brought no answer. Another node may have one."""
 
-    def __init__(self, said: str, happened: Happened) -> None:
+    def __init__(self, said: str, happened: Happened, answer: Optional[Answer] = None) -> None:
         super().__init__(said)
         self.said = said
         self.happened = happened
+        self.answer = answer  # None: no complete response has arrived.
+        self.status = answer.status if answer else None
+
+    @property
+    def is_timeout(self) -> bool:
+        return isinstance(self.__cause__, (TimeoutError, socket.timeout))
 
 
 class Node:
@@ -57,24 +70,26 @@ class Node:
         self.name = f"http://[{self.host}]:{self.port}" if parts["ipv6"] else f"http://{self.host}:{self.port}"
         self._dialer = Dialer(self.host, self.port)
         self.rests_until = 0.0  # After a failure, by `time.monotonic`.
+        self.echoes: Optional[bool] = None  # Whether it echoed the latest `Causal-Metadata` header.
 
     def __del__(self) -> None:
         self._close()
 
-    def ask(self, request: Request, ends: float) -> Answer:
-        """One attempt, which is over at `ends` (by `time.monotonic`) or after a long silence."""
+    def ask(self, request: Request, limits: Limits) -> Answer:
+        """One request, which is over at the deadline or after a long silence."""
         connection = self._connection()
         happened = Happened.NO
         try:
             if connection.sock is None:
-                connect(connection, self._dialer, ends)
-            sock = connection.sock  # `connection` forgets it where the node wants no further request.
+                connect(connection, self._dialer, limits)
+            connection.sock.patience = Patience(limits, time.monotonic())
+            connection.sock.patience.left(time.monotonic())  # Nothing is sent after the deadline.
             happened = Happened.MAYBE
-            send(connection, request, ends)
+            send(connection, request, limits.deadline)
             with connection.getresponse() as response:
                 if response.status < 300:
                     happened = Happened.YES
-                text = receive(response, sock, ends)
+                text = response.read()
         except BaseException as error:
             connection.close()
             if isinstance(error, (OSError, http.client.HTTPException)):
@@ -82,7 +97,7 @@ class Node:
             raise
         if not response.will_close:
             self._kept.append(connection)
-        return judged(response, text)
+        return judged(request, response, text)
 
     def _connection(self) -> http.client.HTTPConnection:
         """One that was kept, unless the node has closed it; else a new one."""
@@ -102,14 +117,6 @@ class Node:
             self._kept.pop().close()
 
 
-def patience(ends: float) -> float:
-    """How long the next sign of life is waited for."""
-    left = ends - time.monotonic()
-    if left <= 0:
-        raise TimeoutError("timed out")
-    return min(SILENCE, left)
-
-
 def is_open(sock: socket.socket) -> bool:
     """Whether a connection on which nothing is expected still stands."""
     sock.settimeout(0)
@@ -122,50 +129,40 @@ def is_open(sock: socket.socket) -> bool:
     return False
 
 
-def connect(connection: http.client.HTTPConnection, dialer: Dialer, ends: float) -> None:
-    connection.sock = dialer.connect(patience(ends), ends)
+def connect(connection: http.client.HTTPConnection, dialer: Dialer, limits: Limits) -> None:
+    connection.sock = PatientSocket(dialer.connect(limits.step, limits.deadline))
     connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     # To close it is to cut it off: nothing of a request that was given up arrives later.
     connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
 def send(connection: http.client.HTTPConnection, request: Request, ends: float) -> None:
-    connection.sock.settimeout(patience(ends))
     connection.putrequest(request.method, request.path, skip_accept_encoding=True)
-    connection.putheader("Content-Length", str(len(request.body)))
+    if request.body:
+        connection.putheader("Content-Length", str(len(request.body)))
     # A node that lacks what was seen may get it meanwhile. It gives up before it is given up.
-    connection.putheader("Prefer", f"wait={int(patience(ends) / 2)}")
+    connection.putheader("Prefer", "wait=0" if ends - time.monotonic() < WAIT_NEEDS else "wait=1")
+    connection.putheader("Cache-Control", "no-cache")
     if request.metadata:
         connection.putheader("Causal-Metadata", request.metadata)
-    connection.endheaders()
     with contextlib.suppress(ConnectionError):  # A node that takes no more may have said why.
-        for start in range(0, len(request.body), PIECE):
-            connection.sock.settimeout(patience(ends))
-            connection.send(request.body[start : start + PIECE])
-    connection.sock.settimeout(patience(ends))
+        connection.endheaders(request.body)
 
 
-def receive(response: http.client.HTTPResponse, sock: socket.socket, ends: float) -> bytes:
-    pieces = []
-    while not response.isclosed():
-        sock.settimeout(patience(ends))
-        pieces.append(response.read(PIECE))
-    if response.length:
-        raise http.client.IncompleteRead(b"", response.length)
-    return b"".join(pieces)
-
-
-def judged(response: http.client.HTTPResponse, text: bytes) -> Answer:
-    """An answer that holds for all nodes; a `Failure` where another one may know better."""
-    try:
-        members = json.loads(text)
-    except ValueError:
-        members = None
+def judged(request: Request, response: http.client.HTTPResponse, text: bytes) -> Answer:
+    """An answer that asking again would not change; else a `Failure`."""
+    members, has_oversized = decode(text)
+    is_foreign = not isinstance(members, dict) or not members.keys() & {"error", "causal-metadata"}
     if not isinstance(members, dict):  # Somebody else has answered, such as a proxy.
         members = {"error": response.reason}
-    if response.status < 500 or response.status == 507:  # 507: the store is full, everywhere.
-        return Answer(response.status, members)
+    status = response.status
+    answer = Answer(status, members, is_foreign, "Causal-Metadata" in response.headers, has_oversized)
+    age = response.getheader("Age", "").lstrip("0")
+    if request.method == "GET" and age.isdigit():
+        raise Failure(f"{status} from a cache, {age} s old", Happened.NO, answer)
+    if status == 507 or (status < 500 and status not in (408, 429)):
+        return answer
     # A node that says when to try again has done nothing.
-    is_sure = response.status == 503 and response.getheader("Retry-After") is not None
+    is_sure = status < 500 or (status == 503 and response.getheader("Retry-After") is not None)
     happened = Happened.NO if is_sure else Happened.MAYBE
-    raise Failure(f"{response.status} {members.get('error')}", happened)
+    raise Failure(f"{status} {members.get('error', response.reason)}", happened, answer)

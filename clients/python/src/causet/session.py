@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import copy
 import enum
+import itertools
 import json
 import threading
 from dataclasses import dataclass, field
 from typing import Any, Dict, FrozenSet, Iterable, Iterator, Literal, Optional, Tuple, Union, overload
 from urllib.parse import quote, urlencode
 
+from .attempt import Needed, Operation
 from .cluster import Cluster
-from .errors import KeyChanged
-from .node import Answer, Request
+from .errors import KeyChanged, Undecodable
+from .node import Answer
+from .values import defect
 
 PAGE = 1000  # Keys that are asked for at once by `Session.list`.
 SAVED = "a saved session is a text that `save` has returned"
@@ -57,7 +60,7 @@ class Session:
 
     def get(self, key: str) -> Optional[Entry]:
         """What the key is now. None: there is no such key."""
-        return entry(self._ask("GET", path(key)))
+        return entry(key, self._ask("GET", path(key)))
 
     def put(self, key: str, value: Any, *, ttl: Optional[float] = None, if_unchanged: Known = ANYHOW) -> str:
         """Sets a key to any value that `json` can write, and returns its new version.
@@ -68,7 +71,7 @@ class Session:
         Without `if_unchanged` a write may be done twice, when the answer to the first attempt is lost.
         """
         members = {"value": value} if ttl is None else {"value": value, "ttl": ttl}
-        return version(self._write("PUT", key, members, if_unchanged))
+        return self._write("PUT", key, members, if_unchanged).token
 
     def delete(self, key: str, *, if_unchanged: Known = ANYHOW) -> bool:
         """Deletes a key, and returns whether there was one; `if_unchanged` as with `put`."""
@@ -84,14 +87,12 @@ class Session:
         """All keys that begin with `prefix`, sorted; with `values`, pairs of keys and values.
 
         They are fetched as you go on, a page at a time: later ones may show what was written meanwhile.
+
+        After an `Undecodable`, the same iterator goes on with the next key.
         """
-        query: Dict[str, Any] = {"prefix": prefix, "limit": PAGE, "values": json.dumps(values)}
-        while True:
-            page = self._ask("GET", "/kvs?" + urlencode(query, quote_via=quote)).members
-            yield from zip(page["keys"], page["values"]) if values else page["keys"]
-            if page["after"] is None:
-                return
-            query["after"] = page["after"]
+        listed = self._listed(prefix, values)
+        # A generator would end at the first exception.
+        return itertools.starmap(pair, listed) if values else listed
 
     def merge(self, other: Session) -> None:
         """From now on this session is shown nothing older than what the other one has seen until now, either."""
@@ -111,38 +112,43 @@ class Session:
         session._begin()
         return session
 
+    def _listed(self, prefix: str, values: bool) -> Iterator[Any]:
+        query: Dict[str, Any] = {"prefix": prefix, "limit": PAGE, "values": json.dumps(values)}
+        while True:
+            answer = self._ask("GET", "/kvs?" + urlencode(query, quote_via=quote))
+            page = answer.members
+            yield from zip(page["keys"], page["values"], itertools.repeat(answer)) if values else page["keys"]
+            if page["after"] is None:
+                return
+            query["after"] = page["after"]
+
     def _begin(self) -> None:
         # Pieces of `causal-metadata`, which only nodes understand. There is more than one after answers to requests
-        # that ran at the same time, and after a merge. The next answer covers all that were sent with its request.
+        # that ran at the same time, and after a merge. The next answer covers all that have reached its node.
         self._seen: FrozenSet[str] = frozenset()
         self._lock = threading.Lock()
 
     def _learn(self, new: FrozenSet[str], covered: FrozenSet[str] = frozenset()) -> None:
         with self._lock:
-            self._seen = (self._seen - covered) | new
+            self._seen = (self._seen - covered if covered else self._seen) | new
 
     def _ask(self, method: str, target: str, **members: Any) -> Answer:
-        seen = self._seen
-        first, *others = seen or ["null"]
-        body = text({**members, "causal-metadata": json.loads(first)}).encode()
-        # They are one line, since a node takes no more than 96.
-        request = Request(method, target, body, ", ".join(others), once="if-unchanged" in members)
-        answer = self._cluster.ask(request, self.deadline)
-        self._learn(frozenset([version(answer)]), covered=seen)
-        return answer
+        fields = b"".join(b'"%s":%s,' % (name.encode(), utf8(value)) for name, value in members.items())
+        operation = Operation(method, target, fields, once="if-unchanged" in members)
+        return self._cluster.ask(operation, Needed(self._seen, self._learn), self.deadline)
 
     def _write(self, method: str, key: str, members: Dict[str, Any], known: Known) -> Answer:
         if known is not ANYHOW:
             members["if-unchanged"] = compared(known)
         answer = self._ask(method, path(key), **members)
         if answer.status == 409:
-            raise KeyChanged(key, entry(answer))
+            raise KeyChanged(key, entry(key, answer))
         return answer
 
 
 def path(key: str) -> str:
     if not isinstance(key, str) or not key:
-        raise ValueError(f"a key is a text of 1 to 50 characters, not {key!r}")
+        raise ValueError(f"a key is a text of 1 to 1,024 characters, not {key!r}")
     return "/kvs/" + quote(key, safe="")
 
 
@@ -155,6 +161,12 @@ def compared(known: Union[Entry, str, None]) -> Any:
 
 def text(members: Any) -> str:
     return json.dumps(members, separators=(",", ":"), allow_nan=False)
+
+
+def utf8(value: Any) -> bytes:
+    """JSON without the escapes that triple the size of Cyrillic. A lone surrogate, which UTF-8 lacks, keeps one."""
+    exact = json.dumps(value, separators=(",", ":"), allow_nan=False, ensure_ascii=False)
+    return exact.encode("utf-8", "backslashreplace")
 
 
 def parsed(given: str, expected: str) -> Any:
@@ -173,10 +185,16 @@ def pieces(saved: str) -> FrozenSet[str]:
     return frozenset(map(text, seen))
 
 
-def version(answer: Answer) -> str:
-    return text(answer.members["causal-metadata"])
-
-
-def entry(answer: Answer) -> Optional[Entry]:
+def entry(key: str, answer: Answer) -> Optional[Entry]:
     members = answer.members
-    return Entry(members["value"], members.get("ttl"), version(answer)) if "value" in members else None
+    if "value" not in members:
+        return None
+    if answer.has_oversized and (reason := defect(members["value"])):
+        raise Undecodable(key, reason, answer.token)
+    return Entry(members["value"], members.get("ttl"), answer.token)
+
+
+def pair(key: str, value: Any, page: Answer) -> Tuple[str, Any]:
+    if page.has_oversized and (reason := defect(value)):
+        raise Undecodable(key, reason, None)
+    return key, value

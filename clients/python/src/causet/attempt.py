@@ -1,0 +1,173 @@
+"""One attempt of a call at one node, with proof that the node received the session's metadata.
+
+A node that gets no metadata serves the request anyway, possibly with old data. A response therefore counts only if each
+channel that the request relied on is proven:
+
+- The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
+- A PUT cannot succeed without its body.
+- In all other cases, a probe goes first. It has malformed content in the channel, which the node rejects with a known
+  error only if the content arrives.
+
+A read can be repeated, so it hopes for the echo. A write does so only if the node's last response had one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from .errors import Happened
+from .node import Answer, Failure, Node, Request
+from .patience import Limits
+from .route import Envelope, Route
+
+KEY_MAX_CHARS = 1024  # No node accepts a longer key, whatever its settings.
+MALFORMED = "0"  # JSON that is neither metadata nor a request body.
+
+
+class Operation(NamedTuple):
+    """A request without its metadata."""
+
+    method: str
+    path: str
+    members: bytes = b""  # JSON fields of the body, each followed by a comma. There is no header for them.
+    once: bool = False  # The operation must not be applied twice.
+
+    def request(self, envelope: Envelope) -> Request:
+        body = b""
+        if self.members or envelope.body:
+            token = envelope.body[0] if envelope.body else "null"
+            body = b'{%s"causal-metadata":%s}' % (self.members, token.encode())
+        return Request(self.method, self.path, body, ",".join(envelope.header))
+
+
+DUMMY_READ = Operation("GET", "/kvs/-")
+
+
+class Needed:
+    """The session's tokens at the start of a call. Later ones are left out, so that merging comes to an end."""
+
+    def __init__(self, tokens: frozenset[str], tell_session: Callable[[frozenset[str], frozenset[str]], None]) -> None:
+        self.tokens = tokens
+        self._tell_session = tell_session
+
+    def replace(self, covered: list[str], answer: Answer) -> None:
+        new, old = frozenset([answer.token]), frozenset(covered)
+        self.tokens = (self.tokens - old) | new
+        self._tell_session(new, old)
+
+
+class Undeliverable(Exception):
+    """The path to the node cannot carry the request. Nothing was applied."""
+
+
+class Rejected(Exception):
+    """A response without metadata that a retry at the same node would not change."""
+
+    def __init__(self, answer: Answer) -> None:
+        super().__init__(answer)
+        self.answer = answer
+
+
+class Attempt:
+    def __init__(self, node: Node, route: Route, limits: Limits, needed: Needed) -> None:
+        self._node = node
+        self._route = route
+        self._limits = limits
+        self._needed = needed
+
+    def run(self, operation: Operation) -> Answer:
+        """Executes the operation, or raises `Failure`, `Rejected` or `Undeliverable`."""
+        while True:
+            if operation.members and operation.method in self._route.bodiless:
+                raise Undeliverable(self._route.obstacle())
+            envelope = self._route.pack(operation.method, self._needed.tokens)
+            if len(envelope.tokens) < len(self._needed.tokens):
+                self._merge()
+            elif answer := self._exchange(operation, envelope):
+                return answer
+
+    def _merge(self) -> None:
+        """Replaces several tokens by one: the metadata of a response covers every token of its request."""
+        envelope = self._route.pack("GET", self._needed.tokens)
+        if len(envelope.tokens) < 2:
+            raise Undeliverable(self._route.obstacle())
+        self._exchange(DUMMY_READ, envelope)
+
+    def _exchange(self, operation: Operation, envelope: Envelope) -> Answer | None:
+        """Returns None if nothing was applied, and more is now known about the route."""
+        try:
+            return self._probe_and_send(operation, envelope)
+        except Rejected as rejected:
+            status = rejected.answer.status
+            may_concern_header = status in (431, 494) or (status == 400 and rejected.answer.is_foreign)
+            if not (envelope.header and may_concern_header):
+                raise
+            self._route.header_rejected(envelope, status)
+            return None
+
+    def _probe_and_send(self, operation: Operation, envelope: Envelope) -> Answer | None:
+        request = operation.request(envelope)
+        if request.body and request.method != "PUT" and not self._body_arrives(operation):
+            self._route.bodiless.append(request.method)
+            return None
+        is_read = request.method == "GET"
+        expects_echo = is_read if self._node.echoes is None else self._node.echoes
+        probes_header = envelope.header and not expects_echo
+        if probes_header and not self._header_arrives(request):
+            self._route.header_removed()
+            return None
+        answer = self._send(request)
+        if envelope.header:
+            self._node.echoes = answer.has_echo
+        if not envelope.header or probes_header or answer.has_echo:
+            self._needed.replace(envelope.tokens, answer)
+        elif not is_read and answer.status < 300:
+            # The write cannot be undone, but the session keeps the tokens of the header.
+            self._needed.replace(envelope.body, answer)
+        else:
+            return None
+        return answer
+
+    def _header_arrives(self, request: Request) -> bool:
+        probe = Request("GET", request.path, b"", f"{request.metadata},{MALFORMED}")
+        return self._arrives(probe, "causal-metadata is malformed")
+
+    def _body_arrives(self, operation: Operation) -> bool:
+        # Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
+        path = operation.path + ("-" * KEY_MAX_CHARS if operation.method == "DELETE" else "")
+        probe = Request(operation.method, path, MALFORMED.encode(), "")
+        try:
+            return self._arrives(probe, "Request body is not a JSON object")
+        except Failure as failure:
+            failure.happened = Happened.NO
+            raise
+        except Rejected:
+            # Some proxies reject a body that others would drop.
+            if self._route.prefers_body and not operation.members:
+                return False
+            raise
+
+    def _arrives(self, probe: Request, expected_error: str) -> bool:
+        try:
+            self._send(probe)
+        except Rejected as rejected:
+            if rejected.answer.status != 400 or rejected.answer.is_foreign:
+                raise
+            return bool(rejected.answer.members["error"] == expected_error)
+        return False
+
+    def _send(self, request: Request) -> Answer:
+        try:
+            answer = self._node.ask(request, self._limits)
+        except Failure as failure:
+            if failure.status is None:
+                self._route.connection_failed()
+            elif failure.status == 502:
+                self._route.gateway_failed()
+            if request.method == "GET":
+                failure.happened = Happened.NO
+            raise
+        if "causal-metadata" not in answer.members:
+            raise Rejected(answer)
+        return answer

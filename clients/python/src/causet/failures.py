@@ -1,0 +1,78 @@
+"""The failed attempts of one call: they decide which nodes are left, and which error ends the call."""
+
+from __future__ import annotations
+
+from .attempt import Operation, Rejected, Undeliverable
+from .errors import Error, Happened, Refused, Unavailable
+from .node import Answer, Failure
+
+
+class Failures:
+    def __init__(self, operation: Operation, nodes: list[str]) -> None:
+        self._operation = operation
+        self._asked = f"{operation.method} {operation.path}"
+        self._nodes = set(nodes)
+        self._happened = Happened.NO
+        self._said: dict[str, str] = {}
+        self._responses: dict[str, tuple[Answer, str]] = {}  # The latest one of each node, and its description.
+        self._excluded: set[str] = set()
+        self._full: Answer | None = None
+        self.timeouts = 0
+
+    def may_try(self, node: str) -> bool:
+        return node not in self._excluded
+
+    def has_untried_besides(self, node: str) -> bool:
+        return any(other != node and other not in self._said for other in self._nodes)
+
+    @property
+    def is_final(self) -> bool:
+        return self._is_in_doubt or self._excluded == self._nodes
+
+    @property
+    def _is_in_doubt(self) -> bool:
+        return self._operation.once and self._happened != Happened.NO
+
+    def record(self, node: str, failure: Failure, is_late: bool) -> None:
+        """Records a failure that another attempt may not have. `is_late` is true if the deadline has passed."""
+        self._happened = max(self._happened, failure.happened)
+        self.timeouts += failure.is_timeout
+        if failure.answer:
+            self._responses[node] = failure.answer, failure.said
+            self._said[node] = failure.said
+        # An attempt that the deadline cut short says nothing new about the node.
+        elif not is_late or node not in self._said:
+            response = self._responses.get(node)
+            self._said[node] = f"{response[1]}, then {failure.said}" if response else failure.said
+
+    def exclude(self, node: str, reason: Rejected | Undeliverable) -> None:
+        """Records that the call need not try this node again. Raises `Refused` if no other node could do better."""
+        self._excluded.add(node)
+        self._responses.pop(node, None)
+        if isinstance(reason, Undeliverable):
+            self._said[node] = str(reason)
+            return
+        answer = reason.answer
+        if answer.status < 300 and self._operation.method != "GET":
+            # A success without metadata may be the response of a node, damaged on its way.
+            self._happened = max(self._happened, Happened.MAYBE)
+        if answer.status != 507:
+            raise self._refused(answer) from None
+        self._said[node] = f"507 {answer.members.get('error')}"
+        self._full = self._full or answer
+
+    def error(self) -> Error:
+        """Returns the error of a call that no node has served."""
+        answers = [answer for answer, _ in self._responses.values()]
+        refusal = self._full or next((answer for answer in answers if answer.status == 429), None)
+        if refusal and not self._is_in_doubt:
+            return self._refused(refusal)
+        error = Unavailable(self._asked, self._said, self._happened)
+        error.status = answers[0].status if answers else None
+        return error
+
+    def _refused(self, answer: Answer) -> Refused:
+        said = dict(answer.members)
+        reason = said.pop("error", "the answer is not that of a causet node")
+        detail = said.get("detail") or ", ".join(f"{name}: {value}" for name, value in said.items())
+        return Refused(self._asked, answer.status, reason, detail, self._happened)

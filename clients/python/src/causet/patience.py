@@ -1,0 +1,79 @@
+"""Decides how long an attempt waits for a node, from the bytes that the connection has moved.
+
+A fixed limit would either abandon a large value on a slow link, or wait long for a frozen node.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import time
+from typing import Any, NamedTuple
+
+# Sent bytes may still be in a buffer on the way. They are assumed to leave it at 1 Mbit/s.
+DRAIN_BYTES_PER_S = 125_000
+# A slower response is abandoned if another node is left to try.
+RESPONSE_BYTES_PER_S = 8_000
+UNSENT_MAX_BYTES = 64 * 1024
+
+
+class Limits(NamedTuple):
+    """The time limits of one attempt."""
+
+    step: float  # Connecting may take this many seconds, and so may a silence in the exchange that follows.
+    deadline: float  # The end of the whole call, by `time.monotonic`.
+    has_alternative: bool  # The call has yet to try another node, and must leave time for it.
+
+
+class Patience:
+    """The timer of one request and its response."""
+
+    def __init__(self, limits: Limits, now: float) -> None:
+        self._limits = limits
+        self._silent_since = now  # The node's silence is counted from this time, which may be in the future.
+
+    def left(self, now: float) -> float:
+        """Returns the seconds until the attempt is abandoned unless more bytes move, or raises `TimeoutError`."""
+        left = min(self._silent_since + self._limits.step, self._limits.deadline) - now
+        if left <= 0:
+            raise TimeoutError("timed out")
+        return left
+
+    def sent(self, size: int, now: float) -> None:
+        self._silent_since = max(self._silent_since, now) + size / DRAIN_BYTES_PER_S
+        if self._limits.has_alternative:
+            self._silent_since = min(self._silent_since, now + 2 * self._limits.step)
+
+    def received(self, size: int, now: float) -> None:
+        earned = self._silent_since + size / RESPONSE_BYTES_PER_S
+        self._silent_since = min(now, earned) if self._limits.has_alternative else now
+
+
+class PatientSocket(socket.socket):
+    """A socket that asks its `patience` before each system call.
+
+    `http.client` makes many system calls for one line or one `read`, and a plain timeout would start anew with each.
+    """
+
+    patience: Patience
+
+    def __init__(self, connected: socket.socket) -> None:
+        super().__init__(fileno=connected.detach())
+        # The kernel would otherwise accept megabytes at once, even for a frozen node, and sending would say nothing
+        # about progress. The socket works without the option too.
+        with contextlib.suppress(AttributeError, OSError):
+            self.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_MAX_BYTES)
+
+    def sendall(self, data: Any, flags: int = 0) -> None:
+        rest = memoryview(data)
+        while rest:
+            self.settimeout(self.patience.left(time.monotonic()))
+            size = self.send(rest, flags)
+            self.patience.sent(size, time.monotonic())
+            rest = rest[size:]
+
+    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
+        self.settimeout(self.patience.left(time.monotonic()))
+        size = super().recv_into(buffer, nbytes, flags)
+        self.patience.received(size, time.monotonic())
+        return size

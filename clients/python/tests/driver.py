@@ -1,0 +1,63 @@
+"""Runs the scripts that tests/clients/cases.rs makes from clients/cases.json, and prints their outcomes as JSON.
+
+    python3 driver.py SCRIPTS.json
+"""
+
+from __future__ import annotations
+
+import json
+import pathlib
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import causet
+
+
+def run(script: dict[str, Any]) -> list[dict[str, Any]]:
+    session = causet.Session(script["nodes"], script["deadline"])
+    for token in script["tokens"]:
+        other = session.another()
+        other.restore(json.dumps(token))
+        session.merge(other)
+    return [{**outcome(session, call), "session": json.loads(session.save())} for call in script["calls"]]
+
+
+def outcome(session: causet.Session, call: list[Any]) -> dict[str, Any]:
+    try:
+        return {"result": execute(session, *call)}
+    except causet.Error as error:
+        return {"error": str(error), "write": error.happened.name.lower(), "status": getattr(error, "status", None)}
+
+
+def execute(session: causet.Session, name: str, key: str, value: Any = None) -> Any:
+    condition = None if name.endswith("_if_absent") else causet.ANYHOW
+    if name == "get":
+        entry = session.get(key)
+        return entry and entry.value
+    if name in ("put", "put_if_absent"):
+        session.put(key, value, if_unchanged=condition)
+        return None
+    if name in ("delete", "delete_if_absent"):
+        return session.delete(key, if_unchanged=condition)
+    assert name == "list", name
+    entries = session.list(key, values=True)
+    listed: list[Any] = []
+    while True:
+        try:
+            listed.append(next(entries))
+        except StopIteration:
+            return listed
+        except causet.Undecodable as error:
+            listed.append({"undecodable": error.key})
+
+
+def main() -> None:
+    scripts = json.loads(pathlib.Path(sys.argv[1]).read_bytes())
+    # All scripts run at once, because most of them only wait.
+    with ThreadPoolExecutor(len(scripts)) as threads:
+        print(json.dumps(list(threads.map(run, scripts))))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,176 @@
+//! One attempt of a call at one node, with proof that the node received the session's metadata.
+//!
+//! A node that gets no metadata serves the request anyway, possibly with old data. A response
+//! therefore counts only if each channel that the request relied on is proven:
+//!
+//! - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
+//! - A PUT cannot succeed without its body.
+//! - In all other cases, a probe goes first. It has malformed content in the channel, which the node
+//!   rejects with a known error only if the content arrives.
+//!
+//! A read can be repeated, so it hopes for the echo. A write does so only if the node's last
+//! response had one.
+
+use std::sync::Mutex;
+
+use hyper::{Method, StatusCode};
+use tokio::time::Instant;
+
+use crate::cluster::{Cluster, lock};
+use crate::connection::Request;
+use crate::context::{CausalContext, Token};
+use crate::error::Fate;
+use crate::patience::Limits;
+use crate::request::{Operation, OperationKind, Probe, address};
+use crate::response::{Reply, Setback, classify};
+use crate::route::{Envelope, Route};
+
+#[derive(Debug)]
+pub(crate) struct Attempt<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) node: usize,
+    pub(crate) route: &'a mut Route,
+    pub(crate) limits: Limits,
+    pub(crate) session: &'a Mutex<CausalContext>,
+    /// The session's context at the start of the call. Tokens that concurrent calls add later are
+    /// left out, so that merging comes to an end.
+    pub(crate) needed: &'a mut CausalContext,
+}
+
+impl Attempt<'_> {
+    /// Executes the operation. First merges the needed tokens until they fit into one request.
+    pub(crate) async fn run(&mut self, operation: &Operation) -> Result<Reply, Setback> {
+        loop {
+            if operation.needs_body() && self.route.drops_body(&operation.method) {
+                return Err(Setback::Undeliverable(self.route.obstacle()));
+            }
+            let envelope = self.route.pack(&operation.method, self.needed.tokens());
+            if envelope.len() < self.needed.tokens().len() {
+                self.merge().await.map_err(Setback::without_effect)?;
+            } else if let Some(reply) = self.exchange(operation, &envelope).await? {
+                return Ok(reply);
+            }
+        }
+    }
+
+    /// Replaces several tokens by one, with a dummy read: the metadata of a response covers every
+    /// token of its request.
+    async fn merge(&mut self) -> Result<(), Setback> {
+        let envelope = self.route.pack(&Method::GET, self.needed.tokens());
+        if envelope.len() < 2 {
+            return Err(Setback::Undeliverable(self.route.obstacle()));
+        }
+        let read = Operation::dummy_read();
+        self.exchange(&read, &envelope).await.map(drop)
+    }
+
+    /// Sends the operation with these tokens. Returns `None` if that had no effect, and the caller
+    /// should pack the tokens again because more is now known about the route.
+    async fn exchange(
+        &mut self,
+        operation: &Operation,
+        envelope: &Envelope,
+    ) -> Result<Option<Reply>, Setback> {
+        match self.probe_and_send(operation, envelope).await {
+            Err(Setback::Refused(refusal))
+                if refusal.may_concern_header() && !envelope.header.is_empty() =>
+            {
+                self.route.header_rejected(envelope, refusal.status);
+                Ok(None)
+            }
+            result => result,
+        }
+    }
+
+    async fn probe_and_send(
+        &mut self,
+        operation: &Operation,
+        envelope: &Envelope,
+    ) -> Result<Option<Reply>, Setback> {
+        let uses_body = operation.needs_body() || envelope.body.is_some();
+        if uses_body && operation.method != Method::PUT && !self.body_arrives(operation).await? {
+            self.route.body_dropped(&operation.method);
+            return Ok(None);
+        }
+        let is_read = operation.kind == OperationKind::Read;
+        let expects_echo = self.cluster.echoes(self.node).unwrap_or(is_read);
+        let probes_header = !envelope.header.is_empty() && !expects_echo;
+        if probes_header && !self.arrives(operation, Probe::Header(envelope)).await? {
+            self.route.header_removed();
+            return Ok(None);
+        }
+        let request = operation.request(envelope);
+        let reply = self.send(request, operation.kind).await?;
+        if !envelope.header.is_empty() {
+            self.cluster.set_echoes(self.node, reply.has_echo);
+        }
+        if envelope.header.is_empty() || probes_header || reply.has_echo {
+            self.learn(&envelope.tokens(), &reply);
+        } else if !is_read && reply.status.is_success() {
+            // The write cannot be undone, but the session keeps the tokens of the header.
+            self.learn(envelope.body.as_slice(), &reply);
+        } else {
+            return Ok(None);
+        }
+        Ok(Some(reply))
+    }
+
+    async fn body_arrives(&mut self, operation: &Operation) -> Result<bool, Setback> {
+        let is_optional = self.route.prefers_body() && !operation.needs_body();
+        match self.arrives(operation, Probe::Body).await {
+            // Some proxies reject a body that others would drop.
+            Err(Setback::Refused(_)) if is_optional => Ok(false),
+            result => result,
+        }
+    }
+
+    /// True if the malformed content of the probe reaches the node.
+    async fn arrives(&mut self, operation: &Operation, probe: Probe<'_>) -> Result<bool, Setback> {
+        match self.send(operation.probe(probe), OperationKind::Read).await {
+            Ok(_) => Ok(false),
+            Err(Setback::Refused(refusal))
+                if refusal.is_from_node && refusal.status == StatusCode::BAD_REQUEST =>
+            {
+                Ok(refusal.reason.starts_with(probe.expected_error()))
+            }
+            Err(setback) => Err(setback.without_effect()),
+        }
+    }
+
+    async fn send(
+        &mut self,
+        request: hyper::http::Result<Request>,
+        kind: OperationKind,
+    ) -> Result<Reply, Setback> {
+        let mut request = request.map_err(|error| Setback::Unsendable(error.to_string()))?;
+        let time_left = self.limits.deadline - Instant::now();
+        address(&mut request, self.cluster.address(self.node), time_left);
+        // The node may be closing an idle connection right now, which would leave the outcome
+        // unknown. A conditional write cannot be retried after that.
+        let new_connection = kind == OperationKind::ConditionalWrite;
+        let is_cacheable = request.method() == Method::GET;
+        let sent = self
+            .cluster
+            .send(self.node, request, new_connection, self.limits);
+        let response = sent.await.map_err(|failure| {
+            self.route.connection_failed();
+            Setback::NoResponse(failure)
+        })?;
+        if response.status == StatusCode::BAD_GATEWAY {
+            self.route.gateway_failed();
+        }
+        if is_cacheable && response.age_s > 0 {
+            let (status, age_s) = (response.status.as_u16(), response.age_s);
+            return Err(Setback::Transient {
+                write: Fate::DidNotHappen,
+                reason: format!("{status} from a cache, {age_s} s old"),
+            });
+        }
+        classify(&response)
+    }
+
+    fn learn(&mut self, covered: &[Token], reply: &Reply) {
+        self.needed.update(covered, &reply.metadata);
+        lock(self.session).update(covered, &reply.metadata);
+    }
+}

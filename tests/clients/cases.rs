@@ -1,0 +1,240 @@
+//! Runs the cases of `clients/cases.json` with each client library, against real replicas behind
+//! faulty gateways.
+//!
+//! This module prepares and judges the cases. A driver for each language only turns a script into
+//! calls and reports their outcomes. In every case, a token may leave the session only if a replica
+//! has served a request that carried it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::rust_driver;
+use crate::support::files::temp_dir;
+use crate::support::full_replica::full_replica;
+use crate::support::gateway::{Faults, Gateway};
+use crate::support::proxy::Proxy;
+use crate::support::python::python;
+use crate::support::{Cluster, Metadata, Process, Replica, slots};
+
+/// A case has the deadline 60 s unless it expects to reach it, so a slow machine does not fail it.
+const DEADLINE_S: f64 = 60.0;
+const RUN_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// One case. `$` in a text becomes a prefix that keeps its keys apart from those of other cases.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Case {
+    name: String,
+    nodes: Vec<Node>,
+    /// The JSON text of keys that exist at the start. The session has seen them.
+    #[serde(default)]
+    stored: BTreeMap<String, String>,
+    /// The number of other sessions that the session has merged.
+    #[serde(default)]
+    merged: usize,
+    /// The bytes that are added to each of the session's first tokens.
+    #[serde(default)]
+    padding: usize,
+    deadline: Option<f64>,
+    steps: Vec<Step>,
+    /// The number of writes that the replicas must have applied for the client.
+    writes: Option<usize>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Node {
+    #[serde(default)]
+    replica: Backend,
+    #[serde(default)]
+    gateway: Faults,
+}
+
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Backend {
+    #[default]
+    Current,
+    /// A replica that lacks the stored keys.
+    Lagging,
+    /// A replica that responds to a PUT with 507.
+    Full,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Step {
+    /// `put`, `put_if_absent`, `get`, `delete`, `delete_if_absent` or `list`; a key; and a value.
+    call: Vec<Value>,
+    /// Fields of the outcome. `error` is a part of the message, or several alternatives with `|`.
+    expect: BTreeMap<String, Value>,
+}
+
+/// Reads the cases, and replaces each `{"repeat": [TEXT, COUNT]}` by that long text.
+fn cases() -> Vec<Case> {
+    let cases: Vec<Value> = serde_json::from_str(include_str!("../../clients/cases.json")).unwrap();
+    let parse = |(index, case): (usize, Value)| {
+        let text = case.to_string().replace('$', &format!("{index}/"));
+        let mut case: Value = serde_json::from_str(&text).unwrap();
+        expand(&mut case);
+        serde_json::from_value(case).unwrap()
+    };
+    cases.into_iter().enumerate().map(parse).collect()
+}
+
+fn expand(value: &mut Value) {
+    if let Some(repeat) = value.get("repeat") {
+        let (text, count): (String, usize) = serde_json::from_value(repeat.clone()).unwrap();
+        *value = text.repeat(count).into();
+    } else if let Some(members) = value.as_object_mut() {
+        members.values_mut().for_each(expand);
+    } else if let Some(items) = value.as_array_mut() {
+        items.iter_mut().for_each(expand);
+    }
+}
+
+/// The replicas that all cases share.
+struct Backends {
+    pair: Cluster,
+    full: Replica,
+    _partition: Proxy,
+}
+
+impl Backends {
+    fn start() -> Self {
+        let (pair, partition) = Cluster::with_proxy(2);
+        partition.partition();
+        Self {
+            pair,
+            full: full_replica(),
+            _partition: partition,
+        }
+    }
+
+    fn gateway(&self, node: &Node) -> Gateway {
+        let replica = match node.replica {
+            Backend::Current => &self.pair[0],
+            Backend::Lagging => &self.pair[1],
+            Backend::Full => &self.full,
+        };
+        Gateway::start(replica.client_address(), node.gateway.clone())
+    }
+
+    /// Writes the stored keys, and returns the tokens that the session starts with.
+    fn prepare(&self, case: &Case) -> Vec<Value> {
+        let mut tokens: Vec<Value> = (1..=case.merged)
+            .map(|stamp| json!({"stamp": stamp, "clocks": {}}))
+            .collect();
+        let mut seen = Metadata::none();
+        for (key, value) in &case.stored {
+            let put = self.pair[0].put(&key.replace('/', "%2F"), value, &seen);
+            seen = put.expect_status(201).metadata();
+        }
+        if !case.stored.is_empty() {
+            tokens.insert(case.merged / 2, serde_json::from_str(seen.text()).unwrap());
+        }
+        for token in tokens.iter_mut().filter(|_| case.padding > 0) {
+            // A node ignores a shard range without entries.
+            token["clocks"]["x".repeat(case.padding)] = json!({});
+        }
+        tokens
+    }
+}
+
+/// Runs all cases. `driver` gets one script for each, and returns the outcomes of each script.
+fn assert_all_pass(driver: impl FnOnce(&[Value]) -> Vec<Vec<Value>>) {
+    slots::HEAVY.take_slot();
+    let (backends, cases) = (Backends::start(), cases());
+    let start = |case: &Case| case.nodes.iter().map(|it| backends.gateway(it)).collect();
+    let gateways: Vec<Vec<Gateway>> = cases.iter().map(start).collect();
+    let script = |(case, gateways): (&Case, &Vec<Gateway>)| {
+        json!({
+            "nodes": gateways.iter().map(Gateway::url).collect::<Vec<_>>(),
+            "deadline": case.deadline.unwrap_or(DEADLINE_S),
+            "tokens": backends.prepare(case),
+            "calls": case.steps.iter().map(|step| &step.call).collect::<Vec<_>>(),
+        })
+    };
+    let scripts: Vec<Value> = cases.iter().zip(&gateways).map(script).collect();
+    let outcomes = driver(&scripts);
+    let failures: Vec<String> = (0..cases.len())
+        .filter_map(|at| {
+            let failure = judge(&cases[at], &scripts[at], &outcomes[at], &gateways[at]).err()?;
+            Some(format!("{}: {failure:.400}", cases[at].name))
+        })
+        .collect();
+    assert!(failures.is_empty(), "\n{}\n", failures.join("\n"));
+}
+
+fn judge(
+    case: &Case,
+    script: &Value,
+    outcomes: &[Value],
+    gateways: &[Gateway],
+) -> Result<(), String> {
+    assert_eq!(outcomes.len(), case.steps.len(), "{}", case.name);
+    let mut held = token_set(&script["tokens"]);
+    for (number, (step, outcome)) in (1..).zip(case.steps.iter().zip(outcomes)) {
+        check(step, outcome).map_err(|failure| format!("step {number}: {failure}"))?;
+        let kept = token_set(&outcome["session"]);
+        let is_delivered = |token: &&String| {
+            let mut logs = gateways.iter().map(Gateway::log);
+            logs.any(|log| log.delivered.contains(*token))
+        };
+        if let Some(lost) = held.difference(&kept).find(|token| !is_delivered(token)) {
+            return Err(format!("step {number} lost the token {lost}"));
+        }
+        held = kept;
+    }
+    let writes: usize = gateways.iter().map(|gateway| gateway.log().writes).sum();
+    match case.writes {
+        Some(expected) if writes != expected => Err(format!("{writes} writes were applied")),
+        _ => Ok(()),
+    }
+}
+
+fn check(step: &Step, outcome: &Value) -> Result<(), String> {
+    let error = outcome["error"].as_str();
+    if let Some(error) = error.filter(|_| !step.expect.contains_key("error")) {
+        return Err(error.to_owned());
+    }
+    for (field, expected) in &step.expect {
+        let matches = match (field.as_str(), expected.as_str(), error) {
+            ("error", Some(parts), Some(error)) => parts.split('|').any(|it| error.contains(it)),
+            _ => outcome.get(field) == Some(expected),
+        };
+        if !matches {
+            return Err(format!("{field} is {}, not {expected}", outcome[field]));
+        }
+    }
+    Ok(())
+}
+
+fn token_set(tokens: &Value) -> BTreeSet<String> {
+    let tokens = tokens.as_array().expect("a list of tokens");
+    tokens.iter().map(Value::to_string).collect()
+}
+
+#[test]
+fn the_rust_client_passes_the_shared_cases() {
+    assert_all_pass(rust_driver::run_all);
+}
+
+#[test]
+fn the_python_client_passes_the_shared_cases() {
+    let Some(mut python) = python() else {
+        return;
+    };
+    assert_all_pass(|scripts| {
+        let directory = temp_dir();
+        let file = directory.path().join("scripts.json");
+        fs::write(&file, serde_json::to_vec(scripts).unwrap()).unwrap();
+        python.arg("tests/driver.py").arg(file);
+        let output = Process::spawn(python).finish_within(RUN_TIMEOUT);
+        serde_json::from_str(&output.expect_code(0).stdout).unwrap()
+    });
+}

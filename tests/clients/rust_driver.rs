@@ -1,0 +1,83 @@
+//! Runs the scripts of [`super::cases`] with the Rust client. `clients/python/tests/driver.py` does
+//! the same with the Python client.
+
+use std::thread;
+use std::time::Duration;
+
+use causet_client::{Error, Fate, Session, Version};
+use serde_json::{Value, json};
+use tokio::runtime::Builder;
+
+/// Runs all scripts at once, because most of them only wait.
+pub(super) fn run_all(scripts: &[Value]) -> Vec<Vec<Value>> {
+    let block_on = |script| {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        runtime.expect("a runtime").block_on(run(script))
+    };
+    thread::scope(|scope| {
+        let spawn = |script| scope.spawn(move || block_on(script));
+        let threads: Vec<_> = scripts.iter().map(spawn).collect();
+        threads.into_iter().map(|it| it.join().unwrap()).collect()
+    })
+}
+
+async fn run(script: &Value) -> Vec<Value> {
+    let items = |name: &str| script[name].as_array().unwrap().iter();
+    let session = Session::new(items("nodes").filter_map(Value::as_str)).unwrap();
+    let deadline = Duration::from_secs_f64(script["deadline"].as_f64().unwrap());
+    let session = session.with_deadline(deadline);
+    for token in items("tokens") {
+        let other = session.another();
+        other.restore(&token.to_string()).unwrap();
+        session.merge(&other);
+    }
+    let mut outcomes = Vec::new();
+    for call in items("calls") {
+        let mut outcome = match execute(&session, call).await {
+            Ok(result) => json!({"result": result}),
+            Err(error) => failure(&error),
+        };
+        outcome["session"] = serde_json::from_str(&session.save()).unwrap();
+        outcomes.push(outcome);
+    }
+    outcomes
+}
+
+async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
+    let (key, value, absent) = (call[1].as_str().unwrap(), &call[2], Version::absent());
+    Ok(match call[0].as_str().unwrap() {
+        "get" => json!(session.get::<Value>(key).await?.map(|entry| entry.value)),
+        "put" => json!(session.put(key, value).await.map(drop)?),
+        "put_if_absent" => json!(
+            session
+                .put(key, value)
+                .if_unchanged(&absent)
+                .await
+                .map(drop)?
+        ),
+        "delete" => json!(session.delete(key).await?),
+        "delete_if_absent" => json!(session.delete(key).if_unchanged(&absent).await?),
+        "list" => list(session, key).await?,
+        other => panic!("unknown call {other}"),
+    })
+}
+
+async fn list(session: &Session, prefix: &str) -> Result<Value, Error> {
+    let (mut entries, mut listed) = (session.list(prefix).with_values(), Vec::new());
+    loop {
+        listed.push(match entries.next::<Value>().await {
+            Ok(None) => return Ok(listed.into()),
+            Err(Error::OtherType { key, .. }) => json!({"undecodable": key}),
+            entry => json!(entry?),
+        });
+    }
+}
+
+fn failure(error: &Error) -> Value {
+    let write = match error.write() {
+        Fate::DidNotHappen => "no",
+        Fate::MayHaveHappened => "maybe",
+        Fate::Happened => "yes",
+    };
+    json!({"error": error.to_string(), "write": write, "status": error.status()})
+}
