@@ -261,6 +261,9 @@ pub struct Limits {
     /// The maximum number of open connections from clients and peers. Further connections wait to
     /// be accepted.
     pub connections_max: usize,
+    /// The longest key in a client's request, in Unicode scalar values. A longer one gets 400.
+    /// Stored and replicated keys may be longer.
+    pub key_max_chars: usize,
     /// The largest body of a client's request. A larger one gets 413.
     pub body_max_bytes: usize,
     /// The maximum total size of the client request bodies that the node holds at once. Further
@@ -300,6 +303,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             connections_max: 4_096,
+            key_max_chars: 50,
             body_max_bytes: 8 << 20,
             bodies_max_bytes: 512 << 20,
             client_timeout_ms: 10_000,

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 
 use super::Settings;
+use crate::core::id::Key;
 use crate::core::wire::forward::SHORT_WAIT_MAX_MS;
 
 /// The description of one setting. The name of its environment variable is `CAUSET_` followed by
@@ -234,6 +235,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("members-max", "MEMBERS_MAX", Count("members"), 1..=10_000, Usize membership.members_max, "Most members and removal marks that are kept; a request to add one more is refused"),
 
     number!("connections-max", "CONNECTIONS_MAX", Count("connections"), 1..=MILLION, Usize limits.connections_max, "Most open connections of clients; further clients wait, and peers have slots of their own"),
+    number!("key-max-chars", "KEY_MAX_CHARS", Count("characters"), 1..=Key::MAX_CHARS as u64, Usize limits.key_max_chars, "Longest key in a request to this replica; a longer one gets 400. Longer keys that are already stored are kept, replicated, listed and exported"),
     number!("body-max-bytes", "BODY_MAX_BYTES", Bytes, 1..=1 << 30, Usize limits.body_max_bytes, "Largest request body; a larger one gets 413"),
     number!("bodies-max-bytes", "BODIES_MAX_BYTES", Bytes, 1..=1 << 40, Usize limits.bodies_max_bytes, "Most bytes of clients' request bodies held at once, with an equal budget for peers; further requests get 503"),
     number!("client-timeout-ms", "CLIENT_TIMEOUT_MS", Millis, 10..=DAY_MS, U64 limits.client_timeout_ms, "How long a client may take to send a request's head, and again its body"),

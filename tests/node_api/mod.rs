@@ -26,6 +26,7 @@ mod keys;
 mod limits;
 mod links;
 mod lists;
+mod long_keys;
 mod lost_writes;
 mod membership;
 mod metadata;

@@ -318,9 +318,9 @@ proptest! {
     }
 
     #[test]
-    fn a_key_is_any_text_of_1_to_50_characters(text in ".{0,60}") {
-        let fits = (1..=50).contains(&text.chars().count());
-        prop_assert_eq!(Key::new(&text).is_some(), fits);
+    fn a_key_is_any_text_of_1_character_up_to_the_limit(text in ".{0,60}", limit in 1..60_usize) {
+        let fits = (1..=limit).contains(&text.chars().count());
+        prop_assert_eq!(Key::within(&text, limit).is_some(), fits);
     }
 
     #[test]

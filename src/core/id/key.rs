@@ -18,12 +18,22 @@ impl<'de> Deserialize<'de> for Key {
 }
 
 impl Key {
-    /// The maximum length of a key, in Unicode scalar values (contract §2).
-    pub const MAX_CHARS: usize = 50;
+    /// The length of the longest key that any node stores, in Unicode scalar values.
+    ///
+    /// The setting `key-max-chars` limits only the requests of a node's own clients. Keys from the
+    /// disk and from peers may have this length, because they may have been written under a higher
+    /// setting.
+    pub const MAX_CHARS: usize = 1_024;
 
     /// Creates a key. Returns `None` if `text` is empty or longer than [`Key::MAX_CHARS`].
     pub fn new(text: &str) -> Option<Self> {
-        let fits = !text.is_empty() && text.chars().nth(Self::MAX_CHARS).is_none();
+        Self::within(text, Self::MAX_CHARS)
+    }
+
+    /// Like [`Key::new`], but also returns `None` if `text` is longer than `max_chars`.
+    pub fn within(text: &str, max_chars: usize) -> Option<Self> {
+        let max_chars = max_chars.min(Self::MAX_CHARS);
+        let fits = !text.is_empty() && text.chars().nth(max_chars).is_none();
         fits.then(|| Self(text.into()))
     }
 
@@ -49,14 +59,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_has_one_to_fifty_characters_whatever_their_size_in_bytes() {
-        assert!(Key::new("é").is_some() && Key::new(&"é".repeat(50)).is_some());
-        assert!(Key::new("").is_none() && Key::new(&"é".repeat(51)).is_none());
+    fn a_key_has_1_to_1024_characters_whatever_their_size_in_bytes() {
+        assert!(Key::new("é").is_some() && Key::new(&"é".repeat(1_024)).is_some());
+        assert!(Key::new("").is_none() && Key::new(&"é".repeat(1_025)).is_none());
+    }
+
+    #[test]
+    fn a_limit_can_lower_the_maximum_but_not_raise_it() {
+        assert!(Key::within("éé", 2).is_some() && Key::within("ééé", 2).is_none());
+        assert!(Key::within(&"e".repeat(1_025), usize::MAX).is_none());
     }
 
     #[test]
     fn a_key_from_a_peer_has_the_same_limits() {
-        for (length, is_valid) in [(0, false), (50, true), (51, false)] {
+        for (length, is_valid) in [(0, false), (1_024, true), (1_025, false)] {
             let bytes = postcard::to_stdvec(&"e".repeat(length)).unwrap();
             assert_eq!(postcard::from_bytes::<Key>(&bytes).is_ok(), is_valid);
         }

@@ -51,6 +51,9 @@ pub struct ListResult {
 const EXAMINED_KEYS_MAX: usize = 4_000;
 /// A page ends once its values reach this many bytes.
 const VALUE_BYTES_MAX: usize = 1 << 20;
+/// A page ends once its keys reach this many bytes. A thousand of the longest keys would take
+/// 4 MiB, and might not fit into the response to a forwarded request.
+const KEY_BYTES_MAX: usize = 256 << 10;
 
 /// A sorted index of the store's keys, including keys with a tombstone. It may still contain keys
 /// of slots that the store has removed.
@@ -148,10 +151,12 @@ impl Store {
         let keys = keys.take_while(|key| key.as_str().starts_with(&query.prefix));
         let stable_upto = stable.lowest();
         let (mut page, mut bytes, mut last) = (ListResult::default(), 0, None::<&Key>);
+        let mut key_bytes = 0;
         for (step, key) in keys.enumerate() {
             if page.keys.len() >= query.limit
                 || step >= EXAMINED_KEYS_MAX
                 || bytes >= VALUE_BYTES_MAX
+                || key_bytes >= KEY_BYTES_MAX
             {
                 page.after = last.cloned();
                 break;
@@ -166,6 +171,7 @@ impl Store {
             // and adds no dependency. This skips the lookup.
             if data.newest <= stable_upto && data.transient == 0 && is_exact && !query.values {
                 page.observed.timestamp = page.observed.timestamp.max(data.newest);
+                key_bytes += key.as_str().len();
                 page.keys.push(key.clone());
                 continue;
             }
@@ -178,6 +184,7 @@ impl Store {
             page.observed.timestamp = page.observed.timestamp.max(version.id.timestamp);
             match version.value_at(now) {
                 Some(value) => {
+                    key_bytes += key.as_str().len();
                     page.keys.push(key.clone());
                     if query.values {
                         bytes += value.json().len();

@@ -44,7 +44,10 @@ pub(in crate::http) async fn execute(request: &Request<'_>) -> Result<HttpRespon
 /// Parses a request. A malformed request becomes [`KvsOperation::Invalid`] and does not fail here.
 /// The service layer may find another error, such as an unavailable shard, that takes precedence.
 fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
-    let key = parse_key(request.last_segment());
+    let key = parse_key(
+        request.last_segment(),
+        request.shared().limits.key_max_chars,
+    );
     let invalid = |error| KvsOperation::Invalid {
         key: key.clone().ok(),
         method,
@@ -128,9 +131,12 @@ fn warn_of_misspelled_metadata(request: &Request<'_>, body: &ClientBody<'_>) {
     }
 }
 
-fn parse_key(segment: &str) -> Result<Key, InvalidRequest> {
+/// Parses a key. Only this node checks `max_chars`: an owner with a lower setting still executes the
+/// forwarded request, so the result does not depend on the choice of owner.
+fn parse_key(segment: &str, max_chars: usize) -> Result<Key, InvalidRequest> {
     let text = percent_decode_str(segment).decode_utf8();
-    Key::new(&text.map_err(|_| InvalidRequest::KeyNotUtf8)?).ok_or(InvalidRequest::KeyTooLong)
+    let text = text.map_err(|_| InvalidRequest::KeyNotUtf8)?;
+    Key::within(&text, max_chars).ok_or(InvalidRequest::KeyTooLong)
 }
 
 fn parse_condition(json: &RawValue) -> Result<Metadata, InvalidRequest> {

@@ -137,7 +137,7 @@ pub enum InvalidRequest {
     MalformedTtl(String),
     /// The condition of a conditional write is not valid causal metadata.
     MalformedCondition(String),
-    /// The key has more than [`Key::MAX_CHARS`] characters.
+    /// The key has more characters than the node that received the request allows.
     KeyTooLong,
     /// The key is not valid UTF-8.
     KeyNotUtf8,
