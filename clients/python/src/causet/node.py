@@ -10,7 +10,7 @@ import re
 import socket
 import struct
 import time
-from typing import Any, Dict, List, NamedTuple, Optional
+from typing import Any, Dict, List, NamedTuple, Optional, cast
 
 from .dialer import Dialer
 from .errors import Happened
@@ -82,8 +82,9 @@ class Node:
         try:
             if connection.sock is None:
                 connect(connection, self._dialer, limits)
-            connection.sock.patience = Patience(limits, time.monotonic())
-            connection.sock.patience.left(time.monotonic())  # Nothing is sent after the deadline.
+            sock = cast(PatientSocket, connection.sock)
+            sock.patience = Patience(limits, time.monotonic())
+            sock.patience.left(time.monotonic())  # Nothing is sent after the deadline.
             happened = Happened.MAYBE
             send(connection, request, limits.deadline)
             with connection.getresponse() as response:
