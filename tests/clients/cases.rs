@@ -63,6 +63,8 @@ enum Backend {
     Lagging,
     /// A replica that responds to a PUT with 507.
     Full,
+    /// A node of a cluster with two shards. It lacks the stored keys.
+    Sharded,
 }
 
 #[derive(Debug, Deserialize)]
@@ -101,16 +103,18 @@ fn expand(value: &mut Value) {
 struct Backends {
     pair: Cluster,
     full: Replica,
+    sharded: Cluster,
     _partition: Proxy,
 }
 
 impl Backends {
     fn start() -> Self {
-        let (pair, partition) = Cluster::with_proxy(2);
+        let (pair, partition) = Cluster::with_proxy_and_settings(2, &[("key-max-chars", "1024")]);
         partition.partition();
         Self {
             pair,
             full: full_replica(),
+            sharded: Cluster::with_settings(4, &[("shard-count", "2")]),
             _partition: partition,
         }
     }
@@ -120,6 +124,7 @@ impl Backends {
             Backend::Current => &self.pair[0],
             Backend::Lagging => &self.pair[1],
             Backend::Full => &self.full,
+            Backend::Sharded => &self.sharded[0],
         };
         Gateway::start(replica.client_address(), node.gateway.clone())
     }
