@@ -170,6 +170,8 @@ families! {
     memory: IntGaugeVec("process_resident_memory_bytes", &[]);
     /// Total size of the files in the data directory, in bytes.
     directory_bytes: IntGaugeVec("causet_directory_bytes", &[]);
+    /// 1 while the disk has no room for values, so that PUTs are refused.
+    disk_full: IntGauge("causet_disk_full");
     /// Free bytes on the file system that holds the data directory.
     directory_free: IntGaugeVec("causet_directory_free_bytes", &[]);
     /// Times that this node took a new generation because its own was forgotten or superseded.
@@ -312,7 +314,8 @@ fn size_of_files(directory: &Path) -> Option<u64> {
 
 fn free_space(path: &Path) -> Option<u64> {
     let stats = rustix::fs::statvfs(path).ok()?;
-    Some(stats.f_bavail.saturating_mul(stats.f_frsize))
+    // Some file systems, such as ramfs, report no sizes.
+    (stats.f_blocks > 0).then(|| stats.f_bavail.saturating_mul(stats.f_frsize))
 }
 
 /// Removes all series of `family` that have this value in their `peer` label.

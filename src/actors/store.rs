@@ -72,8 +72,6 @@ pub struct Store {
     versions: VersionStore,
     /// True if `Causality` was last told that the store is full.
     full: bool,
-    /// True if the disk was nearly full when the store last wrote its changes to it.
-    disk_full: bool,
     /// True if `Causality` was last told that the tombstone limit is reached.
     tombstones_full: bool,
     awaiting_persist: AwaitingPersist,
@@ -88,7 +86,6 @@ impl Store {
             versions,
             awaiting_persist: AwaitingPersist::default(),
             full: false,
-            disk_full: false,
             tombstones_full: false,
             parts,
         }
@@ -120,7 +117,9 @@ impl Store {
     fn report_sizes(&mut self) {
         let summary = self.versions.summary();
         self.parts.metrics.set_store(summary);
-        let full = self.disk_full || summary.bytes >= self.parts.bytes_max;
+        let disk_full = self.parts.disk.as_ref().is_some_and(|disk| disk.is_full());
+        self.parts.metrics.disk_full.set(i64::from(disk_full));
+        let full = disk_full || summary.bytes >= self.parts.bytes_max;
         if full != self.full {
             self.full = full;
             self.parts.store_full.tell(StoreLimitCrossed { full });
@@ -310,14 +309,12 @@ impl Handler<Mail<CollectGarbage>> for Store {
             .snapshot_of(&handoff_copies, Timestamp::ZERO)
             .keys();
         self.parts.metrics.handoff_keys.set(as_gauge(handoff_keys));
-        let before = self.versions.summary();
         self.versions.expire(expire_upto);
         let collected = self.versions.collect_tombstones(gc_horizon) as u64;
         self.versions.retain_collected(&recent_writers);
         self.parts.metrics.tombstones_collected.inc_by(collected);
-        if self.versions.summary() != before {
-            self.report_sizes();
-        }
+        // This also reports a disk that has filled up while a batch waits for room.
+        self.report_sizes();
     }
 }
 

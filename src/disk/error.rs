@@ -1,5 +1,6 @@
 //! Errors of a data directory. Each message tells the operator how to recover.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// The reason why a data directory cannot be opened, or can no longer be written.
@@ -17,7 +18,7 @@ pub enum DiskError {
         /// The failed operation as a verb, such as "read".
         action: &'static str,
         /// The operating system's error.
-        error: std::io::Error,
+        error: io::Error,
     },
     /// The directory holds other files and no causet data. It was not changed.
     #[error(
@@ -70,7 +71,20 @@ pub enum DiskError {
         /// The data directory.
         path: PathBuf,
     },
-    /// A file in the directory is missing or corrupt, so no state was recovered.
+    /// The directory lacks a file that it once had. It was not changed.
+    #[error(
+        "{} is damaged: {missing} is missing. Put the missing files back, or restore a complete \
+         copy. Otherwise move this directory aside and restart; this replica will then copy all \
+         data from the other replicas of the shard",
+        path.display()
+    )]
+    Incomplete {
+        /// The data directory.
+        path: PathBuf,
+        /// A description of the missing files.
+        missing: String,
+    },
+    /// A file in the directory is corrupt, so no state was recovered.
     #[error(
         "{} is damaged: {problem}. If other replicas of the shard are intact, move this \
          directory aside and restart; this replica will then copy all data from them",
@@ -84,7 +98,7 @@ pub enum DiskError {
     },
     /// A write or sync failed while the node was running. Nothing was persisted after it.
     #[error(
-        "cannot write to {}: {error}. All acknowledged writes are stored; fix the problem and \
+        "cannot write to {}: {error}. No further write was acknowledged; fix the problem and \
          restart",
         path.display()
     )]
@@ -92,12 +106,87 @@ pub enum DiskError {
         /// The data directory.
         path: PathBuf,
         /// The operating system's error.
-        error: std::io::Error,
+        error: io::Error,
+    },
+    /// Another program removed or changed a file of the running node. No write was acknowledged
+    /// after the node noticed it.
+    #[error(
+        "{} was {change} while this replica was running, so it has stopped acknowledging writes. \
+         Put the original back and restart, or move the directory aside to copy all data from the \
+         other replicas of the shard",
+        file.display()
+    )]
+    FileLost {
+        /// The file's path.
+        file: PathBuf,
+        /// The change as a participle, such as "removed or renamed".
+        change: &'static str,
     },
 }
 
+/// The reason why a log cannot be read.
+#[derive(Debug)]
+pub(super) enum LogError {
+    /// An operation on this path failed.
+    Io(PathBuf, io::Error),
+    /// A segment is corrupt or cut short. Holds its path and the byte offset of the damage.
+    Corrupt(PathBuf, u64),
+    /// Recovery needs the segment at this path, but the file does not exist.
+    Missing(PathBuf),
+    /// The directory has been in use, but no segment with a record is left.
+    NoSegments,
+}
+
+impl LogError {
+    pub(super) fn io(path: &Path) -> impl Fn(io::Error) -> Self + '_ {
+        |error| Self::Io(path.to_owned(), error)
+    }
+
+    pub(super) fn in_directory(self, directory: &Path) -> DiskError {
+        let path = directory.to_owned();
+        let missing = match self {
+            Self::Io(file, error) => return io_error(&file, "access", error),
+            Self::Corrupt(segment, at) => {
+                let problem = format!("{} at byte {at}", segment.display());
+                return DiskError::Corrupt { path, problem };
+            }
+            Self::Missing(segment) => segment.display().to_string(),
+            Self::NoSegments => "every segment of its log (*.log)".to_owned(),
+        };
+        DiskError::Incomplete { path, missing }
+    }
+}
+
+/// The reason why a log can take no more records.
+#[derive(Debug)]
+pub(super) enum WriteError {
+    Io(io::Error),
+    /// The path of a file that a restart needs leads to no file.
+    Removed(PathBuf),
+    /// The path of a file that a restart needs leads to other contents.
+    Changed(PathBuf),
+}
+
+impl From<io::Error> for WriteError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}
+
+impl WriteError {
+    pub(super) fn in_directory(self, directory: &Path) -> DiskError {
+        let path = directory.to_owned();
+        let (file, change) = match self {
+            Self::Io(error) => return DiskError::WriteFailed { path, error },
+            Self::Removed(file) => (file, "removed or renamed"),
+            Self::Changed(file) => (file, "replaced, truncated or overwritten"),
+        };
+        DiskError::FileLost { file, change }
+    }
+}
+
 /// Builds a [`DiskError::Io`].
-pub(super) fn io_error(path: &Path, action: &'static str, error: std::io::Error) -> DiskError {
+pub(super) fn io_error(path: &Path, action: &'static str, error: io::Error) -> DiskError {
     DiskError::Io {
         path: path.to_owned(),
         action,

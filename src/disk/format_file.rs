@@ -6,14 +6,29 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use super::error::{DiskError, io_error};
-use super::log;
+use super::files;
+use super::log_end::{self, LogEnd};
+use super::segment::segment_numbers;
 
 /// The format that this version writes. It also reads all earlier formats.
 const FORMAT: u32 = 2;
-const FILE_NAME: &str = "causet-format";
-/// Some file systems create this entry in their root directory. A directory with only this entry
-/// counts as empty.
-const LOST_AND_FOUND: &str = "lost+found";
+pub(super) const FILE_NAME: &str = "causet-format";
+/// File systems, storage appliances and desktops put these entries on a new volume. They, and all
+/// names that start with a dot, do not keep a directory from counting as empty.
+const VOLUME_ENTRIES: [&str; 12] = [
+    "lost+found",
+    "aquota.user",
+    "aquota.group",
+    "quota.user",
+    "quota.group",
+    "@eaDir",
+    "#recycle",
+    "#snapshot",
+    "$RECYCLE.BIN",
+    "System Volume Information",
+    "Thumbs.db",
+    "desktop.ini",
+];
 
 /// The contents of the `causet-format` file.
 #[derive(Debug)]
@@ -27,18 +42,18 @@ pub(super) struct FormatFile {
 
 impl FormatFile {
     /// Reads the file, and checks that the format is supported and that the directory belongs to no
-    /// other cluster. An empty or missing directory is initialized, with `random` as its ID.
+    /// other cluster. An empty directory is initialized, with `random` as its ID.
     pub(super) fn open_or_create(
         path: &Path,
         cluster: Option<&str>,
         random: u64,
     ) -> Result<Self, DiskError> {
-        create_directory(path).map_err(|error| io_error(path, "create the directory", error))?;
         let file = path.join(FILE_NAME);
         let text = match fs::read_to_string(&file) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 check_empty(path)?;
+                prepare(path).map_err(|error| io_error(path, "write to", error))?;
                 let (id, cluster) = (format!("{random:016x}"), cluster.map(str::to_owned));
                 let format = FORMAT;
                 return Self {
@@ -83,7 +98,15 @@ impl FormatFile {
     fn write(self, path: &Path) -> Result<Self, DiskError> {
         let target = path.join(FILE_NAME);
         let temporary = target.with_extension("new");
-        let written = File::create(&temporary).and_then(|mut file| {
+        let created = files::writable()
+            .create(true)
+            .truncate(true)
+            .open(&temporary);
+        let written = created.and_then(|mut file| {
+            if let Ok(replaced) = fs::metadata(&target) {
+                // Some file systems have no modes to set.
+                let _ = file.set_permissions(replaced.permissions());
+            }
             writeln!(file, "{FORMAT}\n{}", self.id)?;
             if let Some(cluster) = &self.cluster {
                 writeln!(file, "{cluster}")?;
@@ -97,39 +120,36 @@ impl FormatFile {
     }
 }
 
-/// Creates a directory and its missing ancestors. Syncs the parent of each new directory, so that
-/// the new directories survive a power failure.
-fn create_directory(path: &Path) -> io::Result<()> {
-    let missing = path.ancestors().take_while(|path| !path.exists());
-    let missing: Vec<&Path> = missing.collect();
-    fs::create_dir_all(path)?;
-    for created in missing {
-        let parent = created
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
-    }
-    Ok(())
+/// Prepares an empty directory for its `causet-format` file. The file is then never found without a
+/// [`LogEnd`], which tells a log that was not created yet from one that was deleted.
+fn prepare(path: &Path) -> io::Result<()> {
+    files::sync_ancestors(path)?;
+    LogEnd::default().write(&LogEnd::open(path)?)?;
+    File::open(path)?.sync_all()
 }
 
 /// Checks that a directory without a `causet-format` file is empty. Reports the directory as
 /// damaged if it holds log segments, and as not a data directory if it holds other files.
 fn check_empty(path: &Path) -> Result<(), DiskError> {
-    let entries =
-        fs::read_dir(path).map_err(|error| io_error(path, "read the directory", error))?;
-    let names = entries.flatten().map(|entry| entry.file_name());
-    let mut names = names.map(|name| name.to_string_lossy().into_owned());
-    let Some(found) = names.find(|name| name != LOST_AND_FOUND && !name.starts_with(FILE_NAME))
-    else {
-        return Ok(());
-    };
+    let cannot_read = |error| io_error(path, "read the directory", error);
+    let has_segments = !segment_numbers(path).map_err(cannot_read)?.is_empty();
+    let entries = fs::read_dir(path).map_err(cannot_read)?.flatten();
+    let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
     let path = path.to_owned();
-    if log::has_segments(&path).is_ok_and(|has_segments| has_segments) {
-        let problem = format!("{FILE_NAME} is missing");
-        Err(DiskError::Corrupt { path, problem })
-    } else {
-        Err(DiskError::NotDataDirectory { path, found })
+    match names.find(|name| !counts_as_empty(name)) {
+        Some(_) if has_segments => {
+            let missing = FILE_NAME.to_owned();
+            Err(DiskError::Incomplete { path, missing })
+        }
+        Some(found) => Err(DiskError::NotDataDirectory { path, found }),
+        None => Ok(()),
     }
+}
+
+/// True for the entries of a new volume, and for those of an interrupted initialization.
+fn counts_as_empty(name: &str) -> bool {
+    let is_ours = name.starts_with(FILE_NAME) || name == log_end::FILE_NAME;
+    is_ours || name.starts_with('.') || VOLUME_ENTRIES.contains(&name)
 }
 
 fn check_format(path: &Path, format: &str) -> Result<u32, DiskError> {

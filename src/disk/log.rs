@@ -1,33 +1,30 @@
-//! The write-ahead log, stored as numbered segment files.
+//! Appends to the write-ahead log, which is stored as numbered segment files.
 //!
 //! Later records override earlier ones. Each checkpoint holds new changes, plus complete copies of
 //! a few slots. The log deletes a segment once later segments hold a complete copy of every slot.
-//! Each segment starts with the number of the oldest segment still needed, so recovery can detect a
-//! missing segment.
 //!
-//! A record's header holds a magic number, the record's length, a synced offset and a hash. The
-//! synced offset says how many bytes of the segment were synced before the record was written. The
-//! hash covers that offset and the record.
-//!
-//! After a power failure, any part of the unsynced data may be missing, even if later parts exist.
-//! Recovery therefore treats a wrong hash as corruption only if it knows that the record was
-//! synced. Otherwise the log ends before that record.
+//! An open file accepts writes and syncs even after it has been deleted. A record therefore counts
+//! as written only once [`Log::commit`] has seen that the directory still holds the whole log.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::time::Duration;
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use rustix::io::Errno;
+use tokio::time::Instant;
 
-use super::progress::Progress;
+use super::error::WriteError;
+use super::files::is_out_of_space;
+use super::log_end::LogEnd;
 use super::record::Record;
+use super::scan::{ScannedLog, mark_rewritten};
+use super::segment::{OpenSegment, Segment};
+use super::space::Space;
+use super::{format_file, frame};
 use crate::core::sharding::placement::{SLOTS, Slot};
-use crate::core::sharding::slots::SlotSet;
+use crate::core::store::{LogUsage, SegmentUsage};
 
-const MAGIC: [u8; 4] = *b"cst1";
-/// The size of a record's header: magic number (4 bytes), length (4), synced offset (8), hash (8).
-const HEADER_BYTES: usize = 24;
 /// The lower and upper limit of a segment's target size. Within these limits, the target is one
 /// sixteenth of the size of the whole log.
 const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
@@ -35,324 +32,288 @@ const SEGMENT_BYTES: (u64, u64) = (1 << 20, 64 << 20);
 /// stable part. Every segment repeats the clock entries of these writers, at about 27 bytes each.
 /// The larger target keeps those entries a small share of the segment.
 const BYTES_PER_STABLE_ENTRY: u64 = 256;
-const EXTENSION: &str = "log";
+/// A process starts a segment of its own only while the log has fewer segments than this. Otherwise
+/// it continues the last one, so that a crash loop does not fill the directory with small files.
+const SEGMENTS_PER_RUN_MAX: usize = 8;
+/// Every commit checks the current segment. A commit also checks the older segments and the free
+/// space if it syncs, if its record is large, or if this time has passed since the last such check.
+const CHECK_EVERY: Duration = Duration::from_millis(10);
+const LARGE_RECORD_BYTES: u64 = 64 << 10;
 
 /// A write-ahead log that is open for appending.
 #[derive(Debug)]
 pub(super) struct Log {
     directory: PathBuf,
-    file: File,
-    /// The number and size in bytes of each segment, oldest first. The last one is being written.
-    segments: Vec<(u64, u64)>,
-    /// The number of bytes of the last segment that have been synced.
-    synced: u64,
+    /// The open directory, so that syncing it needs no new file descriptor.
+    directory_file: File,
+    /// The `log-end` file; `None` while the disk has no room to create it.
+    end_file: Option<File>,
+    /// The segments before the current one, oldest first.
+    finished: Vec<Segment>,
+    current: OpenSegment,
     /// For each slot, the number of the latest segment that holds a complete copy of it.
     rewritten_in: Vec<u64>,
-    /// The largest number of clock entries for ended writers that any record of the last segment
-    /// holds.
+    /// The largest number of clock entries for ended writers that any record of this run holds.
     stable_entries: u64,
+    space: Space,
+    checked_at: Instant,
     /// The encoding buffer, reused between records.
     buffer: Vec<u8>,
 }
 
-/// The reason why a log cannot be opened.
-#[derive(Debug)]
-pub(super) enum LogError {
-    /// An operation on this path failed.
-    Io(PathBuf, io::Error),
-    /// A segment is corrupt. Holds its path and the byte offset of the damage.
-    Corrupt(PathBuf, u64),
-    /// Recovery needs the segment at this path, but the file does not exist.
-    Missing(PathBuf),
-}
-
 impl Log {
-    /// Replays the log in `directory`, cuts off any incompletely written records at its end, and
-    /// starts a new segment. An empty directory yields an empty log.
-    ///
-    /// Calls `replay` with each record in order, and with a set of slots. `replay` can skip the
-    /// record's changes to those slots, because later records hold complete copies of them.
-    pub(super) fn open(
-        directory: &Path,
-        mut replay: impl FnMut(Record, &Arc<SlotSet>),
-    ) -> Result<Self, LogError> {
-        let mut numbers = segment_numbers(directory).map_err(io_error_at(directory))?;
-        numbers.sort_unstable();
-        let sizes = numbers
-            .iter()
-            .map(|it| fs::metadata(segment_path(directory, *it)));
-        let total = sizes.flatten().map(|it| it.len()).sum();
-        let mut superseded_stack = superseded_slots(directory, &numbers, total)?;
-        let mut progress = Progress::start("replaying", total);
-        let mut superseded = Arc::default();
-        let first = numbers.first().copied().unwrap_or(1);
-        let mut rewritten_in = vec![first; usize::from(SLOTS)];
-        let (mut segments, mut needed) = (Vec::new(), 0..0);
-        for number in &numbers {
-            let path = segment_path(directory, *number);
-            let bytes = fs::read(&path).map_err(io_error_at(&path))?;
-            let mut read = 0;
-            while let Some(DecodedRecord { record, length, .. }) = decode_record(&bytes[read..]) {
-                if let Some(complete) = record.complete_slots() {
-                    mark_rewritten(&mut rewritten_in, complete, *number);
-                    superseded = superseded_stack.pop().unwrap_or_default();
-                }
-                // Only the last segment's range counts: earlier ranges may name deleted segments.
-                if let Record::SegmentStart { first } = record {
-                    needed = first..*number;
-                }
-                replay(record, &superseded);
-                progress.advance(length);
-                read += length;
+    /// Continues a log after its scan. Makes its last records durable, because this run builds on
+    /// them, and cuts off any incomplete ones.
+    pub(super) fn resume(scanned: ScannedLog) -> io::Result<Self> {
+        let (directory, mut finished) = (scanned.directory, scanned.segments);
+        scanned.abandoned.map(fs::remove_file).transpose()?;
+        let is_new = finished.is_empty();
+        let current = match finished.pop() {
+            Some(last) => {
+                last.rewrite_tail(&scanned.unsynced_tail)?;
+                OpenSegment::open(last)?
             }
-            if read == 0 && Some(number) != numbers.last() {
-                return Err(LogError::Corrupt(path, 0));
-            }
-            if read < bytes.len() {
-                if Some(number) != numbers.last() || was_synced(&bytes, read) {
-                    return Err(LogError::Corrupt(path, read as u64));
-                }
-                let lost = bytes.len() - read;
-                log::warn!(
-                    "{}: discarding the last {lost} bytes, which were incompletely written",
-                    path.display()
-                );
-            }
-            if Some(number) == numbers.last() {
-                // The previous process may not have synced this segment, and this run builds on it.
-                truncate_and_sync(&path, read as u64).map_err(io_error_at(&path))?;
-            }
-            segments.push((*number, read as u64));
-        }
-        if let Some(missing) = needed.find(|it| numbers.binary_search(it).is_err()) {
-            return Err(LogError::Missing(segment_path(directory, missing)));
-        }
-        // The previous process may have died while it created a segment or deleted old ones.
-        segments.pop_if(|(_, bytes)| *bytes == 0);
-        let next = segments.last().map_or(first, |(last, _)| last + 1);
-        let first = first.max(needed.start);
-        let (file, bytes) =
-            create_segment(directory, next, first).map_err(io_error_at(directory))?;
-        segments.push((next, bytes));
-        Ok(Self {
-            directory: directory.to_owned(),
-            file,
-            segments,
-            synced: bytes,
-            rewritten_in,
+            None => OpenSegment::create(&directory, 1, 1)?,
+        };
+        let mut log = Self {
+            directory_file: File::open(&directory)?,
+            end_file: None,
+            finished,
+            current,
+            rewritten_in: scanned.rewritten_in,
             stable_entries: 0,
+            space: Space::new(&directory),
+            checked_at: Instant::now(),
             buffer: Vec::new(),
-        })
+            directory,
+        };
+        log.publish_current()?;
+        let needed = log.finished.len() - log.obsolete_count() + 1;
+        if !is_new && needed < SEGMENTS_PER_RUN_MAX {
+            log.rotate()?;
+        }
+        Ok(log)
     }
 
     /// Returns the slot that log compaction has not rewritten for the longest time. Compaction
     /// resumes at this slot.
     pub(super) fn oldest_slot(&self) -> Slot {
-        let slots = (0..SLOTS).zip(&self.rewritten_in);
-        slots.min_by_key(|(_, since)| **since).map_or(0, |it| it.0)
+        let oldest = self.oldest_needed();
+        let is_oldest = |slot: Slot| self.rewritten_in[usize::from(slot % SLOTS)] == oldest;
+        // The oldest slots may wrap around from the last slot to the first.
+        let starts_run = |slot: &Slot| is_oldest(*slot) && !is_oldest(slot + SLOTS - 1);
+        (0..SLOTS).find(starts_run).unwrap_or(0)
+    }
+
+    fn oldest_needed(&self) -> u64 {
+        self.rewritten_in.iter().min().copied().unwrap_or(0)
+    }
+
+    /// Returns the number of finished segments that no slot needs.
+    fn obsolete_count(&self) -> usize {
+        let oldest = self.oldest_needed();
+        self.finished.partition_point(|it| it.number < oldest)
     }
 
     /// Returns the number of the segment that the next record is appended to.
-    pub(super) fn current_segment(&self) -> Option<u64> {
-        self.segments.last().map(|(number, _)| *number)
+    pub(super) fn current_segment(&self) -> u64 {
+        self.current.segment.number
     }
 
-    /// Appends a record, syncs it if `sync` is true, and returns its size in bytes.
-    pub(super) fn write(&mut self, record: &Record, sync: bool) -> io::Result<u64> {
-        let buffer = encode_frame(record, self.synced, std::mem::take(&mut self.buffer))?;
-        self.file.write_all(&buffer)?;
-        let written = buffer.len() as u64;
-        self.buffer = buffer;
-        if let Some((number, bytes)) = self.segments.last_mut() {
-            *bytes += written;
-            if let Some(complete) = record.complete_slots() {
-                mark_rewritten(&mut self.rewritten_in, complete, *number);
+    /// Returns the size of all segments.
+    pub(super) fn bytes(&self) -> u64 {
+        self.finished.iter().map(|it| it.bytes).sum::<u64>() + self.current.segment.bytes
+    }
+
+    pub(super) fn space(&self) -> &Space {
+        &self.space
+    }
+
+    /// Describes the finished segments, for the store to plan their compaction.
+    pub(super) fn usage(&self) -> LogUsage {
+        // Deleting a segment does not free its clock entries, because the next one repeats them.
+        let repeated = self.stable_entries * BYTES_PER_STABLE_ENTRY / 4;
+        let describe = |segment: &Segment| SegmentUsage {
+            bytes: segment.bytes.saturating_sub(repeated),
+            slots: Vec::new(),
+        };
+        let mut segments: Vec<SegmentUsage> = self.finished.iter().map(describe).collect();
+        for (slot, number) in (0..SLOTS).zip(&self.rewritten_in) {
+            if let Ok(index) = self.finished.binary_search_by_key(number, |it| it.number) {
+                segments[index].slots.push(slot);
             }
         }
-        self.stable_entries = self.stable_entries.max(record.stable_entries() as u64);
-        if sync {
-            self.sync()?;
-        }
-        self.rotate_if_full()?;
-        Ok(written)
+        let room = self.space.room_for_compaction();
+        LogUsage { segments, room }
     }
 
-    /// Syncs all appended records, so that they survive a power failure.
-    pub(super) fn sync(&mut self) -> io::Result<()> {
-        self.file.sync_data()?;
-        self.synced = self.segments.last().map_or(0, |(_, bytes)| *bytes);
+    /// Appends a record, and uses the reserve if the disk is full. The record is not safe until it
+    /// has been [committed](Self::commit).
+    ///
+    /// After an error for lack of space, the log is unchanged and the call may be repeated.
+    pub(super) fn append(&mut self, record: &Record) -> io::Result<()> {
+        let buffer = std::mem::take(&mut self.buffer);
+        self.buffer = frame::encode(record, self.current.synced, buffer)?;
+        while let Err(error) = self.current.append(&self.buffer) {
+            if !(is_out_of_space(&error) && self.space.release_step()) {
+                return Err(error);
+            }
+        }
+        self.space.consume(self.buffer.len() as u64);
+        if let Some(complete) = record.complete_slots() {
+            let number = self.current_segment();
+            mark_rewritten(&mut self.rewritten_in, complete, number);
+        }
+        self.stable_entries = self.stable_entries.max(record.stable_entries() as u64);
         Ok(())
     }
 
-    /// If the current segment has reached its target size, starts a new one and deletes the
-    /// segments that are no longer needed.
-    fn rotate_if_full(&mut self) -> io::Result<()> {
-        let total: u64 = self.segments.iter().map(|(_, bytes)| bytes).sum();
+    /// Syncs the appended records if `sync` is true, and checks that a restart would find them.
+    /// Starts a new segment if the current one has reached its target size.
+    pub(super) fn commit(&mut self, sync: bool) -> Result<(), WriteError> {
+        if sync {
+            self.current.sync()?;
+        }
         let (min, max) = SEGMENT_BYTES;
-        let Some((number, bytes)) = self.segments.last().copied() else {
+        let target = (self.bytes() / 16).clamp(min, max);
+        let target = target + self.stable_entries * BYTES_PER_STABLE_ENTRY;
+        let bytes = self.current.segment.bytes;
+        let is_large = bytes - self.current.committed >= LARGE_RECORD_BYTES;
+        let is_due = self.checked_at.elapsed() >= CHECK_EVERY;
+        let checks_all = sync || is_large || is_due || bytes >= target;
+        if let Err(error) = self.check_files(checks_all) {
+            // A later start must notice if the segment has lost committed records.
+            let _ = self.current.sync().and_then(|()| self.record_end());
+            return Err(error);
+        }
+        self.current.committed = bytes;
+        if bytes >= target {
+            self.rotate()?;
+        }
+        if checks_all || self.space.is_short() {
+            self.space.measure(self.bytes());
+        }
+        Ok(())
+    }
+
+    /// Checks that the current segment is still in the directory. With `all`, also checks the other
+    /// files that a restart needs.
+    fn check_files(&mut self, all: bool) -> Result<(), WriteError> {
+        require(&self.current.segment.path, self.current.is_intact())?;
+        if all {
+            for segment in &mut self.finished {
+                let is_intact = segment.is_intact();
+                require(&segment.path, is_intact)?;
+            }
+            let path = self.directory.join(format_file::FILE_NAME);
+            require(&path, fs::metadata(&path).map(|it| it.len() > 0))?;
+            self.checked_at = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// Records how far the committed records reach. They must have been synced.
+    pub(super) fn record_end(&mut self) -> io::Result<()> {
+        let end = LogEnd {
+            segment: self.current_segment(),
+            bytes: self.current.committed,
+        };
+        match self.end_file.as_ref().map(|file| end.write(file)) {
+            // The file then keeps an earlier position, which is still true.
+            Some(Err(error)) if is_out_of_space(&error) => Ok(()),
+            written => written.unwrap_or(Ok(())),
+        }
+    }
+
+    /// Deletes the obsolete segments without waiting for the current one to fill, unless they are
+    /// too small to be worth the syncs.
+    pub(super) fn delete_obsolete(&mut self) -> io::Result<()> {
+        let obsolete = self.finished[..self.obsolete_count()].iter();
+        if obsolete.map(|it| it.bytes).sum::<u64>() >= SEGMENT_BYTES.0 / 4 {
+            self.rotate()?;
+            self.space.measure(self.bytes());
+        }
+        Ok(())
+    }
+
+    /// Starts a new segment and deletes the segments that are no longer needed. If no file can be
+    /// created at present, the log continues the current segment.
+    fn rotate(&mut self) -> io::Result<()> {
+        self.current.sync()?;
+        let Some(next) = self.create_next(self.oldest_needed())? else {
             return Ok(());
         };
-        if bytes < (total / 16).clamp(min, max) + self.stable_entries * BYTES_PER_STABLE_ENTRY {
-            return Ok(());
+        let mut previous = std::mem::replace(&mut self.current, next);
+        previous.segment.stamp(&previous.file.metadata()?);
+        self.finished.push(previous.segment);
+        self.publish_current()?;
+        let mut obsolete = self.finished.drain(..self.obsolete_count());
+        obsolete.try_for_each(|segment| remove_if_exists(&segment.path).map(drop))
+    }
+
+    /// Creates the next segment. Returns `None` for lack of space, inodes or file descriptors.
+    fn create_next(&mut self, first: u64) -> io::Result<Option<OpenSegment>> {
+        let next = Segment::new(&self.directory, self.current_segment() + 1);
+        let mut has_released = false;
+        loop {
+            let error = match OpenSegment::create(&self.directory, next.number, first) {
+                Err(error) if is_temporary(&error) => error,
+                created => return created.map(Some),
+            };
+            // Only the last file of the log may have an unsynced end.
+            if remove_if_exists(&next.path)? {
+                self.directory_file.sync_all()?;
+            }
+            // If some blocks of the reserve do not help, its inode may.
+            let may_retry = is_out_of_space(&error)
+                && (!has_released && self.space.release_step() || self.space.release_all());
+            if !may_retry {
+                log::debug!("cannot create {}: {error}", next.path.display());
+                return Ok(None);
+            }
+            has_released = true;
         }
-        self.sync()?;
-        let oldest = self.rewritten_in.iter().min().copied().unwrap_or(0);
-        let (file, bytes) = create_segment(&self.directory, number + 1, oldest)?;
-        (self.file, self.synced, self.stable_entries) = (file, bytes, 0);
-        self.segments.push((number + 1, bytes));
-        while let Some((number, _)) = self.segments.first().copied().filter(|it| it.0 < oldest) {
-            fs::remove_file(segment_path(&self.directory, number))?;
-            self.segments.remove(0);
+    }
+
+    /// Makes the current segment and its name durable, and then records it as the end of the log.
+    fn publish_current(&mut self) -> io::Result<()> {
+        self.current.sync()?;
+        // The file is opened anew, because it may have been deleted.
+        match LogEnd::open(&self.directory) {
+            Err(error) if is_temporary(&error) => {}
+            file => self.end_file = Some(file?),
         }
-        Ok(())
+        self.directory_file.sync_all()?;
+        self.record_end()
     }
 }
 
-/// For each checkpoint, returns the slots of which a later checkpoint holds a complete copy. Replay
-/// can skip these slots. The result starts with the last checkpoint.
-fn superseded_slots(
-    directory: &Path,
-    numbers: &[u64],
-    total_bytes: u64,
-) -> Result<Vec<Arc<SlotSet>>, LogError> {
-    let mut progress = Progress::start("checking", total_bytes);
-    let mut complete = Vec::new();
-    for number in numbers {
-        let path = segment_path(directory, *number);
-        let bytes = fs::read(&path).map_err(io_error_at(&path))?;
-        let mut rest = &bytes[..];
-        while let Some(Frame { record, length, .. }) = parse_frame(rest) {
-            complete.extend(Record::decode_complete_slots(record));
-            progress.advance(length);
-            rest = &rest[length..];
+/// Turns the result of checking the file at `path` into an error, unless the file is intact.
+fn require(path: &Path, is_intact: io::Result<bool>) -> Result<(), WriteError> {
+    match is_intact {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(WriteError::Changed(path.to_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(WriteError::Removed(path.to_owned()))
         }
-    }
-    let mut superseded = Arc::<SlotSet>::default();
-    let stack = complete.iter().rev().map(|complete: &SlotSet| {
-        let by_later_records = superseded.clone();
-        if !complete.is_empty() {
-            superseded = Arc::new(superseded.union(complete));
-        }
-        by_later_records
-    });
-    Ok(stack.collect())
-}
-
-fn truncate_and_sync(path: &Path, length: u64) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).open(path)?;
-    file.set_len(length)?;
-    file.sync_all()
-}
-
-/// Records that segment `number` holds a complete copy of `slots`.
-fn mark_rewritten(rewritten_in: &mut [u64], slots: &SlotSet, number: u64) {
-    for slot in slots.iter() {
-        rewritten_in[usize::from(slot)] = number;
+        // The next commit repeats the check.
+        Err(error) if is_temporary(&error) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
-fn io_error_at(path: &Path) -> impl Fn(io::Error) -> LogError + '_ {
-    |error| LogError::Io(path.to_owned(), error)
+/// True if an operation failed for lack of space, inodes or file descriptors.
+fn is_temporary(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    is_out_of_space(error) || matches!(errno, Some(Errno::MFILE | Errno::NFILE))
 }
 
-fn segment_path(directory: &Path, number: u64) -> PathBuf {
-    directory.join(format!("{number:012}.{EXTENSION}"))
-}
-
-/// True if the directory contains at least one segment.
-pub(super) fn has_segments(directory: &Path) -> io::Result<bool> {
-    Ok(!segment_numbers(directory)?.is_empty())
-}
-
-fn segment_numbers(directory: &Path) -> io::Result<Vec<u64>> {
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|suffix| suffix == EXTENSION) {
-            let stem = path.file_stem().and_then(|stem| stem.to_str());
-            numbers.extend(stem.and_then(|stem| stem.parse::<u64>().ok()));
-        }
+/// Removes a file, and returns whether it existed.
+fn remove_if_exists(path: &Path) -> io::Result<bool> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        removed => removed.map(|()| true),
     }
-    Ok(numbers)
-}
-
-/// Creates and syncs segment `number`, recording `first` as the oldest segment still needed.
-/// Returns the file and its size in bytes.
-fn create_segment(directory: &Path, number: u64, first: u64) -> io::Result<(File, u64)> {
-    let path = segment_path(directory, number);
-    let mut file = OpenOptions::new().append(true).create(true).open(path)?;
-    let start = encode_frame(&Record::SegmentStart { first }, 0, Vec::new())?;
-    file.write_all(&start)?;
-    file.sync_all()?;
-    File::open(directory)?.sync_all()?;
-    Ok((file, start.len() as u64))
-}
-
-/// Encodes a record with its header, reusing the allocation of `buffer`.
-fn encode_frame(record: &Record, synced: u64, mut buffer: Vec<u8>) -> io::Result<Vec<u8>> {
-    buffer.clear();
-    buffer.extend(MAGIC);
-    buffer.extend([0; HEADER_BYTES - MAGIC.len()]);
-    let mut buffer = postcard::to_io(record, buffer).map_err(io::Error::other)?;
-    let length = u32::try_from(buffer.len() - HEADER_BYTES).map_err(io::Error::other)?;
-    buffer[4..8].copy_from_slice(&length.to_le_bytes());
-    buffer[8..16].copy_from_slice(&synced.to_le_bytes());
-    let hash = xxh3_64_with_seed(&buffer[HEADER_BYTES..], synced);
-    buffer[16..HEADER_BYTES].copy_from_slice(&hash.to_le_bytes());
-    Ok(buffer)
-}
-
-/// A record that was read from a segment.
-struct DecodedRecord {
-    record: Record,
-    /// The record's size in bytes, including its header.
-    length: usize,
-    /// The number of bytes of the segment that had been synced when the record was written.
-    synced: u64,
-}
-
-/// Decodes the record at the start of `bytes`. Returns `None` if it is incomplete or corrupt.
-fn decode_record(bytes: &[u8]) -> Option<DecodedRecord> {
-    let frame = parse_frame(bytes)?;
-    Some(DecodedRecord {
-        record: postcard::from_bytes(frame.record).ok()?,
-        length: frame.length,
-        synced: frame.synced,
-    })
-}
-
-/// A record that has passed its hash check but is not decoded yet. Decoding it gives a
-/// [`DecodedRecord`].
-struct Frame<'a> {
-    record: &'a [u8],
-    length: usize,
-    synced: u64,
-}
-
-/// Parses the header at the start of `bytes`. Returns `None` if the record is incomplete or fails
-/// its hash.
-fn parse_frame(bytes: &[u8]) -> Option<Frame<'_>> {
-    let header = bytes.strip_prefix(&MAGIC)?;
-    let (length, header) = header.split_first_chunk()?;
-    let (synced, header) = header.split_first_chunk()?;
-    let (hash, rest) = header.split_first_chunk()?;
-    let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
-    let (record, synced) = (rest.get(..length)?, u64::from_le_bytes(*synced));
-    let is_intact = xxh3_64_with_seed(record, synced) == u64::from_le_bytes(*hash);
-    is_intact.then_some(Frame {
-        record,
-        length: HEADER_BYTES + length,
-        synced,
-    })
-}
-
-/// True if the header of a later record shows that the segment was synced beyond `offset`.
-fn was_synced(segment: &[u8], offset: usize) -> bool {
-    let rest = &segment[offset + 1..];
-    let candidates = rest.windows(MAGIC.len()).enumerate();
-    let mut candidates = candidates.filter(|(_, window)| *window == MAGIC);
-    candidates
-        .any(|(at, _)| decode_record(&rest[at..]).is_some_and(|later| later.synced > offset as u64))
 }
 
 #[cfg(test)]

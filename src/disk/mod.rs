@@ -6,12 +6,19 @@
 
 mod directory;
 mod error;
+mod files;
 mod format1;
 mod format_file;
+mod frame;
 mod log;
+mod log_end;
 mod progress;
 mod record;
 mod replay_pool;
+mod scan;
+mod segment;
+mod space;
+mod writer;
 
 use std::fmt;
 use std::rc::Rc;
@@ -19,11 +26,13 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 
 use crate::core::id::writer::Generation;
+use crate::core::replication::persistence::DiskRoom;
 use crate::core::replication::replica::ReplicaCheckpoint;
-use crate::core::store::{Store, StoreChanges};
+use crate::core::store::{LogUsage, Store, StoreChanges};
 
-pub use self::directory::{DataDirectory, open};
+pub use self::directory::open;
 pub use self::error::DiskError;
+pub use self::writer::DataDirectory;
 
 /// Changes to keys, and a checkpoint of the replica's state. The disk persists them atomically, so
 /// recovery finds both or neither.
@@ -38,12 +47,14 @@ pub struct PersistBatch {
 }
 
 /// The result of persisting a [`PersistBatch`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PersistOutcome {
     /// The batch was written to the operating system, and synced if its `sync` flag was set.
     Persisted {
-        /// True if the disk is nearly full.
-        disk_full: bool,
+        /// The room that the disk has for further values.
+        room: DiskRoom,
+        /// The log's segments, if they should be compacted without waiting for further writes.
+        usage: Option<LogUsage>,
     },
     /// The batch could not be persisted, and no later one will be. The node must stop.
     Failed,
@@ -53,6 +64,10 @@ pub enum PersistOutcome {
 pub trait Disk: fmt::Debug {
     /// Submits a batch. The future resolves when the batch is persisted or has failed.
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome>;
+
+    /// True while the disk has no room for clients' values. The result is also current before the
+    /// first batch, and while a batch waits for room.
+    fn is_full(&self) -> bool;
 
     /// Syncs all submitted batches before a clean shutdown. The future resolves when the sync has
     /// completed or failed.

@@ -11,6 +11,7 @@ use crate::core::causality::write::{Dependencies, Value, Version};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, ShardRange, WriteId, Writer};
 use crate::core::id::{Address, Key, ShardId};
+use crate::core::replication::persistence::DiskRoom;
 use crate::core::replication::replica::{Admission, AdmitError, MemberProgress, RequestScope};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
@@ -376,6 +377,10 @@ pub struct DigestComputed(pub Digest);
 pub struct Persisted {
     /// The replication progress as of the checkpoint. Heartbeats may now report it to peers.
     pub report: Arc<ProgressReport>,
+    /// The room that the disk has for further values.
+    pub room: DiskRoom,
+    /// True if log compaction needs another checkpoint, even if no data changes.
+    pub is_compacting: bool,
 }
 
 /// `Store` → `Causality`: the number of tombstones has reached `tombstones-max`, or has fallen

@@ -13,6 +13,7 @@ use super::plan::DiskState;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::id::writer::Generation;
+use crate::core::replication::persistence::DiskRoom;
 use crate::core::replication::replica::ReplicaCheckpoint;
 use crate::core::sharding::placement::SLOTS;
 use crate::core::store::Store;
@@ -64,6 +65,19 @@ impl DiskImage {
         }
         store.record_collected(&self.collected);
         store
+    }
+
+    /// Returns the room for new values. For about half of all processes, a full disk has no room
+    /// for the values of peers either.
+    fn room(&self) -> DiskRoom {
+        if self.state != DiskState::Full {
+            return DiskRoom::UNLIMITED;
+        }
+        let is_exhausted = self.generation.wall_ms().is_multiple_of(2);
+        DiskRoom {
+            for_clients: 0,
+            for_peers: if is_exhausted { 0 } else { u64::MAX },
+        }
     }
 
     fn sync(&mut self) {
@@ -189,9 +203,13 @@ impl Disk for SimulatedDisk {
             if sync {
                 image.sync();
             }
-            let disk_full = image.state == DiskState::Full;
-            PersistOutcome::Persisted { disk_full }
+            let (room, usage) = (image.room(), None);
+            PersistOutcome::Persisted { room, usage }
         })
+    }
+
+    fn is_full(&self) -> bool {
+        self.image.borrow().room().is_full()
     }
 
     fn finish(&self) -> LocalBoxFuture<'static, ()> {

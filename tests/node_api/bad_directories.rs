@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::disk::{assert_found, longest_segment, persistent};
+use super::disk::{assert_found, longest_segment, persistent, segments};
 use crate::support::files::{path_in, read_files, temp_dir};
 use crate::support::{Replica, TIMEOUT, causet, run};
 
@@ -90,6 +90,8 @@ fn a_directory_in_use_is_refused_and_its_replica_keeps_running() {
     let first = replica.create("first", "1");
     let words = ["in use by another process", "a directory of its own"];
     assert_refused(&directory, &words);
+    fs::remove_file(dir.path().join("data/lock")).unwrap();
+    assert_refused(&directory, &words);
     let second = replica
         .put("second", "2", &first)
         .expect_status(201)
@@ -143,4 +145,53 @@ fn a_log_that_was_damaged_after_a_stop_is_refused_and_unchanged() {
 #[test]
 fn a_damaged_log_of_synced_writes_is_refused_and_unchanged() {
     assert_damage_is_refused(&[("sync", "always")]);
+}
+
+#[test]
+fn a_directory_that_lacks_segments_is_refused_until_they_are_back() {
+    let dir = temp_dir();
+    let directory = path_in(&dir, "data");
+    let mut replica = persistent(&directory).start();
+    replica.create("old", "1");
+    replica.kill();
+    replica.restart();
+    replica.await_ready();
+    let written = replica.create("new", "2");
+    replica.kill();
+    let all = segments(&directory);
+    for missing in [&all[1..], &all[..1], &all[..]] {
+        for segment in missing {
+            fs::rename(segment, segment.with_extension("away")).unwrap();
+        }
+        let words = ["is damaged", "is missing", "Put the missing files back"];
+        assert_refused_unchanged(&directory, &words);
+        for segment in missing {
+            fs::rename(segment.with_extension("away"), segment).unwrap();
+        }
+    }
+    replica.restart();
+    replica.await_ready();
+    assert_found(&replica, "new", "2", &written);
+}
+
+/// Earlier versions wrote no `log-end` file.
+#[test]
+fn a_directory_of_an_earlier_version_without_any_segment_is_refused() {
+    let dir = temp_dir();
+    fs::write(dir.path().join("causet-format"), "2\n0123456789abcdef\n").unwrap();
+    fs::write(dir.path().join("lock"), "").unwrap();
+    assert_refused_unchanged(&path_in(&dir, ""), &["every segment", "is missing"]);
+}
+
+#[test]
+fn a_log_that_was_cut_short_after_a_stop_is_refused_and_unchanged() {
+    let dir = temp_dir();
+    let directory = path_in(&dir, "data");
+    let mut replica = persistent(&directory).start();
+    replica.create("k", "1");
+    replica.stop();
+    let segment = longest_segment(Path::new(&directory));
+    let bytes = fs::read(&segment).unwrap();
+    fs::write(&segment, &bytes[..bytes.len() / 2]).unwrap();
+    assert_refused_unchanged(&directory, &["is damaged"]);
 }

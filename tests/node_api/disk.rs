@@ -284,6 +284,15 @@ pub(super) fn longest_segment(directory: &Path) -> PathBuf {
     directory.join(longest.expect("a segment").0)
 }
 
+/// Returns the paths of the segments in a data directory, oldest first.
+pub(super) fn segments(directory: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap().flatten();
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    paths.retain(|path| path.extension().is_some_and(|it| it == "log"));
+    paths.sort();
+    paths
+}
+
 /// A power cut can leave a log whose last record is incomplete.
 #[test]
 fn a_log_with_a_truncated_last_record_keeps_all_earlier_records() {

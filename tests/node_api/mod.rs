@@ -14,12 +14,14 @@ mod connections;
 mod crashes;
 mod dependencies;
 mod disk;
+mod disk_faults;
 #[cfg(target_os = "linux")]
 mod distance;
 mod dns;
 mod errors;
 mod expiry;
 mod forgetting;
+mod full_disk;
 mod host_names;
 mod http_clients;
 mod keys;

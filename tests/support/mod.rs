@@ -10,6 +10,7 @@
 pub(crate) mod cluster;
 pub(crate) mod contents;
 pub(crate) mod fake_clock;
+pub(crate) mod faulty_disk;
 pub(crate) mod files;
 pub(crate) mod full_replica;
 pub(crate) mod gateway;
@@ -26,6 +27,7 @@ pub(crate) mod requests;
 pub(crate) mod slots;
 mod sockets;
 pub(crate) mod tools;
+pub(crate) mod volume;
 pub(crate) mod waiting;
 #[cfg(target_os = "linux")]
 pub(crate) mod wan;

@@ -70,12 +70,12 @@ impl Causality {
         let now = self.replica.time_for(&metadata, wall);
         let metadata = admission.without_losses(metadata);
         reply.record_admission(Admission { now, ..admission }, self.replica.shard());
+        if matches!(&operation, Operation::Write(change) if !self.claim_room_for_client(change)) {
+            return self.refuse(reply, ClientRefusal::StoreFull);
+        }
         let edges = &self.parts.edges;
         match operation {
             Operation::Get { key } => edges.read_key.tell(ReadKey { key, now, reply }),
-            Operation::Write(change) if change.value.is_some() && self.store_full => {
-                self.refuse(reply, ClientRefusal::StoreFull);
-            }
             Operation::Write(change) if change.value.is_some() && change.if_unchanged.is_none() => {
                 self.write(change, &metadata, reply, wall);
             }

@@ -26,13 +26,14 @@ pub(super) struct Reported {
 }
 
 impl Causality {
-    /// Returns why this node currently refuses writes that peers push, or `None` if it accepts
-    /// them.
-    fn push_refusal(&self) -> Option<PushRefusal> {
+    /// Returns why this node refuses a batch that a peer has pushed, or `None` if it accepts it.
+    fn push_refusal(&mut self, batch: &WriteBatch) -> Option<PushRefusal> {
         match self.status() {
             ServingStatus::Removed | ServingStatus::Stopping => Some(PushRefusal::NotServing),
             ServingStatus::Starting | ServingStatus::Serving => {
-                self.overload_refusal().map(|_| PushRefusal::Overloaded)
+                let has_room =
+                    self.overload_refusal().is_none() && self.claim_room_for_peer(&batch.writes);
+                (!has_room).then_some(PushRefusal::Overloaded)
             }
         }
     }
@@ -76,7 +77,7 @@ impl Handler<Mail<DeliverBatch>> for Causality {
 
     fn handle(&mut self, mail: Mail<DeliverBatch>, _: &mut Context<Self>) {
         let DeliverBatch { batch, reply } = mail.open();
-        match self.push_refusal() {
+        match self.push_refusal(&batch) {
             Some(refusal) => drop(reply.send(PushResponse::Refused(refusal))),
             None => self.deliver(batch, reply),
         }

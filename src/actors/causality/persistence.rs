@@ -1,12 +1,14 @@
-//! Decides when `Store` writes a checkpoint. Without a data directory nothing here has any effect.
+//! Decides when `Store` writes a checkpoint, and whether the disk has room for new values. Without
+//! a data directory nothing here has any effect.
 
 use std::time::Duration;
 
 use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
-use crate::core::replication::persistence::{PersistSchedule, SyncPolicy};
-use crate::messages::causality::{PersistTick, Persisted};
+use crate::core::causality::write::{Value, Write};
+use crate::core::replication::persistence::{PersistSchedule, SyncPolicy, ValueSource};
+use crate::messages::causality::{ClientWrite, PersistTick, Persisted};
 use crate::messages::mailbox::Mail;
 use crate::messages::store::Persist;
 
@@ -52,6 +54,43 @@ impl Causality {
         self.parts.edges.persist.tell(Persist { checkpoint, sync });
     }
 
+    /// Claims room for a client's write. Returns false if the write is a PUT, and the store is full
+    /// or the disk has no room for its value.
+    pub(super) fn claim_room_for_client(&mut self, write: &ClientWrite) -> bool {
+        let is_refused = self.store_full && write.value.is_some();
+        !is_refused && self.claim_room(ValueSource::Client, write.value.iter())
+    }
+
+    /// Claims room for a peer's writes. Returns false if the disk has no room for their values.
+    pub(super) fn claim_room_for_peer(&mut self, writes: &[Write]) -> bool {
+        let values = writes.iter().filter_map(|it| it.version.content.value());
+        self.claim_room(ValueSource::Peer, values)
+    }
+
+    fn claim_room<'a>(
+        &mut self,
+        source: ValueSource,
+        values: impl Iterator<Item = &'a Value>,
+    ) -> bool {
+        let sizes = values.map(|value| value.json().len());
+        let schedule = self.persistence.as_mut();
+        schedule.is_none_or(|schedule| schedule.claim_room(source, sizes))
+    }
+
+    fn finish_persist(&mut self, persisted: Persisted) {
+        let Some(schedule) = &mut self.persistence else {
+            return;
+        };
+        schedule.set_room(persisted.room);
+        let (is_durable, is_dirty) = schedule.finish();
+        if is_durable {
+            self.replica.mark_persisted(persisted.report);
+        }
+        if is_dirty || persisted.is_compacting {
+            self.schedule_persist();
+        }
+    }
+
     /// Starts a periodic timer if the sync policy is `interval`. The timer ensures that the latest
     /// writes are synced to disk even if no further write arrives.
     pub(super) fn start_sync_timer(&self, ctx: &mut Context<Self>) {
@@ -67,17 +106,7 @@ impl Handler<Mail<Persisted>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<Persisted>, _: &mut Context<Self>) {
-        let report = mail.open().report;
-        let Some(schedule) = &mut self.persistence else {
-            return;
-        };
-        let (is_durable, is_dirty) = schedule.finish();
-        if is_durable {
-            self.replica.mark_persisted(report);
-        }
-        if is_dirty {
-            self.schedule_persist();
-        }
+        self.finish_persist(mail.open());
     }
 }
 

@@ -72,6 +72,9 @@ impl Causality {
         }
         let now = self.now();
         let (response, failure) = match result {
+            Ok(Some(RepairResponse::Page(page))) if !self.claim_room_for_peer(&page.writes) => {
+                (None, "this node's disk has no room for it".to_owned())
+            }
             Ok(Some(response)) => (
                 Some(response),
                 "its response was a refusal or outdated".to_owned(),

@@ -74,14 +74,19 @@ impl Store {
             .map(move |outcome, store: &mut Self, _| {
                 // After a failure the node stops. The responses are dropped, because their writes
                 // may be lost.
-                if let PersistOutcome::Persisted { disk_full } = outcome {
+                if let PersistOutcome::Persisted { room, usage } = outcome {
                     let label = if sync { "true" } else { "false" };
                     let durations = store.parts.metrics.saves.with_label_values(&[label]);
                     durations.observe(started_at.elapsed().as_secs_f64());
-                    store.disk_full = disk_full;
+                    let is_compacting =
+                        usage.is_some_and(|usage| store.versions.plan_compaction(&usage));
                     store.report_sizes();
                     awaiting.release();
-                    store.parts.persisted.tell(Persisted { report });
+                    store.parts.persisted.tell(Persisted {
+                        report,
+                        room,
+                        is_compacting,
+                    });
                 }
             });
         ctx.spawn(completion);

@@ -12,7 +12,7 @@ use crate::core::id::Address;
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
 
-/// A replica with less free disk space than this refuses PUTs.
+/// A replica that lacks the metric `causet_disk_full` refuses PUTs below this much free space.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 /// The maximum age, in seconds, of the stable watermark in a healthy cluster on a fast network. All
 /// replicas have all writes up to that watermark, so an older one means that some replica is behind.
@@ -247,7 +247,8 @@ fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
         );
     }
     let free = metrics.value("causet_directory_free_bytes");
-    if free.is_some_and(|free| free < FREE_BYTES_MIN) {
+    let is_full = metrics.value("causet_disk_full").map(|full| full > 0);
+    if is_full.unwrap_or(free.is_some_and(|free| free < FREE_BYTES_MIN)) {
         add(
             format!("the disk of {address} is full"),
             "free some space; until then, PUTs get 507",

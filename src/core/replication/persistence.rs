@@ -1,4 +1,5 @@
 //! Decides when to write a checkpoint to the write-ahead log, and when to sync it (protocol §14).
+//! Also decides whether the disk has room for a value, before the replica accepts it.
 
 use crate::core::Millis;
 
@@ -19,6 +20,46 @@ pub enum SyncPolicy {
 /// progress timestamps, which change too often to write a checkpoint for each change.
 const PROGRESS_EVERY_MS: Millis = 1_000;
 
+/// The bytes that a value needs in the log besides its text: its key, its metadata and a checkpoint.
+const VALUE_OVERHEAD_BYTES: u64 = 256;
+
+/// The origin of a value. Each origin has its own limit on a filling disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ValueSource {
+    /// A client's PUT.
+    Client,
+    /// A push or a repair.
+    Peer,
+}
+
+/// The number of bytes by which new values may grow the log. Deletes have no limit, because they
+/// are the way to free room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskRoom {
+    /// The limit for [`ValueSource::Client`].
+    pub for_clients: u64,
+    /// The limit for [`ValueSource::Peer`]. It is never the smaller one.
+    pub for_peers: u64,
+}
+
+impl DiskRoom {
+    /// The room of a disk that is far from full.
+    pub const UNLIMITED: Self = Self {
+        for_clients: u64::MAX,
+        for_peers: u64::MAX,
+    };
+
+    /// True if not even the smallest value of a client fits.
+    pub fn is_full(self) -> bool {
+        self.for_clients <= log_bytes(0)
+    }
+}
+
+/// Returns the growth of the log by a value. Compaction rewrites as many bytes as the value has.
+fn log_bytes(value_bytes: usize) -> u64 {
+    2 * (value_bytes as u64 + VALUE_OVERHEAD_BYTES)
+}
+
 /// Schedules checkpoints, one at a time. Changes made during a checkpoint go into the next one.
 #[derive(Debug)]
 pub struct PersistSchedule {
@@ -33,6 +74,12 @@ pub struct PersistSchedule {
     is_unsynced: bool,
     started_at: Millis,
     synced_at: Millis,
+    /// The room that the disk had after the last checkpoint.
+    room: DiskRoom,
+    /// The room promised to the values in the checkpoint that is being written.
+    promised_in_progress: u64,
+    /// The room promised to the values that wait for the next checkpoint.
+    promised: u64,
 }
 
 impl PersistSchedule {
@@ -46,7 +93,30 @@ impl PersistSchedule {
             is_unsynced: false,
             started_at: now,
             synced_at: now,
+            room: DiskRoom::UNLIMITED,
+            promised_in_progress: 0,
+            promised: 0,
         }
+    }
+
+    /// Promises room on the disk to values of these sizes in bytes. Returns false, and promises
+    /// nothing, if they do not all fit beside the values that are not written yet.
+    pub fn claim_room(&mut self, source: ValueSource, sizes: impl Iterator<Item = usize>) -> bool {
+        let room = match source {
+            ValueSource::Client => self.room.for_clients,
+            ValueSource::Peer => self.room.for_peers,
+        };
+        let needed: u64 = sizes.map(log_bytes).sum();
+        let fits = needed <= room.saturating_sub(self.promised_in_progress + self.promised);
+        if fits {
+            self.promised += needed;
+        }
+        fits
+    }
+
+    /// Records the room that the disk has after the checkpoint in progress.
+    pub fn set_room(&mut self, room: DiskRoom) {
+        (self.room, self.promised_in_progress) = (room, 0);
     }
 
     /// Records that data has changed. Returns true if the caller must schedule a call of
@@ -73,6 +143,7 @@ impl PersistSchedule {
             return None;
         }
         (self.is_dirty, self.started_at, self.in_progress) = (false, now, Some(sync));
+        self.promised_in_progress = std::mem::take(&mut self.promised);
         Some(sync)
     }
 
@@ -121,6 +192,28 @@ mod tests {
         assert_eq!(schedule.finish(), (true, false));
         assert_eq!(schedule.begin(300), None);
         assert_eq!(schedule.begin(1_100), Some(true), "progress");
+    }
+
+    #[test]
+    fn values_that_are_not_written_yet_count_against_the_room() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+        let room = DiskRoom {
+            for_clients: 3 * log_bytes(1_000),
+            for_peers: 4 * log_bytes(1_000),
+        };
+        schedule.set_room(room);
+        let claim = |schedule: &mut PersistSchedule, source, values| {
+            schedule.claim_room(source, std::iter::repeat_n(1_000, values))
+        };
+        assert!(claim(&mut schedule, ValueSource::Client, 2));
+        schedule.begin(1);
+        assert!(!claim(&mut schedule, ValueSource::Client, 2));
+        assert!(claim(&mut schedule, ValueSource::Peer, 2));
+        assert!(!claim(&mut schedule, ValueSource::Peer, 1));
+        assert!(claim(&mut schedule, ValueSource::Peer, 0), "only deletes");
+        schedule.set_room(room);
+        assert!(claim(&mut schedule, ValueSource::Client, 1));
+        assert!(!claim(&mut schedule, ValueSource::Client, 1));
     }
 
     #[test]

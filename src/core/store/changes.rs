@@ -3,28 +3,21 @@
 //! The store encodes each change as it happens. The thread that writes the changes to disk
 //! therefore shares no data with the store, and the store never waits for that thread.
 //!
-//! Each batch of changes also rewrites some slots in full, in round-robin order. Once all slots
-//! have been rewritten, the log records from before that cycle are obsolete. This compacts the log
-//! incrementally, without a separate snapshot.
+//! Each batch of changes also rewrites some slots in full, which the `compaction` module chooses.
+//! Once all slots have been rewritten, the log records from before that cycle are obsolete. This
+//! compacts the log incrementally, without a separate snapshot.
 
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use super::compaction::Compaction;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{Content, Dependencies, Value, Version, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-use crate::core::sharding::placement::{SLOTS, Slot, slot_of_str};
+use crate::core::sharding::placement::{Slot, slot_of_str};
 use crate::core::sharding::slots::SlotSet;
-
-/// Log compaction rewrites this many bytes of live data for each byte that changes. With a factor
-/// of 1, the log is about twice as large as the live data. The node then writes about two bytes to
-/// disk for each changed byte.
-const REWRITE_FACTOR: u64 = 1;
-/// The assumed size of a log record that holds no changes. Each record earns log compaction a
-/// budget for this many bytes, so compaction also progresses on an idle node.
-const RECORD_OVERHEAD_BYTES: u64 = 512;
 
 /// One change to the store, as it is read from the log. In the log, each change is preceded by its
 /// length. This encoding is part of the data directory's format.
@@ -98,6 +91,9 @@ pub struct StoreChanges {
     /// For each writer, the timestamp of its latest garbage-collected tombstone at the end of this
     /// batch.
     pub collected: Clock,
+    /// The size beyond which the log holds far more than the store, and should report its
+    /// [`LogUsage`](super::LogUsage).
+    pub log_bytes_max: u64,
 }
 
 /// The error for bytes that are not a valid sequence of changes. The store has already applied the
@@ -118,20 +114,23 @@ impl StoreChanges {
     }
 }
 
-/// Collects the store's changes for the next batch of the write-ahead log. Also tracks which slot
-/// log compaction rewrites next.
+/// Returns the number of bytes that `write` takes in the log.
+pub(super) fn encoded_size(write: &Write) -> usize {
+    let put = ChangeRef::Put(&write.key, &write.version);
+    let size = postcard::serialize_with_flavor(&put, postcard::ser_flavors::Size::default());
+    LENGTH_BYTES + size.unwrap_or_default()
+}
+
+/// Collects the store's changes for the next batch of the write-ahead log.
 #[derive(Debug)]
 pub(super) struct ChangeLog {
     changes: StoreChanges,
-    /// The next slot to rewrite in full.
-    next_slot: Slot,
-    /// The number of bytes that log compaction may still spend on rewriting slots.
-    rewrite_budget: u64,
+    pub(super) compaction: Compaction,
 }
 
 impl ChangeLog {
     pub(super) fn record_put(&mut self, write: &Write) {
-        self.rewrite_budget += REWRITE_FACTOR * write.weight() as u64;
+        self.compaction.earn(write);
         let put = ChangeRef::Put(&write.key, &write.version);
         self.changes.append(&put);
     }
@@ -152,8 +151,7 @@ impl Store {
     pub fn start_change_log(&mut self, from: Slot) {
         self.change_log = Some(ChangeLog {
             changes: StoreChanges::default(),
-            next_slot: from,
-            rewrite_budget: 0,
+            compaction: Compaction::starting_at(from),
         });
     }
 
@@ -164,22 +162,12 @@ impl Store {
         let Some(mut log) = self.change_log.take() else {
             return StoreChanges::default();
         };
-        log.rewrite_budget += REWRITE_FACTOR * RECORD_OVERHEAD_BYTES;
-        let first = log.next_slot;
-        let mut count = 0;
-        for _ in 0..SLOTS {
-            let bytes = self.slots[usize::from(log.next_slot)].summary.bytes + 1;
-            if bytes > log.rewrite_budget {
-                break;
-            }
-            log.rewrite_budget -= bytes;
-            count += 1;
-            log.next_slot = (log.next_slot + 1) % SLOTS;
-        }
-        if count > 0 {
-            let slots = (first..SLOTS).chain(0..first).take(count);
-            log.record_clear(&slots.clone().collect());
-            let versions = slots.flat_map(|slot| &self.slots[usize::from(slot)].versions);
+        let slots = log.compaction.take_slots(self);
+        if !slots.is_empty() {
+            log.record_clear(&slots);
+            let versions = slots
+                .iter()
+                .flat_map(|slot| &self.slots[usize::from(slot)].versions);
             for (key, version) in versions {
                 log.changes.append(&ChangeRef::Put(key, version));
             }
@@ -191,6 +179,7 @@ impl Store {
         };
         let mut changes = std::mem::replace(&mut log.changes, next);
         changes.collected = self.collected.clone();
+        changes.log_bytes_max = self.log_bytes_max();
         self.change_log = Some(log);
         changes
     }

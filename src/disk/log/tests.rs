@@ -1,11 +1,17 @@
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
+use super::super::error::LogError;
+use super::super::frame::HEADER_BYTES;
+use super::super::log_end;
 use super::super::record::{CheckpointEncoder, Recovery};
+use super::super::scan::scan;
+use super::super::segment::{segment_numbers, segment_path};
 use super::super::{DataDirectory, Disk, PersistBatch, PersistOutcome};
 use super::*;
 use crate::core::causality::clock::{Clock, Watermark};
@@ -16,16 +22,31 @@ use crate::core::id::writer::Generation;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
 use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{Store, StoreChanges};
 use crate::core::testing::{member, write_after, write_id};
 use crate::core::wire::{ProgressReport, ServingStatus};
+
+fn open(path: &Path, replay: impl FnMut(Record, &Arc<SlotSet>)) -> Result<Log, LogError> {
+    Ok(Log::resume(scan(path, replay)?).unwrap())
+}
+
+impl Log {
+    /// Appends and commits a record, and returns its size in bytes.
+    fn write(&mut self, record: &Record, sync: bool) -> Result<usize, WriteError> {
+        self.append(record)?;
+        self.commit(sync).map(|()| self.buffer.len())
+    }
+}
 
 /// A temporary directory for one log.
 struct LogDirectory(TempDir);
 
 impl LogDirectory {
     fn new() -> Self {
-        Self(TempDir::new().unwrap())
+        let directory = TempDir::new().unwrap();
+        format_file::FormatFile::open_or_create(directory.path(), None, 0).unwrap();
+        Self(directory)
     }
 
     fn path(&self) -> &Path {
@@ -35,12 +56,18 @@ impl LogDirectory {
     /// Opens the log and returns the numbers of the records that [`write_generations`] wrote.
     fn read(&self) -> Result<Vec<u64>, LogError> {
         let mut generations = Vec::new();
-        Log::open(self.path(), |record, _| {
+        open(self.path(), |record, _| {
             if let Record::Generation(generation) = record {
                 generations.push(generation.wall_ms() - 1_000);
             }
         })?;
         Ok(generations)
+    }
+
+    /// Removes the segment that opening the log has started, and the record of it.
+    fn undo_open(&self) {
+        fs::remove_file(self.last_segment()).unwrap();
+        fs::remove_file(self.path().join(log_end::FILE_NAME)).unwrap();
     }
 
     fn last_segment(&self) -> PathBuf {
@@ -56,7 +83,7 @@ impl LogDirectory {
 /// Writes generation records of equal length, numbered 1 to `records`. Syncs the log after record
 /// number `synced`. Returns the segment's bytes and the offset of the first generation record.
 fn write_generations(directory: &LogDirectory, records: u64, synced: u64) -> (Vec<u8>, usize) {
-    let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+    let mut log = open(directory.path(), |_, _| ()).unwrap();
     let start = fs::read(directory.last_segment()).unwrap().len();
     for n in 1..=records {
         let record = Record::Generation(Generation::new(1_000 + n, 0));
@@ -79,7 +106,7 @@ fn a_log_truncated_within_a_record_keeps_all_earlier_records() {
         );
         let next = directory.last_segment();
         assert_ne!(next, file, "opening starts a new segment");
-        fs::remove_file(next).unwrap();
+        directory.undo_open();
     }
 }
 
@@ -113,14 +140,14 @@ fn a_flipped_bit_is_corruption_in_synced_data_and_the_end_of_the_log_in_unsynced
                 assert!(at >= unsynced, "{at}");
                 let before = ((at - start) / record) as u64;
                 assert_eq!(generations, (1..=before).collect::<Vec<_>>());
-                fs::remove_file(directory.last_segment()).unwrap();
+                directory.undo_open();
             }
         }
     }
 }
 
 #[test]
-fn a_missing_or_truncated_segment_is_an_error_unless_it_is_the_last() {
+fn a_missing_or_truncated_segment_is_an_error() {
     let directory = LogDirectory::new();
     let (bytes, _) = write_generations(&directory, 2, 0);
     let first = directory.last_segment();
@@ -135,9 +162,58 @@ fn a_missing_or_truncated_segment_is_an_error_unless_it_is_the_last() {
 }
 
 #[test]
+fn a_log_whose_newest_segment_is_missing_or_empty_is_an_error() {
+    let directory = LogDirectory::new();
+    write_generations(&directory, 1, 1);
+    write_generations(&directory, 1, 1);
+    let newest = directory.last_segment();
+    fs::write(&newest, "").unwrap();
+    assert!(matches!(directory.read(), Err(LogError::Corrupt(_, 0))));
+    fs::remove_file(&newest).unwrap();
+    assert!(matches!(directory.read(), Err(LogError::Missing(path)) if path == newest));
+    fs::remove_file(directory.last_segment()).unwrap();
+    assert!(matches!(directory.read(), Err(LogError::NoSegments)));
+}
+
+#[test]
+fn a_directory_opens_wherever_its_creation_was_interrupted() {
+    let complete = LogDirectory::new();
+    let read = |name| fs::read(complete.path().join(name)).unwrap();
+    let (end, format) = (read("log-end"), read("causet-format"));
+    let (segment, start) = write_generations(&complete, 0, 0);
+    let steps: [(&str, &[u8]); 9] = [
+        ("log-end", b""),
+        ("log-end", &end),
+        ("causet-format.new", b""),
+        ("causet-format.new", &format),
+        ("causet-format", &format),
+        ("lock", b""),
+        ("000000000001.log", b""),
+        ("000000000001.log", &segment[..start - 1]),
+        ("000000000001.log", &segment),
+    ];
+    for done in 0..=steps.len() {
+        let directory = TempDir::new().unwrap();
+        for (name, contents) in &steps[..done] {
+            fs::write(directory.path().join(name), contents).unwrap();
+        }
+        let opened = crate::disk::open(directory.path(), None, 1_000, 0, oneshot::channel().0);
+        assert!(opened.is_ok(), "after {done} steps: {:?}", opened.err());
+    }
+}
+
+#[test]
+fn compaction_resumes_at_the_start_of_oldest_slots_that_wrap_around() {
+    let directory = LogDirectory::new();
+    let mut log = open(directory.path(), |_, _| ()).unwrap();
+    mark_rewritten(&mut log.rewritten_in, &SlotSet::between(100, 199), 2);
+    assert_eq!(log.oldest_slot(), 200);
+}
+
+#[test]
 fn a_log_reopens_after_obsolete_segments_were_deleted() {
     let directory = LogDirectory::new();
-    let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+    let mut log = open(directory.path(), |_, _| ()).unwrap();
     let checkpoint = checkpoint(Generation::new(1_000, 0));
     let mut persist = |complete_slots: SlotSet| {
         let changes = StoreChanges {
@@ -164,7 +240,7 @@ fn a_log_reopens_after_obsolete_segments_were_deleted() {
     assert!(!segment_path(directory.path(), 2).exists());
     fs::write(segment_path(directory.path(), 1), first).unwrap();
     for _ in 0..2 {
-        Log::open(directory.path(), |_, _| ()).unwrap();
+        open(directory.path(), |_, _| ()).unwrap();
     }
 }
 
@@ -202,7 +278,7 @@ fn contents(store: &Store) -> BTreeMap<Key, u64> {
 fn after_a_power_failure_the_store_recovers_to_the_last_synced_checkpoint_or_a_later_one() {
     for seed in 0..30 {
         let (mut rng, directory) = (ChaCha8Rng::seed_from_u64(seed), LogDirectory::new());
-        let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+        let mut log = open(directory.path(), |_, _| ()).unwrap();
         let (mut store, mut encoder) = (Store::default(), CheckpointEncoder::default());
         store.start_change_log(0);
         let checkpoint = checkpoint(Generation::new(1_000, 0));
@@ -229,7 +305,7 @@ fn after_a_power_failure_the_store_recovers_to_the_last_synced_checkpoint_or_a_l
         }
         let (file, synced_bytes) = (
             directory.last_segment(),
-            usize::try_from(log.synced).unwrap(),
+            usize::try_from(log.current.synced).unwrap(),
         );
         let mut bytes = fs::read(&file).unwrap();
         let (from, to) = (rng.random_range(synced_bytes..=bytes.len()), bytes.len());
@@ -241,7 +317,7 @@ fn after_a_power_failure_the_store_recovers_to_the_last_synced_checkpoint_or_a_l
         }
         fs::write(&file, bytes).unwrap();
         let mut recovery = Recovery::start();
-        Log::open(directory.path(), |record, superseded| {
+        open(directory.path(), |record, superseded| {
             recovery.replay(record, superseded);
         })
         .unwrap();
@@ -264,22 +340,21 @@ fn empty_batch(sync: bool) -> PersistBatch {
 #[tokio::test]
 async fn a_failed_sync_is_reported_and_fails_all_later_batches() {
     let directory = LogDirectory::new();
-    let mut log = Log::open(directory.path(), |_, _| ()).unwrap();
+    let mut log = open(directory.path(), |_, _| ()).unwrap();
     // A pipe accepts writes but cannot be synced.
     let (_reader, writer) = io::pipe().unwrap();
-    let segment = std::mem::replace(&mut log.file, std::os::fd::OwnedFd::from(writer).into());
+    let segment = std::mem::replace(
+        &mut log.current.file,
+        std::os::fd::OwnedFd::from(writer).into(),
+    );
     let (failed, failure) = oneshot::channel();
     let disk = DataDirectory::start(
         log,
         (directory.path().to_owned(), Generation::UNKNOWN),
-        segment,
+        vec![segment],
         failed,
     )
     .unwrap();
-    assert_ne!(
-        disk.persist(empty_batch(false)).await,
-        PersistOutcome::Failed
-    );
     assert_eq!(
         disk.persist(empty_batch(true)).await,
         PersistOutcome::Failed
@@ -310,7 +385,7 @@ fn the_stable_clock_is_written_once_per_segment_and_recovered_with_the_merge_sta
 
     let directory = LogDirectory::new();
     let (mut log, mut encoder) = (
-        Log::open(directory.path(), |_, _| ()).unwrap(),
+        open(directory.path(), |_, _| ()).unwrap(),
         CheckpointEncoder::default(),
     );
     let collected: Clock = [(write_id(1, 5).writer, Timestamp::from_ms(5))]
@@ -324,7 +399,7 @@ fn the_stable_clock_is_written_once_per_segment_and_recovered_with_the_merge_sta
     assert!(first > 10_000 && second < 500, "{first}, {second}");
 
     let mut recovery = Recovery::start();
-    Log::open(directory.path(), |record, superseded| {
+    open(directory.path(), |record, superseded| {
         recovery.replay(record, superseded);
     })
     .unwrap();

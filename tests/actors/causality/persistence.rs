@@ -1,8 +1,10 @@
 //! Checkpoints, with and without a data directory (protocol §14).
 
+use std::sync::Arc;
+
 use causet::core::id::writer::WriteId;
-use causet::core::replication::persistence::SyncPolicy;
-use causet::core::wire::{ProgressReport, ServingStatus};
+use causet::core::replication::persistence::{DiskRoom, SyncPolicy};
+use causet::core::wire::{ProgressReport, PushRefusal, PushResponse, ServingStatus};
 use causet::messages::causality::{PersistTick, Persisted};
 use causet::messages::store::Persist;
 
@@ -31,9 +33,17 @@ async fn tick(node: &Harness) -> Persist {
     only(take!(node.store, ToStore::Persist))
 }
 
+fn persisted(report: Arc<ProgressReport>) -> Persisted {
+    Persisted {
+        report,
+        room: DiskRoom::UNLIMITED,
+        is_compacting: false,
+    }
+}
+
 async fn complete(node: &Harness, persist: &Persist) {
     let report = persist.checkpoint.report.clone();
-    node.send(Persisted { report }).await;
+    node.send(persisted(report)).await;
 }
 
 fn covers(report: &ProgressReport, write: WriteId) -> bool {
@@ -54,7 +64,7 @@ fn a_replica_without_a_disk_never_persists() {
         let written = node.put(&[]).await.id();
         node.send(PersistTick).await;
         let report = node.report(1, &[]).into();
-        node.send(Persisted { report }).await;
+        node.send(persisted(report)).await;
         pass(2_000).await;
         assert!(node.persist_ticks.borrow().is_empty());
         assert!(node.store.borrow().is_empty());
@@ -122,6 +132,32 @@ fn with_a_sync_interval_a_timer_syncs_the_last_write_and_only_then_it_is_reporte
         assert!(synced.sync);
         complete(&node, &synced).await;
         assert!(is_reported(&node, written).await);
+    });
+}
+
+#[test]
+fn a_compaction_gets_its_next_checkpoint_without_a_write() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        node.put(&[]).await;
+        let mut done = persisted(tick(&node).await.checkpoint.report);
+        done.is_compacting = true;
+        node.send(done).await;
+        complete(&node, &tick(&node).await).await;
+        assert!(node.persist_ticks.borrow().is_empty());
+    });
+}
+
+#[test]
+fn a_push_is_refused_while_the_disk_has_no_room_for_its_values() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        node.put(&[]).await;
+        let mut done = persisted(tick(&node).await.checkpoint.report);
+        (done.room.for_clients, done.room.for_peers) = (0, 0);
+        node.send(done).await;
+        let response = node.push(write(id(2, 1), &[])).await.await.unwrap();
+        assert_eq!(response, PushResponse::Refused(PushRefusal::Overloaded));
     });
 }
 

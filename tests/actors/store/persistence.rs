@@ -1,14 +1,17 @@
 //! A store with a disk responds to writes only after it has persisted them.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use causet::core::membership::cluster::ClusterState;
+use causet::core::replication::persistence::DiskRoom;
 use causet::core::replication::replica::{MergeMarks, ReplicaCheckpoint};
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::Store as VersionStore;
+use causet::core::sharding::placement::SLOTS;
+use causet::core::sharding::slots::SlotSet;
+use causet::core::store::{LogUsage, SegmentUsage, Store as VersionStore};
 use causet::core::wire::{PushResponse, RepairPage};
 use causet::disk::{Disk, PersistBatch, PersistOutcome};
 use causet::messages::store::{AcknowledgePush, ApplyPage, Persist};
@@ -20,17 +23,27 @@ use super::{Fixture, Outcome, Setup};
 use crate::builders::{at, generation, member, put, report, times_of};
 use crate::support::{answered, in_virtual_time, pass};
 
-const SUCCESS: PersistOutcome = PersistOutcome::Persisted { disk_full: false };
+const SUCCESS: PersistOutcome = PersistOutcome::Persisted {
+    room: DiskRoom::UNLIMITED,
+    usage: None,
+};
 
 /// A disk on which each batch stays pending until the test completes it.
 #[derive(Debug, Default)]
-struct FakeDisk(RefCell<VecDeque<(PersistBatch, oneshot::Sender<PersistOutcome>)>>);
+struct FakeDisk {
+    pending: RefCell<VecDeque<(PersistBatch, oneshot::Sender<PersistOutcome>)>>,
+    is_full: Cell<bool>,
+}
 
 impl Disk for FakeDisk {
     fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
         let (sender, outcome) = oneshot::channel();
-        self.0.borrow_mut().push_back((batch, sender));
+        self.pending.borrow_mut().push_back((batch, sender));
         Box::pin(async { outcome.await.unwrap_or(PersistOutcome::Failed) })
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_full.get()
     }
 
     fn finish(&self) -> LocalBoxFuture<'static, ()> {
@@ -41,7 +54,11 @@ impl Disk for FakeDisk {
 impl FakeDisk {
     /// Completes the oldest pending batch, lets the store react, and returns the batch.
     async fn complete(&self, outcome: PersistOutcome) -> PersistBatch {
-        let (batch, sender) = self.0.borrow_mut().pop_front().expect("a pending batch");
+        let (batch, sender) = self
+            .pending
+            .borrow_mut()
+            .pop_front()
+            .expect("a pending batch");
         sender.send(outcome).unwrap();
         pass(1).await;
         batch
@@ -199,9 +216,33 @@ fn the_store_counts_as_full_while_its_disk_is_nearly_full() {
         let (store, disk) = store_with_disk();
         for disk_full in [true, true, false] {
             store.persist(1, true).await;
-            disk.complete(PersistOutcome::Persisted { disk_full }).await;
+            disk.is_full.set(disk_full);
+            disk.complete(SUCCESS).await;
         }
         assert_eq!(store.store_full_reports().await, [true, false]);
+    });
+}
+
+#[test]
+fn a_log_that_reports_garbage_is_compacted_by_the_next_batch() {
+    in_virtual_time(async {
+        let (store, disk) = store_with_disk();
+        store.apply([put("k", 1)]);
+        store.persist(1, true).await;
+        let (bytes, slots) = (10 << 20, (0..SLOTS).collect());
+        let (room, segments) = (DiskRoom::UNLIMITED, vec![SegmentUsage { bytes, slots }]);
+        let usage = Some(LogUsage {
+            segments,
+            room: 1 << 20,
+        });
+        disk.complete(PersistOutcome::Persisted { room, usage })
+            .await;
+        store.persist(2, true).await;
+        let batch = disk.complete(SUCCESS).await;
+        assert_eq!(batch.changes.complete_slots, SlotSet::all());
+        assert_eq!(recovered_times(&batch), [1]);
+        let reports = store.persisted.take().into_iter();
+        assert!(reports.map(|it| it.is_compacting).eq([true, false]));
     });
 }
 

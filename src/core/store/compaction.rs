@@ -1,0 +1,208 @@
+//! Decides which slots the next batch rewrites, so that the write-ahead log can drop old segments.
+//!
+//! Normally compaction keeps pace with the writes: each changed byte earns a rewritten one, in
+//! round-robin order of the slots. That pace frees nothing when the writes stop, as they do on a
+//! full disk, and little after deletes, which are small.
+//!
+//! The log therefore reports its [`LogUsage`] while its disk is short of room or it is far larger
+//! than the data. Compaction then follows a plan instead. Rewriting takes room before it frees any,
+//! so the plan starts only if it frees room overall and never needs more than there is.
+
+use super::Store;
+use super::changes::encoded_size;
+use crate::core::causality::write::Write;
+use crate::core::sharding::placement::{SLOTS, Slot};
+use crate::core::sharding::slots::SlotSet;
+
+/// The assumed size of a log record that holds no changes. Each record earns a budget for this many
+/// bytes, so compaction also progresses on an idle node.
+const RECORD_OVERHEAD_BYTES: u64 = 512;
+/// A planned compaction rewrites about this many bytes in each batch. Clients' writes wait for one
+/// such batch at most.
+const STEP_BYTES: u64 = 1 << 20;
+/// A plan must free at least one byte for this many rewritten bytes.
+const COST_PER_GAIN_MAX: u64 = 16;
+/// A plan must free at least this many bytes.
+const GAIN_BYTES_MIN: u64 = 256 << 10;
+/// The number of versions from which a plan estimates the encoded size of all others.
+const SAMPLE_SIZE: usize = 64;
+
+/// The finished segments of the log, and the room that its disk has for compacting them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogUsage {
+    /// The segments, oldest first. The log deletes them in this order only.
+    pub segments: Vec<SegmentUsage>,
+    /// The number of bytes by which compaction may grow the log.
+    pub room: u64,
+}
+
+/// One segment of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SegmentUsage {
+    /// The number of bytes that deleting the segment frees.
+    pub bytes: u64,
+    /// The slots that must be rewritten before the segment can be deleted, in ascending order.
+    pub slots: Vec<Slot>,
+}
+
+/// The progress of log compaction.
+#[derive(Debug)]
+pub(super) struct Compaction {
+    /// The next slot to rewrite in full.
+    next_slot: Slot,
+    /// The number of bytes that compaction has earned and not spent.
+    budget: u64,
+    /// The slots that a plan has chosen for the next batch; `None` at the normal pace.
+    planned: Option<Vec<Slot>>,
+}
+
+impl Compaction {
+    pub(super) fn starting_at(next_slot: Slot) -> Self {
+        Self {
+            next_slot,
+            budget: 0,
+            planned: None,
+        }
+    }
+
+    /// Earns one rewritten byte for each byte of `write`. The log is then about twice as large as
+    /// the live data, and the node writes about two bytes to disk for each changed byte.
+    pub(super) fn earn(&mut self, write: &Write) {
+        self.budget += write.weight() as u64;
+    }
+
+    /// Returns the slots that the next batch rewrites.
+    pub(super) fn take_slots(&mut self, store: &Store) -> SlotSet {
+        if let Some(planned) = self.planned.take() {
+            self.next_slot = planned.last().map_or(self.next_slot, |it| (it + 1) % SLOTS);
+            self.budget = 0;
+            return planned.into_iter().collect();
+        }
+        self.budget += RECORD_OVERHEAD_BYTES;
+        let (first, mut count) = (self.next_slot, 0);
+        for _ in 0..SLOTS {
+            let bytes = store.slots[usize::from(self.next_slot)].summary.bytes + 1;
+            if bytes > self.budget {
+                break;
+            }
+            self.budget -= bytes;
+            count += 1;
+            self.next_slot = (self.next_slot + 1) % SLOTS;
+        }
+        (first..SLOTS).chain(0..first).take(count).collect()
+    }
+}
+
+impl Store {
+    /// Makes the next batch of changes compact the log as far as `usage` allows, instead of at the
+    /// pace of the writes. Returns true if that batch has slots to rewrite.
+    pub fn plan_compaction(&mut self, usage: &LogUsage) -> bool {
+        let Some(mut log) = self.change_log.take() else {
+            return false;
+        };
+        let planned = self.next_step(usage, log.compaction.next_slot);
+        let has_work = !planned.is_empty();
+        log.compaction.planned = Some(planned);
+        self.change_log = Some(log);
+        has_work
+    }
+
+    /// Returns the first slots of the plan for `usage`, in round-robin order from `next_slot`.
+    fn next_step(&self, usage: &LogUsage, next_slot: Slot) -> Vec<Slot> {
+        let encoded_bytes = self.size_estimator();
+        let segments = &usage.segments[..worthwhile_segments(usage, &encoded_bytes)];
+        let slots = segments.iter().flat_map(|segment| {
+            let wrapped = segment.slots.partition_point(|slot| *slot < next_slot);
+            let (wrapped, ahead) = segment.slots.split_at(wrapped);
+            ahead.iter().chain(wrapped).copied()
+        });
+        // A step ends early rather than take room that only the deletion of a segment provides.
+        let (step, mut spent) = (STEP_BYTES.min(usage.room), 0);
+        let fits = |slot: &Slot| {
+            let is_first = spent == 0;
+            spent += encoded_bytes(*slot);
+            spent <= if is_first { usage.room } else { step }
+        };
+        slots.take_while(fits).collect()
+    }
+
+    /// Returns the size beyond which the log is compacted without waiting for writes. The normal
+    /// pace keeps the log well below it.
+    pub(super) fn log_bytes_max(&self) -> u64 {
+        4 * self.summary.bytes + (4 << 20)
+    }
+
+    /// Returns a function that estimates the size of a slot in the log. A version's weight counts
+    /// its memory, which for a small value is several times its encoded size.
+    fn size_estimator(&self) -> impl Fn(Slot) -> u64 + '_ {
+        let sample = self.writes().take(SAMPLE_SIZE);
+        let excess = sample.map(|it| it.weight().saturating_sub(encoded_size(&it)));
+        let excess = excess.min().unwrap_or(0) as u64;
+        move |slot| {
+            let summary = self.slots[usize::from(slot)].summary;
+            let versions = summary.keys + summary.tombstones;
+            summary.bytes.saturating_sub(excess * versions)
+        }
+    }
+}
+
+/// Returns the number of oldest segments that are worth compacting and that the room suffices for.
+fn worthwhile_segments(usage: &LogUsage, encoded_bytes: impl Fn(Slot) -> u64) -> usize {
+    let (mut cost, mut freed, mut worthwhile) = (0, 0, 0);
+    for (index, segment) in usage.segments.iter().enumerate() {
+        cost += segment
+            .slots
+            .iter()
+            .map(|it| encoded_bytes(*it))
+            .sum::<u64>();
+        if cost > usage.room.saturating_add(freed) {
+            break;
+        }
+        freed += segment.bytes;
+        if freed >= cost + GAIN_BYTES_MIN.max(cost / COST_PER_GAIN_MAX) {
+            worthwhile = index + 1;
+        }
+    }
+    worthwhile
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// Plans for segments of 10 MiB. Each must have the given MiB rewritten before its deletion.
+    fn plan(room_mib: u64, live_mib: &[Slot]) -> usize {
+        let segment = |live: &Slot| SegmentUsage {
+            bytes: 10 * MIB,
+            slots: vec![*live],
+        };
+        let usage = LogUsage {
+            segments: live_mib.iter().map(segment).collect(),
+            room: room_mib * MIB,
+        };
+        worthwhile_segments(&usage, |slot| u64::from(slot) * MIB)
+    }
+
+    #[test]
+    fn a_log_without_garbage_is_not_rewritten() {
+        assert_eq!(plan(100, &[10, 10, 10]), 0);
+    }
+
+    #[test]
+    fn segments_without_live_data_need_no_room() {
+        assert_eq!(plan(0, &[0, 0]), 2);
+    }
+
+    #[test]
+    fn the_room_that_one_segment_frees_serves_the_next() {
+        assert_eq!(plan(2, &[2, 9, 5]), 3);
+    }
+
+    #[test]
+    fn a_plan_that_would_run_out_of_room_before_it_gains_does_not_start() {
+        assert_eq!(plan(13, &[12, 12, 0]), 0);
+        assert_eq!(plan(14, &[12, 12, 0]), 3);
+    }
+}

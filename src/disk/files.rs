@@ -1,0 +1,50 @@
+//! Creates files and directories that only their owner can read.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+
+/// Returns options that open a file for writing. A new file gets mode 600, and an existing one
+/// keeps its mode.
+pub(super) fn writable() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.write(true).mode(0o600);
+    options
+}
+
+/// Creates a directory and its missing ancestors with mode 700.
+pub(super) fn create_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Syncs the ancestors of a directory within its file system, so that the directory survives a
+/// power failure. An earlier process may have created any of them and died before it synced them.
+pub(super) fn sync_ancestors(path: &Path) -> io::Result<()> {
+    let (mut path, mut child) = (path.to_owned(), fs::metadata(path)?);
+    loop {
+        path.push("..");
+        let parent = match File::open(&path) {
+            // This user can read every directory that it has created.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => return Ok(()),
+            parent => parent?,
+        };
+        let metadata = parent.metadata()?;
+        if metadata.dev() != child.dev() || metadata.ino() == child.ino() {
+            return Ok(());
+        }
+        match parent.sync_all() {
+            Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => return Ok(()),
+            synced => synced?,
+        }
+        child = metadata;
+    }
+}
+
+/// True if an operation failed for lack of blocks or inodes, on the file system or in a quota.
+pub(super) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+    )
+}

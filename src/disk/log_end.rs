@@ -1,0 +1,54 @@
+//! The `log-end` file, which says how far the log reaches at least.
+//!
+//! The segments prove that no older segment is missing, but nothing in them points to a newer one.
+//! The position in this file is a lower bound, and is written only after the log has been synced up
+//! to it. A stale or missing file therefore never makes an intact directory look damaged. Versions
+//! that do not know the file can use the directory in between.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use super::files;
+
+pub(super) const FILE_NAME: &str = "log-end";
+
+/// A position up to which the log has been synced. The default stands for a directory whose first
+/// segment has not been created yet.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LogEnd {
+    pub(super) segment: u64,
+    pub(super) bytes: u64,
+}
+
+impl LogEnd {
+    /// Returns `None` if the directory has no such file, or if its creation was interrupted.
+    pub(super) fn read(directory: &Path) -> io::Result<Option<Self>> {
+        match fs::read(directory.join(FILE_NAME)) {
+            Ok(bytes) => Ok(Self::parse(&String::from_utf8_lossy(&bytes))),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (segment, bytes) = text.lines().next()?.split_once(' ')?;
+        let (segment, bytes) = (segment.parse().ok()?, bytes.parse().ok()?);
+        Some(Self { segment, bytes })
+    }
+
+    /// Opens the file for [`LogEnd::write`], and creates it if necessary.
+    pub(super) fn open(directory: &Path) -> io::Result<File> {
+        let path = directory.join(FILE_NAME);
+        files::writable().create(true).open(path)
+    }
+
+    /// Overwrites the file in place and syncs it. The line has a fixed length within one sector, so
+    /// the write is atomic and needs no further inode.
+    pub(super) fn write(self, file: &File) -> io::Result<()> {
+        let line = format!("{:012} {:020}\n", self.segment, self.bytes);
+        file.write_all_at(line.as_bytes(), 0)?;
+        file.sync_data()
+    }
+}

@@ -1,0 +1,168 @@
+//! The segment files of the log: their names, their writing, and checks that they are still intact.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use super::files::{self, is_out_of_space};
+use super::frame::{self, frames};
+use super::record::Record;
+
+/// One file of the log.
+#[derive(Debug)]
+pub(super) struct Segment {
+    pub(super) number: u64,
+    pub(super) path: PathBuf,
+    /// The size of the segment's complete records.
+    pub(super) bytes: u64,
+    /// The file's inode and modification time when it was last known to be intact. The log does not
+    /// use it for the segment that is being written.
+    stamp: (u64, i64, i64),
+}
+
+impl Segment {
+    pub(super) fn new(directory: &Path, number: u64) -> Self {
+        Self {
+            number,
+            path: segment_path(directory, number),
+            bytes: 0,
+            stamp: (0, 0, 0),
+        }
+    }
+
+    /// Records that the file with this metadata is intact.
+    pub(super) fn stamp(&mut self, metadata: &Metadata) {
+        self.stamp = stamp_of(metadata);
+    }
+
+    /// True if the path of this finished segment still leads to all of its records.
+    ///
+    /// A new stamp alone is no damage: backup tools touch files, and some network file systems
+    /// renumber inodes. The contents decide in that case.
+    pub(super) fn is_intact(&mut self) -> io::Result<bool> {
+        let metadata = fs::metadata(&self.path)?;
+        if metadata.len() != self.bytes {
+            return Ok(false);
+        }
+        if stamp_of(&metadata) != self.stamp {
+            let contents = fs::read(&self.path)?;
+            let intact: usize = frames(&contents).map(|frame| frame.length()).sum();
+            if intact as u64 != self.bytes {
+                return Ok(false);
+            }
+            self.stamp(&metadata);
+        }
+        Ok(true)
+    }
+
+    /// Writes `tail` over the last bytes of the segment's records, which equal it. Then cuts off
+    /// anything after it, and syncs the file.
+    ///
+    /// After a failed sync, Linux keeps the unwritten pages in its cache and marks them clean. A
+    /// later process can read them and a later sync succeeds, but they never reach the disk unless
+    /// they are written again.
+    pub(super) fn rewrite_tail(&self, tail: &[u8]) -> io::Result<()> {
+        let file = files::writable().open(&self.path)?;
+        drop_clean_pages(&file);
+        file.write_all_at(tail, self.bytes - tail.len() as u64)?;
+        file.set_len(self.bytes)?;
+        file.sync_all()
+    }
+}
+
+/// The segment that is being written.
+#[derive(Debug)]
+pub(super) struct OpenSegment {
+    pub(super) segment: Segment,
+    pub(super) file: File,
+    /// The metadata of `file` when it was opened, which identifies the file.
+    identity: Metadata,
+    /// The number of bytes that have been synced.
+    pub(super) synced: u64,
+    /// The number of bytes that have been committed.
+    pub(super) committed: u64,
+}
+
+impl OpenSegment {
+    /// Opens a segment whose records are all synced, and creates its file if necessary.
+    pub(super) fn open(segment: Segment) -> io::Result<Self> {
+        let mut options = files::writable();
+        let file = options.append(true).create(true).open(&segment.path)?;
+        Ok(Self {
+            identity: file.metadata()?,
+            file,
+            synced: segment.bytes,
+            committed: segment.bytes,
+            segment,
+        })
+    }
+
+    /// Creates a segment that names `first` as the oldest one still needed. Does not sync it.
+    pub(super) fn create(directory: &Path, number: u64, first: u64) -> io::Result<Self> {
+        let mut created = Self::open(Segment::new(directory, number))?;
+        let start = frame::encode(&Record::SegmentStart { first }, 0, Vec::new())?;
+        created.append(&start)?;
+        created.committed = created.segment.bytes;
+        Ok(created)
+    }
+
+    /// Appends all of `bytes`, or nothing if the disk has no room for them.
+    pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let written = self.file.write_all(bytes);
+        match &written {
+            Ok(()) => self.segment.bytes += bytes.len() as u64,
+            Err(error) if is_out_of_space(error) => {
+                let length = self.file.metadata()?.len().min(self.segment.bytes);
+                // The caller must not retry after a partial record, so this error has another kind.
+                self.file.set_len(length).map_err(io::Error::other)?;
+            }
+            Err(_) => {}
+        }
+        written
+    }
+
+    /// True if the segment's path still leads to the open file, and that file has all records.
+    pub(super) fn is_intact(&self) -> io::Result<bool> {
+        let (found, open) = (fs::metadata(&self.segment.path)?, &self.identity);
+        let is_same = (found.dev(), found.ino()) == (open.dev(), open.ino());
+        Ok(is_same && found.len() == self.segment.bytes)
+    }
+
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        if self.synced < self.segment.bytes {
+            self.file.sync_data()?;
+            self.synced = self.segment.bytes;
+        }
+        Ok(())
+    }
+}
+
+/// Drops a file's clean pages from the cache. A page whose write has failed may carry a stale
+/// mapping to its disk block, which overwriting the page would not correct.
+fn drop_clean_pages(file: &File) {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
+fn stamp_of(metadata: &Metadata) -> (u64, i64, i64) {
+    (metadata.ino(), metadata.mtime(), metadata.mtime_nsec())
+}
+
+pub(super) fn segment_path(directory: &Path, number: u64) -> PathBuf {
+    directory.join(format!("{number:012}.log"))
+}
+
+/// Returns the numbers of the segments in a directory, in ascending order.
+pub(super) fn segment_numbers(directory: &Path) -> io::Result<Vec<u64>> {
+    let mut numbers = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        let number = path.file_stem().and_then(|it| it.to_str()?.parse().ok());
+        numbers.extend(number.filter(|number| segment_path(directory, *number) == path));
+    }
+    numbers.sort_unstable();
+    Ok(numbers)
+}

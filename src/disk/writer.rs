@@ -1,0 +1,189 @@
+//! The thread that appends to the log of a data directory.
+//!
+//! A write that fails for lack of space is repeated, because it has changed nothing. Any other
+//! failure ends the thread. In particular a failed sync is never repeated, because a later success
+//! would not prove that the earlier data reached the disk.
+
+use std::fs::File;
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use tokio::sync::oneshot;
+
+use super::error::WriteError;
+use super::files::is_out_of_space;
+use super::log::Log;
+use super::record::{CheckpointEncoder, Record};
+use super::{Disk, DiskError, PersistBatch, PersistOutcome};
+use crate::core::id::writer::Generation;
+
+/// The time between two attempts to write to a disk that has no room left.
+const RETRY_EVERY: Duration = Duration::from_millis(100);
+
+/// A request to the writer thread, which executes requests in order.
+#[derive(Debug)]
+enum Command {
+    Persist(PersistBatch),
+    Finish,
+}
+
+/// The state that both threads need while a command is still in progress.
+#[derive(Debug, Default)]
+struct Flags {
+    /// The writer thread sets this while the disk has no room for clients' values.
+    is_full: AtomicBool,
+    /// [`Disk::finish`] sets this, so that the writer thread stops waiting for room.
+    is_stopping: AtomicBool,
+}
+
+/// A [`Disk`] that appends to the log of a data directory from a dedicated thread.
+#[derive(Debug)]
+pub struct DataDirectory {
+    commands: mpsc::Sender<(Command, oneshot::Sender<PersistOutcome>)>,
+    flags: Arc<Flags>,
+}
+
+impl DataDirectory {
+    /// Starts the writer thread, which holds `locks` until it exits. If the thread fails, it sends
+    /// the error to `failed` before it drops the reply to its command.
+    pub(super) fn start(
+        log: Log,
+        (path, generation): (PathBuf, Generation),
+        locks: Vec<File>,
+        failed: oneshot::Sender<DiskError>,
+    ) -> io::Result<Self> {
+        let (commands, receiver) = mpsc::channel::<(_, oneshot::Sender<_>)>();
+        let flags = Arc::<Flags>::default();
+        let mut writer = Writer {
+            encoder: (log.current_segment(), CheckpointEncoder::default()),
+            flags: flags.clone(),
+            log,
+            path,
+            generation,
+        };
+        writer.report_room();
+        let thread = thread::Builder::new().name("disk".to_owned());
+        thread.spawn(move || {
+            let _locks = locks;
+            for (command, reply) in &receiver {
+                match writer.execute(command) {
+                    Ok(outcome) => drop(reply.send(outcome)),
+                    Err(error) => return drop(failed.send(error.in_directory(&writer.path))),
+                }
+            }
+        })?;
+        Ok(Self { commands, flags })
+    }
+
+    fn submit(&self, command: Command) -> impl Future<Output = PersistOutcome> + 'static {
+        let (reply, outcome) = oneshot::channel();
+        let _ = self.commands.send((command, reply));
+        async move { outcome.await.unwrap_or(PersistOutcome::Failed) }
+    }
+}
+
+impl Disk for DataDirectory {
+    fn persist(&self, batch: PersistBatch) -> LocalBoxFuture<'static, PersistOutcome> {
+        Box::pin(self.submit(Command::Persist(batch)))
+    }
+
+    fn is_full(&self) -> bool {
+        self.flags.is_full.load(Ordering::Relaxed)
+    }
+
+    fn finish(&self) -> LocalBoxFuture<'static, ()> {
+        self.flags.is_stopping.store(true, Ordering::Relaxed);
+        let synced = self.submit(Command::Finish);
+        Box::pin(async move {
+            synced.await;
+        })
+    }
+}
+
+struct Writer {
+    log: Log,
+    path: PathBuf,
+    generation: Generation,
+    /// The number of a segment, and the encoder for its checkpoints.
+    encoder: (u64, CheckpointEncoder),
+    flags: Arc<Flags>,
+}
+
+impl Writer {
+    fn execute(&mut self, command: Command) -> Result<PersistOutcome, WriteError> {
+        let needs_compaction = match command {
+            Command::Persist(batch) => self.persist(batch)?,
+            Command::Finish => self.finish().map(|()| false)?,
+        };
+        self.report_room();
+        Ok(PersistOutcome::Persisted {
+            room: self.log.space().room(),
+            usage: needs_compaction.then(|| self.log.usage()),
+        })
+    }
+
+    /// Persists a batch. Returns true if compaction should not wait for further writes.
+    fn persist(&mut self, batch: PersistBatch) -> Result<bool, WriteError> {
+        // Older segments get deleted, so a checkpoint must not refer back to them.
+        if self.encoder.0 != self.log.current_segment() {
+            self.encoder = (self.log.current_segment(), CheckpointEncoder::default());
+        }
+        let (sync, log_bytes_max) = (batch.sync, batch.changes.log_bytes_max);
+        let record = self.encoder.1.encode(batch);
+        self.append(&record)?;
+        self.log.commit(sync)?;
+        let needs_compaction = self.log.space().is_short() || self.log.bytes() > log_bytes_max;
+        if needs_compaction {
+            self.log.delete_obsolete()?;
+        }
+        Ok(needs_compaction)
+    }
+
+    fn finish(&mut self) -> Result<(), WriteError> {
+        self.log.commit(true)?;
+        self.log.record_end()?;
+        // This record's header states that all earlier records were synced. Recovery can then
+        // report corruption in them, and does not mistake it for a torn write.
+        match self.log.append(&Record::Generation(self.generation)) {
+            // All data is safe without this record.
+            Err(error) if is_out_of_space(&error) => return Ok(()),
+            appended => appended?,
+        }
+        self.log.commit(true)
+    }
+
+    /// Appends a record. Waits for room if even the reserve is used up.
+    fn append(&mut self, record: &Record) -> Result<(), WriteError> {
+        let mut is_waiting = false;
+        while let Err(error) = self.log.append(record) {
+            if !is_out_of_space(&error) || self.flags.is_stopping.load(Ordering::Relaxed) {
+                return Err(error.into());
+            }
+            if !std::mem::replace(&mut is_waiting, true) {
+                let path = self.path.display();
+                log::error!("cannot write to {path}: {error}; writes wait until space is freed");
+                self.flags.is_full.store(true, Ordering::Relaxed);
+            }
+            thread::park_timeout(RETRY_EVERY);
+        }
+        Ok(())
+    }
+
+    fn report_room(&self) {
+        let is_full = self.log.space().room().is_full();
+        let was_full = self.flags.is_full.swap(is_full, Ordering::Relaxed);
+        let path = self.path.display();
+        if is_full && !was_full {
+            log::warn!(
+                "the disk of {path} is short of space, inodes or quota: PUTs get 507 until keys are deleted or space is freed"
+            );
+        } else if was_full && !is_full {
+            log::info!("the disk of {path} has room again");
+        }
+    }
+}
