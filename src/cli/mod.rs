@@ -6,7 +6,6 @@
 
 mod cluster;
 mod default_command;
-#[allow(dead_code)]
 mod encoding;
 mod escape;
 mod export;

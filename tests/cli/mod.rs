@@ -12,6 +12,7 @@ mod forget;
 mod gateways;
 mod health;
 mod help;
+mod import;
 mod keys;
 mod output;
 mod packages;

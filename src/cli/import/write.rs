@@ -1,0 +1,147 @@
+//! The second pass over the input: one PUT for each key, several at a time.
+
+use std::time::Duration;
+
+use awc::http::Method;
+use tokio::task::JoinSet;
+use tokio::task::coop::consume_budget;
+use tokio::time::{Instant, sleep};
+
+use super::entry::{Entry, Refusal};
+use super::pending::{Pending, remaining_s};
+use super::records::Place;
+use super::report::{Outcome, Report};
+use crate::admin_client::{AdminClient, DEFAULT_TIMEOUT, Endpoint, KeyRequest, Response};
+
+/// The maximum number of PUTs in flight.
+const CONCURRENCY: usize = 32;
+/// No further PUT starts while the values in flight have this size. The limit bounds the memory,
+/// and lets each large body arrive within the replica's timeout.
+const IN_FLIGHT_MAX_BYTES: usize = 4 << 20;
+/// How long the import retries a key that the cluster cannot accept yet. Then the import stops.
+/// The client's own limit for a replica without progress is longer, so such a PUT is not retried.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Writes all pending entries. Fails if the cluster stops accepting them.
+pub(super) async fn write_all(
+    node: &Endpoint,
+    mut pending: Pending<'_>,
+    report: &mut Report,
+) -> Result<(), String> {
+    let client = AdminClient::pooled(DEFAULT_TIMEOUT).without_timeout();
+    let mut writes = Writes::default();
+    while !pending.is_done() || !writes.tasks.is_empty() {
+        if pending.is_done() || writes.is_full() {
+            let (place, outcome) = writes.next_outcome().await?;
+            report.add(place, outcome);
+        } else if let Some((place, entry)) = pending.read_record(report)? {
+            let (client, node, bytes) = (client.clone(), node.clone(), entry.value.len());
+            writes.start(
+                place,
+                bytes,
+                async move { write(&client, &node, &entry).await },
+            );
+        } else {
+            // A long run of skipped records must not starve the PUTs in flight.
+            consume_budget().await;
+        }
+    }
+    Ok(())
+}
+
+/// The PUTs in flight.
+#[derive(Default)]
+struct Writes {
+    /// Each task returns the place of its entry, the size of its value, and its result.
+    tasks: JoinSet<(Place, usize, Result<Outcome, String>)>,
+    bytes: usize,
+}
+
+impl Writes {
+    fn is_full(&self) -> bool {
+        self.tasks.len() >= CONCURRENCY || self.bytes >= IN_FLIGHT_MAX_BYTES
+    }
+
+    fn start(
+        &mut self,
+        place: Place,
+        bytes: usize,
+        write: impl Future<Output = Result<Outcome, String>> + 'static,
+    ) {
+        self.bytes += bytes;
+        self.tasks
+            .spawn_local(async move { (place, bytes, write.await) });
+    }
+
+    /// Waits until one of the PUTs ends.
+    async fn next_outcome(&mut self) -> Result<(Place, Outcome), String> {
+        let ended = self.tasks.join_next().await.expect("a PUT is in flight");
+        let (place, bytes, result) = ended.map_err(|error| error.to_string())?;
+        self.bytes -= bytes;
+        let stop = |reason| format!("{place}: {reason}; fix that, then import again");
+        Ok((place, result.map_err(stop)?))
+    }
+}
+
+/// Writes one entry, with retries. Fails if the cluster has not accepted or refused it in time.
+async fn write(client: &AdminClient, node: &Endpoint, entry: &Entry) -> Result<Outcome, String> {
+    let start = Instant::now();
+    let mut has_whole_seconds = false;
+    loop {
+        let ttl_s = match remaining_s(entry) {
+            Some(..=0.0) => return Ok(Outcome::Expired),
+            Some(seconds) if has_whole_seconds => Some(seconds.ceil()),
+            ttl_s => ttl_s,
+        };
+        let request = KeyRequest {
+            value: Some(&entry.value),
+            ttl_s,
+            metadata: None,
+            ..KeyRequest::new(Method::PUT, &entry.key)
+        };
+        let reason = match client
+            .send_key_request(node, &request)
+            .await
+            .map(|it| it.http)
+        {
+            Err(error) => format!("no response from {node}: {error}"),
+            Ok(response) => match response.status {
+                201 => return Ok(Outcome::Created),
+                200 => return Ok(Outcome::Replaced),
+                // The largest value leaves no room in the body for a fraction of a second.
+                413 if ttl_s.is_some() && !has_whole_seconds => {
+                    has_whole_seconds = true;
+                    continue;
+                }
+                400 | 413 => return Ok(refusal(entry, &response)),
+                _ => format!("{node} returned {}", response.summary()),
+            },
+        };
+        if start.elapsed() > RETRY_TIMEOUT {
+            return Err(reason);
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn refusal(entry: &Entry, response: &Response) -> Outcome {
+    let reason = match response.error_text() {
+        Some(error) if error == "Key is too long" => key_too_long(entry),
+        Some(_) if response.status == 413 => value_too_large(entry),
+        Some(error) => error,
+        None => response.summary(),
+    };
+    let key = Some(entry.key.clone());
+    Outcome::Refused(Refusal { key, reason })
+}
+
+pub(super) fn key_too_long(entry: &Entry) -> String {
+    let chars = entry.key.chars().count();
+    format!("Key is too long: it has {chars} characters; raise --key-max-chars on the replicas")
+}
+
+pub(super) fn value_too_large(entry: &Entry) -> String {
+    let bytes = entry.value.len();
+    format!("Value is too large: it has {bytes} bytes; raise --body-max-bytes on the replicas")
+}
