@@ -19,6 +19,9 @@ use crate::core::sharding::placement::SLOTS;
 use crate::core::store::Store;
 use crate::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};
 
+/// The longest time that a save takes, in microseconds.
+pub(super) const SLOW_SAVE_US: u64 = 400_000;
+
 /// The storage of one machine: its disk, and the writes that its operating system has not synced.
 #[derive(Debug)]
 pub(super) struct Machine(Rc<RefCell<DiskImage>>);
@@ -186,7 +189,7 @@ impl Disk for SimulatedDisk {
             let rng = &mut image.borrow_mut().rng;
             // One save in a hundred may take much longer, as on a busy disk.
             let latency_max_us = if rng.random_bool(0.01) {
-                400_000
+                SLOW_SAVE_US
             } else {
                 3_000
             };

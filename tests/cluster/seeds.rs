@@ -106,6 +106,15 @@ fn replicas_converge_after_a_node_with_a_fast_clock_has_forgotten_all_others() {
 }
 
 #[test]
+fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
+    for seed in [11_000_055, 11_000_666] {
+        run_all(seed..seed + 1, |seed| {
+            Plan::from_seed(seed).with_accidents()
+        });
+    }
+}
+
+#[test]
 fn fresh_seeds_pass() {
     let (started, mut batch) = (Instant::now(), BatchSummary::default());
     let mut seed = fresh_seed();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::super::clients::TTL_MAX_MS;
+use super::super::disk::SLOW_SAVE_US;
 use super::super::network::{NetworkConditions, Route};
 use super::super::samples::{metric_family, parse_samples};
 use super::{Cluster, Run};
@@ -60,9 +61,8 @@ impl Run {
     }
 
     pub(super) async fn wait_for_convergence(&mut self, faults_ended: Instant) {
-        let timeout = self.plan.cluster.at_distance(CONVERGENCE_TIMEOUT);
-        let timeout = timeout.max(CONVERGENCE_TIMEOUT + 10 * self.slowest_link());
-        let detected = Instant::now() + self.plan.cluster.at_distance(DETECTION_DELAY);
+        let timeout = self.contract_bound(CONVERGENCE_TIMEOUT);
+        let detected = Instant::now() + self.contract_bound(DETECTION_DELAY);
         self.wait_until(detected).await;
         while let Some(why) = self.disagreement().await {
             if faults_ended.elapsed() > timeout {
@@ -78,6 +78,18 @@ impl Run {
         if let Some(why) = self.differing_values().await {
             self.violation("replicas differ", why);
         }
+        if self.plan.cluster.disks.is_some() {
+            // The last pages of a merge fill a small mailbox until they are on disk. They wait for
+            // the save in progress, and then for their own.
+            let saved = Instant::now() + Duration::from_micros(2 * SLOW_SAVE_US);
+            self.wait_until(saved).await;
+        }
+    }
+
+    /// Extends a bound for a fast network by ten round trips, as contract §3 does.
+    fn contract_bound(&self, bound: Duration) -> Duration {
+        let planned = self.plan.cluster.at_distance(bound);
+        planned.max(bound + 10 * self.slowest_link())
     }
 
     /// Returns the longest round trip that a node has measured, if it exceeds the 10 ms that the
