@@ -41,7 +41,8 @@ pub(crate) use self::response::Response;
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request fails if its response body is longer than this. Exports are streamed and are exempt.
-const RESPONSE_MAX_BYTES: usize = 4 << 20;
+/// The longest responses are digests, with about 55 bytes for each entry of a vector clock.
+const RESPONSE_MAX_BYTES: usize = 64 << 20;
 
 /// The client closes a pooled connection that has been idle for this long. A replica would close it
 /// later.

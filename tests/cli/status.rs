@@ -6,7 +6,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::await_output;
+use super::{await_output, scripted_node};
 use crate::support::ports::{self, loopback};
 use crate::support::{Cluster, Metadata, TIMEOUT, causet, run, until};
 
@@ -163,4 +163,25 @@ fn every_link_is_listed_on_request_and_in_json() {
     await_output(&cluster[0], &["status", "--links"], 0, &row);
     let link = format!("\"peer\":\"{other}\"");
     await_output(&cluster[0], &["status", "--json"], 0, &link);
+}
+
+#[test]
+fn a_replica_with_a_large_digest_is_compared_like_any_other() {
+    let cluster = Cluster::start(2);
+    let node = scripted_node::editing(&cluster[0], "/internal/v1/digest", |_, body| {
+        *body = body.replace(r#""hash":""#, r#""hash":"other "#) + &" ".repeat(5 << 20);
+    });
+    let arguments = ["status", "--node", &node];
+    await_output(&cluster[0], &arguments, 1, "but different values");
+}
+
+#[test]
+fn a_cluster_is_not_well_if_a_digest_cannot_be_read() {
+    let cluster = Cluster::start(2);
+    let node = scripted_node::editing(&cluster[0], "/internal/v1/digest", |status, _| {
+        *status = 500;
+    });
+    let output = cluster[0].cli(&["status", "--node", &node]).expect_code(1);
+    let problem = format!("{} sends no readable digest", cluster[0].name());
+    assert!(output.stdout.contains(&problem), "{output:?}");
 }

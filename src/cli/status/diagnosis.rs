@@ -45,6 +45,7 @@ impl Diagnosis {
         }
         problems.extend(under_replicated_shards(cluster));
         problems.extend(diverging_pairs(replicas));
+        problems.extend(uncompared_replicas(replicas));
         problems.extend(pending_merge(replicas));
         if problems.is_empty() {
             problems.extend(lag_of_unreachable_replicas(cluster));
@@ -279,6 +280,24 @@ fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let findings = pairs.into_iter().map(|((one, other), next)| {
         let what = format!("{one} and {other} have the same writes, but different values");
         Finding::new(what, next)
+    });
+    findings.collect()
+}
+
+/// Reports each replica without a digest, if another replica of its shard has responded. The
+/// command must not claim that the two agree.
+fn uncompared_replicas(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
+    let has_peer = |replica: &&ReplicaSnapshot| {
+        let mut up = replicas.iter().filter(|it| it.state == ReplicaState::Up);
+        up.any(|it| it.address != replica.address && it.shard == replica.shard)
+    };
+    let uncompared = replicas.iter().filter(|it| it.lacks_digest);
+    let findings = uncompared.filter(has_peer).map(|replica| {
+        let address = replica.address;
+        Finding::new(
+            format!("{address} sends no readable digest, so its data cannot be compared"),
+            "check again; if this persists, read its log",
+        )
     });
     findings.collect()
 }

@@ -120,6 +120,11 @@ impl NodeReport {
         }
     }
 
+    /// True if the member serves clients, but its data cannot be compared with that of its peers.
+    pub(super) fn lacks_digest(&self) -> bool {
+        self.is_serving() && self.digest.is_none()
+    }
+
     /// True if the member serves clients.
     pub(super) fn is_serving(&self) -> bool {
         self.readiness == Readiness::Ready
@@ -184,11 +189,13 @@ impl ClusterResponses {
         }
     }
 
-    /// True if no replica misses a write, and replicas with the same writes hold the same values.
+    /// True if every replica that serves clients has sent its digest, no replica misses a write, and
+    /// replicas with the same writes hold the same values.
     fn all_agree(&self) -> bool {
         let mut reports = self.reports.iter().flatten();
         let diverges = |one| self.digests().any(|other| other.diverges_from(one));
-        reports.all(|report| report.lag.is_none()) && !self.digests().any(diverges)
+        reports.all(|report| report.lag.is_none() && !report.lacks_digest())
+            && !self.digests().any(diverges)
     }
 
     fn digests(&self) -> impl Iterator<Item = &Digest> {

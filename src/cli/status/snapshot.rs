@@ -48,6 +48,9 @@ pub(super) struct ReplicaSnapshot {
     pub(super) unseen_peers: Vec<Address>,
     /// A replica that has applied the same writes but holds different values, if there is one.
     pub(super) diverges_from: Option<Address>,
+    /// True if the member serves clients but sent no readable digest. `lag` and `diverges_from` are
+    /// then unknown.
+    pub(super) lacks_digest: bool,
 }
 
 /// Whether a member is reachable and serves clients.
@@ -151,6 +154,7 @@ fn describe(
             .filter(|peer| *peer != address && is_serving(*peer))
             .collect(),
         diverges_from: diverging_peer(responses, address),
+        lacks_digest: report.is_some_and(NodeReport::lacks_digest),
     }
 }
 

@@ -29,6 +29,7 @@ fn cluster(metrics: &[&str]) -> ClusterSnapshot {
             lag: None,
             unseen_peers: Vec::new(),
             diverges_from: None,
+            lacks_digest: false,
         };
         replica.set_metrics(Metrics::new((*text).to_owned()));
         replica
