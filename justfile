@@ -18,6 +18,10 @@ lint:
 image:
     docker build -t causet .
 
+# Install the packaged crates, the git repository and the wheel, and run the README's example
+package-check:
+    scripts/package-check
+
 # Run every check that a change must pass before it is merged
 ci:
     bash .ci/run
