@@ -33,9 +33,11 @@ pub(super) fn print(text: &str) -> Result<(), OutputError> {
     Ok(out.write_all(text.as_bytes()).and_then(|()| out.flush())?)
 }
 
-/// Writes `line` and a line break to standard error, and ignores errors.
+/// Writes `line` and a line break to standard error, and ignores errors. Control characters are
+/// escaped, except line breaks, tabs, and a leading carriage return that overwrites a progress count.
 pub(super) fn eprint_line(line: &str) {
-    let _ = writeln!(io::stderr(), "{line}");
+    let (start, text) = line.split_at(usize::from(line.starts_with('\r')));
+    let _ = writeln!(io::stderr(), "{start}{}", escape::lines(text));
 }
 
 /// Returns standard input. If it is a terminal, first prints a hint that the command awaits input.
