@@ -25,18 +25,23 @@ fn usable_from(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
 /// Returns the lowest memory limit of a cgroup and its ancestors. `group` is a line of
 /// `/proc/self/cgroup`, such as `0::/system.slice/causet.service`, or `4:memory:/docker/1234` with
 /// cgroup v1.
+///
+/// `memory.high` counts as a limit: above it the kernel throttles the process, which then misses
+/// its heartbeats.
 fn cgroup_limit(group: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let (_, group) = group.split_once(':')?;
     let (controllers, path) = group.split_once(':')?;
-    let (root, file) = match controllers {
-        "" => ("/sys/fs/cgroup", "memory.max"),
-        "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    let (root, files): (_, &[&str]) = match controllers {
+        "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
+        "memory" => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
         _ => return None,
     };
     // A container may see its host's cgroup path, which is not mounted inside it. Its own limit is
     // then found at the root.
     let groups = Path::new(path.trim_start_matches('/')).ancestors();
-    let limits = groups.filter_map(|group| read(&Path::new(root).join(group).join(file)));
+    let groups = groups.map(|group| Path::new(root).join(group));
+    let paths = groups.flat_map(|group| files.iter().map(move |file| group.join(file)));
+    let limits = paths.filter_map(|path| read(&path));
     limits
         .filter_map(|cgroup_limit| cgroup_limit.trim().parse().ok())
         .min()
@@ -72,6 +77,21 @@ mod tests {
         assert_eq!(usable("268435456\n", "max\n"), Some(256 * MEBIBYTE));
         assert_eq!(usable("268435456\n", "134217728\n"), Some(128 * MEBIBYTE));
         assert_eq!(usable("max\n", "max\n"), Some(1_024 * MEBIBYTE));
+    }
+
+    #[test]
+    fn the_throttling_limit_of_a_service_or_its_slice_counts_like_the_hard_one() {
+        let in_service = ("/proc/self/cgroup", "0::/system.slice/causet.service\n");
+        let max = ("/sys/fs/cgroup/system.slice/memory.max", "268435456\n");
+        for file in [
+            "/sys/fs/cgroup/system.slice/causet.service/memory.high",
+            "/sys/fs/cgroup/system.slice/memory.high",
+        ] {
+            let usable = |high| usable_with(&[in_service, max, (file, high)]);
+            assert_eq!(usable("134217728\n"), Some(128 * MEBIBYTE));
+            assert_eq!(usable("536870912\n"), Some(256 * MEBIBYTE));
+            assert_eq!(usable("max\n"), Some(256 * MEBIBYTE));
+        }
     }
 
     #[test]

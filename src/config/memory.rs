@@ -81,7 +81,7 @@ impl Settings {
         }
         let (needed, memory, culprits) = (needed >> 20, memory >> 20, culprits.join(", "));
         Some(format!(
-            "{culprits}: all limits together may take {needed} MiB, but only {memory} MiB of memory are available; if it uses more, the operating system will kill this replica"
+            "{culprits}: all limits together may take {needed} MiB, but only {memory} MiB of memory are available; if it uses more, the operating system will throttle or kill this replica"
         ))
     }
 
