@@ -56,6 +56,8 @@ pub struct Settings {
     /// The log filter, in the syntax of `env_logger`. The default logs causet's own events and the
     /// warnings of libraries.
     pub log: String,
+    /// The form of the log's lines.
+    pub log_format: LogFormat,
 }
 
 impl Settings {
@@ -76,7 +78,21 @@ impl Settings {
             storage: StorageSettings::default(),
             allowed_origins: Vec::new(),
             log: "warn,actix_http=off,causet=info".to_owned(),
+            log_format: LogFormat::default(),
         }
+    }
+
+    /// Returns the flag and the value of each setting that limits a size, a count or a time.
+    pub fn named_limits(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let is_limit = |flag: &str| flag.contains("max") || flag == "forget-after-ms";
+        SETTINGS
+            .iter()
+            .filter_map(move |setting| match &setting.kind {
+                SettingKind::Number(number) if is_limit(setting.flag) => {
+                    Some((setting.flag, number.get(self)))
+                }
+                _ => None,
+            })
     }
 
     /// Returns the initial shard map that these settings describe. A running cluster may already
@@ -91,6 +107,21 @@ impl Settings {
             Some(shards) => ShardMap::initial(self.view.iter().copied().map(Member::new), shards),
         }
     }
+}
+
+/// The form of the log's lines. In either form, one event takes exactly one line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum LogFormat {
+    /// Text for people.
+    #[default]
+    Text,
+    /// A JSON object, for log collectors.
+    Json,
+}
+
+impl LogFormat {
+    /// Every format with its name in the `log-format` setting.
+    pub const NAMED: [(&str, Self); 2] = [("text", Self::Text), ("json", Self::Json)];
 }
 
 fn is_ipv6(address: Address) -> bool {

@@ -5,7 +5,8 @@
 //! the kernel closes it if this process dies.
 //!
 //! Each replica runs in its own process group. Ctrl-C therefore reaches only this process, which
-//! then stops the replicas.
+//! then stops the replicas. SIGHUP keeps its inherited effect: a closed terminal ends this process
+//! and thereby the replicas, unless the user has started it with `nohup`.
 
 mod demo;
 mod logs;
@@ -16,7 +17,8 @@ mod walkthrough;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub(super) use self::demo::{DemoArgs, run as run_demo};
 use self::logs::LogMerger;
@@ -30,7 +32,8 @@ use super::{FAILED, USAGE_ERROR, block_on, fail};
 use crate::admin_client::AdminClient;
 use crate::config::SettingsError;
 
-/// `causet cluster` fails if the replicas are not ready within this time.
+/// `causet cluster` fails if the replicas are not ready within this time after they have loaded
+/// their data.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A replica that has not stopped within this time is killed. A graceful stop takes under 2 s.
 const STOP_TIMEOUT: Duration = Duration::from_secs(9);
@@ -70,7 +73,7 @@ async fn run_cluster(args: &ClusterArgs, variables: &Variables) -> Result<(), Cl
     let plan = ClusterPlan::new(args, variables)?;
     let mut signals = Signals::listen().map_err(ClusterError::Signals)?;
     plan.check_ports()?;
-    let logs = LogMerger::start().map_err(ClusterError::Start)?;
+    let logs = LogMerger::start(plan.log_format).map_err(ClusterError::Start)?;
     let mut replicas = Vec::new();
     // There is no early return below, so `stop` always runs.
     let result = serve(&plan, &logs, &mut replicas, &mut signals).await;
@@ -118,15 +121,20 @@ async fn wait_until_ready(
     replicas: &mut [ReplicaProcess],
 ) -> Result<(), ClusterError> {
     let all_ready = async {
-        while !process::all_ready(&plan.addresses).await {
-            sleep(READY_POLL_INTERVAL).await;
+        let mut deadline = Instant::now() + READY_TIMEOUT;
+        while !timeout_at(deadline, process::all_ready(&plan.addresses)).await? {
+            if timeout_at(deadline, process::any_loading(&plan.addresses)).await? {
+                deadline = Instant::now() + READY_TIMEOUT;
+            }
+            timeout_at(deadline, sleep(READY_POLL_INTERVAL)).await?;
         }
+        Ok::<(), Elapsed>(())
     };
     let limit = format!("the replicas were not ready within {READY_TIMEOUT:?}");
     tokio::select! {
         biased;
         (_, exit) = process::next_exit(replicas) => Err(ClusterError::NotReady(exit)),
-        ready = timeout(READY_TIMEOUT, all_ready) => ready.map_err(|_| ClusterError::NotReady(limit)),
+        ready = all_ready => ready.map_err(|_| ClusterError::NotReady(limit)),
     }
 }
 

@@ -15,6 +15,7 @@ mod health;
 mod import;
 mod keys;
 mod local_replica;
+mod logging;
 mod manual;
 mod memory;
 mod node_args;

@@ -3,19 +3,20 @@
 //! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
 //! The handlers for SIGTERM and SIGINT are therefore installed before the node starts.
 
+use std::fmt::Display;
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use log::{error, info, warn};
+use log::{Level, info, warn};
 use tokio::sync::oneshot;
 
 use super::default_command::ALONE_VARIABLE;
 use super::settings::SettingsArgs;
-use super::signals::Signals;
+use super::signals::{self, Signals};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, fail, memory};
-use crate::config::{RawSetting, SettingSource, Settings, SettingsError};
+use super::{FAILED, USAGE_ERROR, block_on, logging, memory};
+use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::node::{self, ServeError};
 
@@ -75,13 +76,35 @@ const DISK_SETTINGS: [&str; 2] = ["sync", "sync-interval-ms"];
 /// Runs the replica until a signal arrives (or standard input ends, if that was requested), and
 /// then stops it gracefully.
 pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
-    let mut settings = match args.settings(variables) {
-        Ok(settings) => settings,
-        Err(error) => return fail(USAGE_ERROR, &error),
-    };
-    start_logging(&settings);
-    abort_on_panic();
     let raw = args.raw(variables);
+    let settings = match args.settings(variables) {
+        Ok(settings) => settings,
+        Err(error) => return fail_without_log(USAGE_ERROR, &raw, &error),
+    };
+    let format = settings.log_format;
+    let log = match logging::start(&settings.log, format) {
+        Ok(log) => log,
+        Err(error) => return fail_without_log(FAILED, &raw, &RunError::Log(error)),
+    };
+    let error = block_on(serve(settings, &raw, args.stop_on_stdin_eof)).err();
+    let code = if error.is_some() { FAILED } else { 0 };
+    log.finish(error.map(|error| logging::process_line(format, Level::Error, &error)));
+    ExitCode::from(code)
+}
+
+/// Prints an error from before the start of the log. Uses the requested log format, unless that
+/// setting is itself invalid.
+fn fail_without_log(code: u8, raw: &[RawSetting], error: &dyn Display) -> ExitCode {
+    let format = raw.iter().find(|raw| raw.flag == "log-format");
+    let format = format.and_then(|raw| raw.log_format().ok());
+    let line = logging::process_line(format.unwrap_or(LogFormat::Text), Level::Error, error);
+    // If standard error is closed, the exit code still reports the failure.
+    let _ = std::io::stderr().write_all(line.as_bytes());
+    ExitCode::from(code)
+}
+
+/// Logs the settings that have no effect, and those whose absence may surprise the operator.
+fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
     if settings.view.len() == 1 && settings.storage.data_dir.is_none() {
         info!("running alone: for a cluster, set SOCKET_ADDRESS and VIEW at each replica");
     }
@@ -94,13 +117,6 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
             warn!("{} has no effect without --data-dir", raw.source);
         }
     }
-    if let Some(memory) = memory::usable() {
-        fit_limits_to_memory(&mut settings, memory, &raw);
-    }
-    match block_on(serve(settings, args.stop_on_stdin_eof)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(FAILED, &error),
-    }
 }
 
 /// The reason why a replica ended without a graceful stop.
@@ -108,6 +124,8 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
 enum RunError {
     #[error(transparent)]
     Serve(#[from] ServeError),
+    #[error("cannot start the log: {0}")]
+    Log(std::io::Error),
     #[error("cannot handle signals: {0}")]
     Signals(std::io::Error),
     #[error("cannot watch standard input: {0}")]
@@ -118,16 +136,28 @@ enum RunError {
     StopTooSlow,
 }
 
-async fn serve(settings: Settings, stop_on_stdin_eof: bool) -> Result<(), RunError> {
+async fn serve(
+    mut settings: Settings,
+    raw: &[RawSetting],
+    stop_on_stdin_eof: bool,
+) -> Result<(), RunError> {
     let mut requests = StopRequests::listen(stop_on_stdin_eof)?;
+    signals::survive_others().map_err(RunError::Signals)?;
+    log_surprises(&settings, raw);
+    let memory = memory::usable();
+    if let Some(memory) = memory {
+        fit_limits_to_memory(&mut settings, memory, raw);
+    }
     let (begin_stop, stop) = oneshot::channel::<()>();
     let stop = async {
         // The sender lives until the stop has begun, so only its message ends the wait.
         let _ = stop.await;
     };
-    until_stopped(node::serve(settings, stop), begin_stop, async || {
-        requests.next().await
-    })
+    until_stopped(
+        node::serve(settings, stop),
+        begin_stop,
+        async || requests.next().await,
+    )
     .await
 }
 
@@ -221,31 +251,6 @@ fn fit_limits_to_memory(settings: &mut Settings, memory: u64, raw: &[RawSetting]
     if let Some(reason) = settings.memory_warning(memory, raw) {
         warn!("{reason}");
     }
-}
-
-fn start_logging(settings: &Settings) {
-    env_logger::Builder::new()
-        .parse_filters(&settings.log)
-        .format(|line, record| {
-            let (at, level) = (::time::UtcDateTime::now(), record.level());
-            let (date, (hour, minute, second)) = (at.date(), at.time().as_hms());
-            let style = line.default_level_style(level);
-            // Continuation lines are indented, so that a message cannot look like several entries.
-            let message = record.args().to_string().replace('\n', "\n    ");
-            let at = format_args!("{date}T{hour:02}:{minute:02}:{second:02}Z");
-            writeln!(line, "[{at} {style}{level:<5}{style:#}] {message}")
-        })
-        .init();
-}
-
-/// Makes any panic abort the process. Otherwise a panic would kill only one actor, and the replica
-/// would serve some requests and drop others. A dead process is safer, because peers notice it and
-/// it recovers after a restart.
-fn abort_on_panic() {
-    std::panic::set_hook(Box::new(|panic| {
-        error!("{panic}; aborting the process");
-        std::process::abort();
-    }));
 }
 
 #[cfg(test)]

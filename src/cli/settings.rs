@@ -99,6 +99,7 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::Listen => "IP",
         SettingKind::Origins => "ORIGIN,…",
         SettingKind::Log => "FILTER",
+        SettingKind::LogFormat => "text|json",
         SettingKind::Directory => "DIR",
         SettingKind::Zone | SettingKind::ClusterName => "NAME",
         SettingKind::Sync => "always|interval|never",

@@ -1,4 +1,4 @@
-//! Handles the stop signals, SIGINT and SIGTERM.
+//! Handles the stop signals, SIGINT and SIGTERM, and the signals that a replica must survive.
 //!
 //! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
 
@@ -29,4 +29,23 @@ impl Signals {
             _ = self.terminate.recv() => "SIGTERM",
         }
     }
+}
+
+/// Keeps two signals from terminating the process.
+///
+/// - SIGHUP comes from a closed terminal, or from a tool that rotates logs or reloads services.
+/// - SIGXFSZ comes with a write beyond the limit on file sizes. The write then fails, which loses a
+///   line of the log or gives a proper error for the data directory.
+pub(super) fn survive_others() -> io::Result<()> {
+    // Tokio keeps a handler installed after its receiver is dropped.
+    drop(signal(SignalKind::from_raw(
+        rustix::process::Signal::XFSZ.as_raw(),
+    ))?);
+    let mut hangups = signal(SignalKind::hangup())?;
+    actix_rt::spawn(async move {
+        while hangups.recv().await.is_some() {
+            log::info!("SIGHUP: ignored; settings change only with a restart");
+        }
+    });
+    Ok(())
 }

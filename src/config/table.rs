@@ -38,6 +38,8 @@ pub enum SettingKind {
     Origins,
     /// A log filter.
     Log,
+    /// The name of a [`LogFormat`](super::LogFormat).
+    LogFormat,
     /// The path of the data directory.
     Directory,
     /// The name of a cluster.
@@ -137,6 +139,7 @@ impl Setting {
             | SettingKind::ClusterName
             | SettingKind::Obsolete(..) => "none".to_owned(),
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
+            SettingKind::LogFormat => "text".to_owned(),
             SettingKind::Sync => "interval".to_owned(),
             SettingKind::Log => format!("RUST_LOG if set, else {}", defaults().log),
             SettingKind::Number(_) if self.flag == "wait-default-ms" => {
@@ -209,6 +212,7 @@ pub static SETTINGS: &[Setting] = &[
     text!("listen", "CAUSET_LISTEN", Listen, "Interface to listen on, for clients and peers"),
     text!("allowed-origins", "CAUSET_ALLOWED_ORIGINS", Origins, "Web origins whose scripts may call this replica, such as https://example.org, comma-separated; * allows all"),
     text!("log", "CAUSET_LOG", Log, "Log filter: LEVEL or MODULE=LEVEL, comma-separated; the levels are off, error, warn, info, debug, trace"),
+    text!("log-format", "CAUSET_LOG_FORMAT", LogFormat, "Form of the log on standard error: text, or json for one object on each line"),
     text!("data-dir", "CAUSET_DATA_DIR", Directory, "Directory in which this replica persists its data; created if missing"),
     text!("cluster-name", "CAUSET_CLUSTER_NAME", ClusterName, "Name of the cluster, such as staging; peers and data directories with another name are refused"),
     text!("sync", "CAUSET_SYNC", Sync, "When writes are synced to disk: always (before the response), interval (within the sync interval), never (left to the operating system)"),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use super::error::quoted;
 use super::{
-    ANY_ORIGIN, NumberSetting, SETTINGS, Setting, SettingKind, SettingSource, Settings,
+    ANY_ORIGIN, LogFormat, NumberSetting, SETTINGS, Setting, SettingKind, SettingSource, Settings,
     SettingsError, SyncMode, Unit, is_ipv6,
 };
 use crate::core::id::writer::Member;
@@ -76,6 +76,21 @@ impl RawSetting {
             "an IP address of this machine, such as 127.0.0.1, or 0.0.0.0 for all";
         let parsed = self.text.parse();
         parsed.map_err(|_| self.invalid(&self.text, "is not an IP address", EXPECTED))
+    }
+
+    /// Parses the value as the name of a log format.
+    ///
+    /// # Errors
+    /// Fails if no format has this name.
+    pub fn log_format(&self) -> Result<LogFormat, SettingsError> {
+        let format = self.choice(LogFormat::NAMED);
+        format.ok_or_else(|| self.invalid(&self.text, "is not a log format", "text or json"))
+    }
+
+    /// Returns the choice that the value names, in upper or lower case.
+    fn choice<T>(&self, named: impl IntoIterator<Item = (&'static str, T)>) -> Option<T> {
+        let mut named = named.into_iter();
+        named.find_map(|(name, choice)| self.text.eq_ignore_ascii_case(name).then_some(choice))
     }
 
     /// Parses `part`, a substring of this setting's value, as a node's address. Ignores a leading
@@ -156,6 +171,7 @@ fn apply(
         SettingKind::Listen => settings.listen = Some(listen(given, settings)?),
         SettingKind::Origins => settings.allowed_origins = parse_origins(given)?,
         SettingKind::Log => settings.log = parse_log(given)?,
+        SettingKind::LogFormat => settings.log_format = given.log_format()?,
         SettingKind::Directory => settings.storage.data_dir = Some(directory(given)?),
         SettingKind::ClusterName => settings.storage.cluster_name = Some(cluster_name(given)?),
         SettingKind::Sync => settings.storage.sync = sync_mode(given)?,
@@ -246,9 +262,7 @@ fn zone(given: &RawSetting) -> Result<Option<Zone>, SettingsError> {
 }
 
 fn sync_mode(given: &RawSetting) -> Result<SyncMode, SettingsError> {
-    let mut named = SyncMode::NAMED.into_iter();
-    let named = named.find(|(name, _)| given.text.eq_ignore_ascii_case(name));
-    let mode = named.map(|(_, mode)| mode);
+    let mode = given.choice(SyncMode::NAMED);
     mode.ok_or_else(|| {
         given.invalid(
             &given.text,

@@ -5,6 +5,8 @@ use std::net::TcpListener;
 use std::ops::Range;
 use std::process::Command;
 
+use tokio::signal::unix::{SignalKind, signal};
+
 use crate::support::http::status;
 use crate::support::ports::{self, are_free, loopback};
 use crate::support::process::{is_running, send_signal};
@@ -95,6 +97,43 @@ fn killing_the_command_stops_its_replicas() {
     let mut cluster = LocalCluster::start(&ports);
     cluster.process.kill();
     await_nothing_left(&cluster.pids, &ports);
+}
+
+#[test]
+fn a_hangup_spares_a_replica_but_ends_the_command_with_all_replicas() {
+    let ports = ports::take_range(2);
+    // Under `nohup` the command would inherit an ignored SIGHUP, and rightly keep running. With a
+    // handler in this process, it starts with the default effect.
+    let runtime = actix_rt::Runtime::new().unwrap();
+    let _handler = runtime.block_on(async { signal(SignalKind::hangup()).unwrap() });
+    let cluster = LocalCluster::start(&ports);
+    send_signal(cluster.pids[0], Signal::HUP);
+    cluster.process.await_stderr_line("SIGHUP: ignored");
+    assert_eq!(status(loopback(ports.start), "/ready"), Some(200));
+    cluster.process.signal(Signal::HUP);
+    await_nothing_left(&cluster.pids, &ports);
+}
+
+#[test]
+fn the_merged_log_can_be_json_that_names_each_node() {
+    let ports = ports::take_range(2);
+    let mut command = cluster(&ports);
+    command.args(["--log-format", "json"]);
+    let cluster = LocalCluster::start_with(&ports, command);
+    cluster.process.signal(Signal::TERM);
+    let log = cluster.process.finish().expect_code(0).stderr;
+    let events = log
+        .lines()
+        .map(|line| serde_json::from_str(line).expect(line));
+    let events: Vec<serde_json::Value> = events.collect();
+    for port in ports {
+        let node = loopback(port).to_string();
+        let mut events = events.iter().filter(|event| event["node"] == node);
+        assert!(
+            events.any(|it| it["message"] == "left the cluster"),
+            "{log}"
+        );
+    }
 }
 
 #[test]

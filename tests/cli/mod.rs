@@ -14,6 +14,7 @@ mod health;
 mod help;
 mod import;
 mod keys;
+mod logging;
 mod output;
 mod packages;
 mod redirect;

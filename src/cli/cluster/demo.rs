@@ -43,7 +43,8 @@ async fn run_demo(base_port: Option<u16>, is_paced: bool) -> Result<(), String> 
     let text = |error: ClusterError| error.to_string();
     let plan = ClusterPlan::for_demo(base_port).map_err(|error| error.to_string())?;
     let mut signals = Signals::listen().map_err(|error| text(ClusterError::Signals(error)))?;
-    let logs = LogMerger::start().map_err(|error| text(ClusterError::Start(error)))?;
+    let logs =
+        LogMerger::start(plan.log_format).map_err(|error| text(ClusterError::Start(error)))?;
     let mut replicas = Vec::new();
     let demo = async {
         for &address in &plan.addresses {

@@ -1,90 +1,69 @@
-//! Merges the replicas' logs, and prefixes each line with the address of its replica.
+//! Merges the replicas' logs, and marks each line with the address of its replica.
 //!
-//! A blocked terminal must not block a replica. This module therefore never stops reading the
-//! replicas' output. If the terminal falls too far behind, the module drops lines and counts them.
+//! This module never stops reading the replicas' output. If the terminal falls too far behind, the
+//! [`LogSink`] drops lines and counts them.
 
-use std::io::Write;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
+use log::Level;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::ChildStderr;
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::cli::logging::{LogSink, process_line};
+use crate::config::LogFormat;
 use crate::core::id::Address;
 
-/// The number of lines that may wait to be printed. Further lines are dropped and counted.
-const LINES_MAX: usize = 1_000;
 /// The maximum length of a log line. The merger splits a longer line into several.
 const LINE_MAX_BYTES: u64 = 8 << 10;
-/// How long the shutdown waits for the remaining lines to be printed.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the shutdown waits for the remaining lines to be read.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Merges the logs of all replicas into this process's standard error.
 #[derive(Debug)]
 pub(super) struct LogMerger {
-    queue: LineQueue,
-    printed: oneshot::Receiver<()>,
-}
-
-/// The sending end of the queue that carries log lines to the printing thread.
-#[derive(Debug, Clone)]
-struct LineQueue {
-    lines: SyncSender<String>,
-    dropped: Arc<AtomicU64>,
-}
-
-impl LineQueue {
-    /// Queues a line, or counts it as dropped if the queue is full. Never blocks.
-    fn push(&self, line: String) {
-        if let Err(TrySendError::Full(_)) = self.lines.try_send(line) {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
-        }
-    }
+    sink: LogSink,
+    format: LogFormat,
+    /// Each task that reads a log holds a clone of the sender, so the channel closes when all have
+    /// ended.
+    readers: (mpsc::Sender<()>, mpsc::Receiver<()>),
 }
 
 impl LogMerger {
-    /// Starts the printing thread. It is a separate thread because writing to a terminal may block.
-    pub(super) fn start() -> std::io::Result<Self> {
-        let (lines, to_print) = sync_channel(LINES_MAX);
-        let (finished, printed) = oneshot::channel();
-        let queue = LineQueue {
-            lines,
-            dropped: Arc::default(),
-        };
-        let dropped = Arc::clone(&queue.dropped);
-        let thread = std::thread::Builder::new().name("logs".to_owned());
-        thread.spawn(move || {
-            print_all(&to_print, &dropped);
-            let _ = finished.send(());
-        })?;
-        Ok(Self { queue, printed })
+    /// Returns a merger for replicas that log in `format`.
+    pub(super) fn start(format: LogFormat) -> std::io::Result<Self> {
+        Ok(Self {
+            sink: LogSink::stderr(format)?,
+            format,
+            readers: mpsc::channel(1),
+        })
     }
 
     /// Prints a message from `causet cluster` itself.
     pub(super) fn note(&self, line: &str) {
-        self.queue.push(format!("causet: {line}\n"));
+        self.sink
+            .push(process_line(self.format, Level::Warn, &line));
     }
 
     /// Prints each line that the replica at `address` writes to `stderr`, until that pipe closes.
     pub(super) fn follow(&self, address: Address, stderr: ChildStderr) {
-        let queue = self.queue.clone();
+        let (sink, format, reader) = (self.sink.clone(), self.format, self.readers.0.clone());
         actix_rt::spawn(async move {
             let mut stderr = BufReader::new(stderr);
             while let Some(line) = next_line(&mut stderr).await {
-                queue.push(format!("{address} | {line}\n"));
+                sink.push(mark(&line, address, format));
             }
+            drop(reader);
         });
     }
 
-    /// Waits a limited time for all queued lines to be printed. Call it after the replicas have
-    /// exited.
+    /// Waits a limited time for all lines to be printed. Call it after the replicas have exited.
     pub(super) async fn finish(self) {
-        drop(self.queue);
-        let _ = timeout(FLUSH_TIMEOUT, self.printed).await;
+        let (reader, mut readers) = self.readers;
+        drop(reader);
+        let _ = timeout(READ_TIMEOUT, readers.recv()).await;
+        self.sink.finish(None);
     }
 }
 
@@ -98,14 +77,33 @@ async fn next_line(stderr: &mut BufReader<ChildStderr>) -> Option<String> {
         .then(|| String::from_utf8_lossy(&line).trim_end().to_owned())
 }
 
-fn print_all(lines: &Receiver<String>, dropped: &AtomicU64) {
-    while let Ok(line) = lines.recv() {
-        let mut stderr = std::io::stderr().lock();
-        let lost = dropped.swap(0, Ordering::Relaxed);
-        if lost > 0 {
-            let _ = writeln!(stderr, "causet: {lost} log lines were dropped");
+/// Adds the replica's address to `line`: as a prefix of text, or as the member `node` of JSON.
+fn mark(line: &str, address: Address, format: LogFormat) -> String {
+    if format == LogFormat::Text {
+        return format!("{address} | {line}\n");
+    }
+    // A part of a split line, or a message of the runtime, becomes the message of a new object.
+    let object = match serde_json::from_str::<serde_json::Map<_, _>>(line) {
+        Ok(members) if !members.is_empty() => format!("{}\n", line.trim_start()),
+        _ => process_line(format, Level::Warn, &line),
+    };
+    format!(r#"{{"node":"{address}",{}"#, &object[1..])
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn every_merged_json_line_is_an_object_that_names_its_node() {
+        let address = "127.0.0.1:8090".parse().unwrap();
+        for (line, message) in [(r#"{"message":"a"}"#, "a"), (r#"{"mess"#, r#"{"mess"#)] {
+            let marked = mark(line, address, LogFormat::Json);
+            let event: Value = serde_json::from_str(&marked).unwrap();
+            assert_eq!(event["node"], json!("127.0.0.1:8090"));
+            assert_eq!(event["message"], json!(message));
         }
-        // The cluster keeps running even if the terminal is gone.
-        let _ = stderr.write_all(line.as_bytes());
     }
 }

@@ -8,17 +8,18 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::settings::RawParser;
 use crate::cli::variables::Variables;
-use crate::config::{RawSetting, SettingSource, Settings, SettingsError, Unit};
+use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
-const OVERRIDDEN_SETTINGS: [&str; 6] = [
+const OVERRIDDEN_SETTINGS: [&str; 7] = [
     "socket-address",
     "view",
     "listen",
     "log",
+    "log-format",
     "shard-count",
     "data-dir",
 ];
@@ -45,6 +46,8 @@ pub(crate) struct ClusterArgs {
     data_dir: Option<RawSetting>,
     #[arg(long, value_name = "FILTER", value_parser = RawParser("log"), help = "Log filter of the replicas; see `causet replica --help` [env: CAUSET_LOG]")]
     log: Option<RawSetting>,
+    #[arg(long, value_name = "text|json", value_parser = RawParser("log-format"), help = "Form of the replicas' merged log [env: CAUSET_LOG_FORMAT] [default: text]")]
+    log_format: Option<RawSetting>,
 }
 
 impl ClusterArgs {
@@ -56,6 +59,11 @@ impl ClusterArgs {
             base_port: variables.flag_or(self.base_port.as_ref(), "base-port", "CAUSET_BASE_PORT"),
             data_dir: variables.flag_or(self.data_dir.as_ref(), "data-dir", "CAUSET_DATA_DIR"),
             log: variables.flag_or(self.log.as_ref(), "log", "CAUSET_LOG"),
+            log_format: variables.flag_or(
+                self.log_format.as_ref(),
+                "log-format",
+                "CAUSET_LOG_FORMAT",
+            ),
         }
     }
 
@@ -116,6 +124,8 @@ pub(super) struct ClusterPlan {
     pub(super) data_dir: Option<PathBuf>,
     /// The replicas' log filter, or `None` for the default.
     pub(super) log: Option<String>,
+    /// The form of the replicas' logs and of the merged log.
+    pub(super) log_format: LogFormat,
     /// The initial shard map.
     pub(super) map: ShardMap,
     /// True for `causet demo`, whose replicas inherit no settings from the environment.
@@ -169,6 +179,7 @@ impl ClusterPlan {
             addresses,
             data_dir: None,
             log: args.log.as_ref().map(|raw| raw.text.clone()),
+            log_format: LogFormat::Text,
             map: ShardMap::unsharded(),
             is_demo: false,
         };
@@ -177,6 +188,7 @@ impl ClusterPlan {
         if let Some(raw) = &args.data_dir {
             check_data_dir(raw)?;
         }
+        plan.log_format = settings.log_format;
         plan.data_dir.clone_from(&settings.storage.data_dir);
         if let Ok(map) = settings.shard_map() {
             plan.map = map;
@@ -200,6 +212,7 @@ impl ClusterPlan {
                     .collect(),
                 data_dir: None,
                 log: Some("error".to_owned()),
+                log_format: LogFormat::Text,
                 map: ShardMap::unsharded(),
                 is_demo: true,
             };
@@ -225,6 +238,7 @@ impl ClusterPlan {
             chosen("view", &self.view()),
         ];
         raw.extend(args.log.clone());
+        raw.extend(args.log_format.clone());
         raw.extend(args.data_dir.clone());
         raw.extend(shards);
         raw.extend(

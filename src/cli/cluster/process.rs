@@ -8,8 +8,8 @@ use tokio::process::{Child, ChildStdin, Command};
 
 use super::logs::LogMerger;
 use super::plan::{self, ClusterPlan};
-use crate::admin_client::{AdminClient, Readiness};
-use crate::config::SETTINGS;
+use crate::admin_client::{AdminClient, AdminError, Readiness};
+use crate::config::{LogFormat, SETTINGS};
 use crate::core::id::Address;
 
 /// A running replica. The process is killed when this value is dropped.
@@ -143,6 +143,11 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
     if let Some(filter) = &plan.log {
         command.args(["--log", filter]);
     }
+    if plan.log_format == LogFormat::Json {
+        command.args(["--log-format", "json"]);
+    } else {
+        command.env_remove("CAUSET_LOG_FORMAT");
+    }
     Ok(command)
 }
 
@@ -174,6 +179,19 @@ pub(super) async fn all_ready(addresses: &[Address]) -> bool {
         }
     }
     see_only_each_other(addresses).await
+}
+
+/// True if one of these replicas is still loading its data directory. Such a replica refuses even
+/// a request for its view.
+pub(super) async fn any_loading(addresses: &[Address]) -> bool {
+    let client = AdminClient::new().without_timeout();
+    for &address in addresses {
+        let view = client.view(&address.into()).await;
+        if matches!(view, Err(AdminError::Unexpected { response, .. }) if response.status == 503) {
+            return true;
+        }
+    }
+    false
 }
 
 /// True if the view of each of these replicas is exactly `addresses`.
