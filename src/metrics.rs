@@ -1,8 +1,12 @@
 //! A node's Prometheus metrics. Each node has its own registry, so simulated nodes in one process
 //! keep separate counts.
+//!
+//! A counter's series exists at 0 before its first event. Prometheus computes an increase from two
+//! samples, so it would miss the event with which a series appears.
+
+mod process;
 
 use std::collections::HashMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -12,6 +16,8 @@ use prometheus::{
     core::{Collector, MetricVec, MetricVecBuilder},
 };
 
+pub use self::process::open_files;
+use self::process::{free_space, open_files_max, resident_memory, size_of_files};
 use crate::core::store::StoreSummary;
 use crate::messages::mailbox::MailboxDepth;
 
@@ -75,6 +81,12 @@ families! {
     build: IntGaugeVec("causet_build_info", &["version"]);
     /// 1 for the zone of this node; absent if it has none.
     zone: IntGaugeVec("causet_zone", &["zone"]);
+    /// The limits in force, by the name of their setting and in its unit.
+    limit: IntGaugeVec("causet_limit", &["name"]);
+    /// Open connections that hold a slot, by kind: client, peer, or waiting for a client slot.
+    connections: IntGaugeVec("causet_connections", &["kind"]);
+    /// Connections that were closed unserved because all slots and the waiting room were taken.
+    connections_refused: IntCounter("causet_connections_refused_total");
     /// HTTP responses sent, by route, method and status.
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
     /// Seconds from a request's head to its response, including time spent parked, by route.
@@ -168,6 +180,10 @@ families! {
     store_bytes: IntGauge("causet_store_bytes");
     /// Resident memory of the process, in bytes.
     memory: IntGaugeVec("process_resident_memory_bytes", &[]);
+    /// Open file descriptors of the process, including its connections.
+    open_files: IntGaugeVec("process_open_fds", &[]);
+    /// The limit on open file descriptors of the process.
+    open_files_max: IntGaugeVec("process_max_fds", &[]);
     /// Total size of the files in the data directory, in bytes.
     directory_bytes: IntGaugeVec("causet_directory_bytes", &[]);
     /// 1 while the disk has no room for values, so that PUTs are refused.
@@ -206,6 +222,31 @@ pub fn as_gauge(size: impl TryInto<i64>) -> i64 {
     size.try_into().unwrap_or(i64::MAX)
 }
 
+impl Families {
+    /// Creates the series of the counters whose labels are the same on every node. The links and
+    /// the HTTP server create theirs.
+    fn start_counters(&self) {
+        let refusals =
+            "unmet starting removed stopping paused moved clock_skew store_full overloaded";
+        let outcomes = "answered refused not_serving other_map unreachable unanswered malformed";
+        for (family, values) in [
+            (&self.refused, refusals),
+            (&self.forwards, outcomes),
+            (&self.repairs, "ok failed"),
+            (&self.members_forgotten, "operator age room"),
+            // Nothing counts `swim`, but dashboards for earlier releases may read it.
+            (
+                &self.peer_messages_malformed,
+                "link write join forward swim",
+            ),
+        ] {
+            for value in values.split(' ') {
+                family.with_label_values(&[value]);
+            }
+        }
+    }
+}
+
 impl Metrics {
     /// Returns a new set of metrics with its own registry.
     ///
@@ -216,9 +257,7 @@ impl Metrics {
         let families = families.expect("the names are valid and distinct");
         let version = env!("CARGO_PKG_VERSION");
         families.build.with_label_values(&[version]).set(1);
-        // Nothing counts this series, but dashboards for earlier releases may read it.
-        let malformed = &families.peer_messages_malformed;
-        malformed.with_label_values(&["swim"]).reset();
+        families.start_counters();
         Self(Arc::new(families))
     }
 
@@ -228,6 +267,9 @@ impl Metrics {
         if let Some(path) = path {
             // This cannot fail, because the metrics were just created.
             let _ = metrics.directory.set(path.to_owned());
+            for synced in ["true", "false"] {
+                metrics.saves.with_label_values(&[synced]);
+            }
         }
         metrics
     }
@@ -244,7 +286,7 @@ impl Metrics {
         self.mailboxes().push((actor, depth.clone()));
     }
 
-    /// Updates the memory and disk gauges from the operating system. A gauge whose value is not
+    /// Updates the gauges of memory, files and disk from the operating system. A gauge whose value is not
     /// available is left out.
     pub fn measure_process(&self) {
         let set = |gauge: &IntGaugeVec, bytes: Option<u64>| {
@@ -253,10 +295,17 @@ impl Metrics {
             }
         };
         set(&self.memory, resident_memory());
+        set(&self.open_files, open_files());
+        set(&self.open_files_max, open_files_max());
         if let Some(path) = self.directory.get() {
             set(&self.directory_bytes, size_of_files(path));
             set(&self.directory_free, free_space(path));
         }
+    }
+
+    /// Reports the limit with this name in the `causet_limit` metric.
+    pub fn set_limit(&self, name: &str, value: impl TryInto<i64>) {
+        self.limit.with_label_values(&[name]).set(as_gauge(value));
     }
 
     /// Sets the gauges for the store's keys, tombstones and bytes.
@@ -293,29 +342,6 @@ impl Metrics {
         debug_assert!(encoded.is_ok(), "writing to a vector cannot fail");
         String::from_utf8_lossy(&text).into_owned()
     }
-}
-
-/// Returns the process's resident memory in bytes, or `None` on systems other than Linux.
-fn resident_memory() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib << 10)
-}
-
-fn size_of_files(directory: &Path) -> Option<u64> {
-    let entries = fs::read_dir(directory).ok()?.flatten();
-    // A file may be deleted while the directory is being read.
-    let sizes = entries.filter_map(|entry| Some(entry.metadata().ok()?.len()));
-    Some(sizes.sum())
-}
-
-fn free_space(path: &Path) -> Option<u64> {
-    let stats = rustix::fs::statvfs(path).ok()?;
-    // Some file systems, such as ramfs, report no sizes.
-    (stats.f_blocks > 0).then(|| stats.f_bavail.saturating_mul(stats.f_frsize))
 }
 
 /// Removes all series of `family` that have this value in their `peer` label.
@@ -370,6 +396,17 @@ mod tests {
         let text = metrics.to_text();
         assert!(text.contains("\ncauset_keys 3\n"), "{text}");
         assert!(text.contains("causet_mailbox_depth{actor=\"store\"} 0"));
+    }
+
+    #[test]
+    fn every_counter_starts_at_zero_unless_the_links_or_the_http_server_create_it() {
+        let elsewhere = "http_requests pushes link_breaks outbox_overflows";
+        let text = Metrics::new().to_text();
+        for (_, name, _) in FAMILIES.iter().filter(|it| it.0.contains("Counter")) {
+            let is_zero = |line: &str| line.starts_with(name) && line.ends_with(" 0");
+            let is_elsewhere = elsewhere.split(' ').any(|it| name.contains(it));
+            assert_ne!(text.lines().any(is_zero), is_elsewhere, "{name}");
+        }
     }
 
     /// Checks the metric names against those rules of `promtool check metrics` that a newly added

@@ -8,6 +8,7 @@ mod graph;
 mod initial_state;
 mod link_acceptor;
 mod listener;
+mod open_files;
 mod own_address;
 mod serve;
 
@@ -27,6 +28,7 @@ use self::actor_config::{
 use self::graph::{Graph, Mailboxes};
 use self::initial_state::InitialState;
 use self::link_acceptor::LinkAcceptor;
+pub use self::open_files::TooFewFiles;
 pub use self::serve::{ServeError, serve};
 use crate::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges, LinkStarter};
 use crate::actors::causality::{Causality, CausalityParts};
@@ -98,6 +100,9 @@ impl Node {
         let metrics = Metrics::with_directory(settings.storage.data_dir.as_deref());
         if let Some(zone) = &settings.zone {
             metrics.zone.with_label_values(&[zone.to_string()]).set(1);
+        }
+        for (name, value) in settings.named_limits() {
+            metrics.set_limit(name, value);
         }
         let uptime = Uptime::starting();
         let mut rng = ChaCha8Rng::seed_from_u64(environment.seed);

@@ -154,7 +154,7 @@ async fn serve(
         let _ = stop.await;
     };
     until_stopped(
-        node::serve(settings, stop),
+        node::serve(settings, memory, stop),
         begin_stop,
         async || requests.next().await,
     )

@@ -54,6 +54,13 @@ impl Sizes {
     }
 }
 
+/// Returns the free bytes that clients' values must leave on the file system of `directory`.
+pub fn margin_bytes(directory: &Path) -> u64 {
+    let mut space = Space::new(directory);
+    space.sizes = Sizes::of(directory);
+    space.margin()
+}
+
 /// The room on the file system of a data directory.
 #[derive(Debug)]
 pub(super) struct Space {

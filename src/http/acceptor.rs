@@ -8,6 +8,7 @@
 //! queue. It therefore refuses a client that finds the waiting room full.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -15,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use super::connection::{Connection, Timeouts};
-use crate::config::Limits;
+use crate::metrics::{Metrics, as_gauge};
 use crate::transport::{LINK_FIRST_BYTE, POOL_IDLE_TIMEOUT, tcp};
 
 /// A client's idle connection is closed after this time.
@@ -25,17 +26,14 @@ const CLIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// connection earlier, so no call meets a connection that is just being closed.
 const PEER_IDLE_TIMEOUT: Duration = POOL_IDLE_TIMEOUT.saturating_add(Duration::from_secs(30));
 
-/// The number of connections that only peers' calls can use.
-const PEER_SLOTS: usize = 1_024;
-
-/// The number of connections that may wait for a client slot.
-const WAITING_MAX: usize = 2_048;
-
 /// The number of further connections that a full server accepts to see whether they are peers'.
 const OVERFLOW_MAX: usize = 256;
 
 /// The time that such a connection has to send its first bytes. A peer sends them at once.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The lower bound of [`ConnectionLimits::overflow_timeout`].
+const OVERFLOW_TIMEOUT_MIN: Duration = Duration::from_millis(50);
 
 /// The start of every call. A peer sends it in one segment.
 const CALL_PREFIX: &[u8] = b"POST /internal/";
@@ -61,9 +59,53 @@ enum Place {
     Overflow,
 }
 
+/// The numbers of connections that a server holds at once, not counting links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ConnectionLimits {
+    /// The connections of clients that are being served.
+    pub clients: usize,
+    /// The connections that only peers' calls can use.
+    pub peers: usize,
+    /// The connections that wait for a client slot.
+    pub waiting: usize,
+    /// The further connections that a full server accepts to see whether they are peers'.
+    pub overflow: usize,
+    /// The number of threads that share the connections.
+    pub workers: usize,
+}
+
+impl ConnectionLimits {
+    /// Returns the limits of a server that may open enough files.
+    pub fn new(clients: usize, workers: usize) -> Self {
+        Self {
+            clients,
+            peers: 1_024,
+            waiting: 2_048,
+            overflow: OVERFLOW_MAX,
+            workers,
+        }
+    }
+
+    /// Returns the number of all connections.
+    pub fn total(&self) -> usize {
+        self.clients + self.peers + self.waiting + self.overflow
+    }
+
+    /// Fewer overflow places must become free sooner, or silent connections ahead of a peer in the
+    /// kernel's queue would delay it for longer.
+    fn overflow_timeout(&self) -> Duration {
+        let places = |count| u32::try_from(count).unwrap_or(u32::MAX);
+        let timeout = OVERFLOW_TIMEOUT * places(self.overflow) / places(OVERFLOW_MAX);
+        timeout.max(OVERFLOW_TIMEOUT_MIN)
+    }
+}
+
 /// Admits the connections of one server. Clones share the slots.
 #[derive(Debug, Clone)]
 pub struct Acceptor {
+    limits: ConnectionLimits,
+    /// The connections that were refused since the last report.
+    refused: Arc<AtomicU64>,
     client_slots: Arc<Semaphore>,
     peer_slots: Arc<Semaphore>,
     waiting_room: Arc<Semaphore>,
@@ -74,19 +116,38 @@ pub struct Acceptor {
 impl Acceptor {
     /// Returns an acceptor that sends the connections of links to `links`, with no byte read. It
     /// closes such a connection if the channel is full.
-    pub fn new(limits: &Limits, links: mpsc::Sender<std::net::TcpStream>) -> Self {
+    pub fn new(
+        limits: ConnectionLimits,
+        request_timeout: Duration,
+        links: mpsc::Sender<std::net::TcpStream>,
+    ) -> Self {
         Self {
-            client_slots: Arc::new(Semaphore::new(limits.connections_max)),
-            peer_slots: Arc::new(Semaphore::new(PEER_SLOTS)),
-            waiting_room: Arc::new(Semaphore::new(WAITING_MAX)),
+            limits,
+            refused: Arc::default(),
+            client_slots: Arc::new(Semaphore::new(limits.clients)),
+            peer_slots: Arc::new(Semaphore::new(limits.peers)),
+            waiting_room: Arc::new(Semaphore::new(limits.waiting)),
             links,
-            request_timeout: Duration::from_millis(limits.client_timeout_ms),
+            request_timeout,
         }
     }
 
-    /// Returns the most connections that the server holds at once, not counting links.
-    pub fn capacity(limits: &Limits) -> usize {
-        limits.connections_max + PEER_SLOTS + WAITING_MAX + OVERFLOW_MAX
+    pub(super) fn limits(&self) -> &ConnectionLimits {
+        &self.limits
+    }
+
+    /// Updates the metrics of the connections.
+    pub(super) fn report(&self, metrics: &Metrics) {
+        for (kind, limit, places) in [
+            ("client", self.limits.clients, &self.client_slots),
+            ("peer", self.limits.peers, &self.peer_slots),
+            ("waiting", self.limits.waiting, &self.waiting_room),
+        ] {
+            let gauge = metrics.connections.with_label_values(&[kind]);
+            gauge.set(as_gauge(limit - places.available_permits()));
+        }
+        let refused = self.refused.swap(0, Ordering::Relaxed);
+        metrics.connections_refused.inc_by(refused);
     }
 
     /// Waits until `stream` may be served as HTTP. Returns `None` if it was a link, or was closed.
@@ -94,9 +155,15 @@ impl Acceptor {
         let place = self.take_place();
         let patience = match place {
             Place::ClientSlot(_) | Place::WaitingRoom(_) => CLIENT_IDLE_TIMEOUT,
-            Place::Overflow => OVERFLOW_TIMEOUT,
+            Place::Overflow => self.limits.overflow_timeout(),
         };
-        let (reserved_slot, idle) = match timeout(patience, peek_kind(&stream)).await.ok()?? {
+        let Ok(kind) = timeout(patience, peek_kind(&stream)).await else {
+            if matches!(place, Place::Overflow) {
+                self.refused.fetch_add(1, Ordering::Relaxed);
+            }
+            return None;
+        };
+        let (reserved_slot, idle) = match kind? {
             Kind::Link => {
                 self.hand_over_link(stream);
                 return None;
@@ -114,6 +181,7 @@ impl Acceptor {
                 self.client_slots.clone().acquire_owned().await.ok()?
             }
             (None, Place::Overflow) => {
+                self.refused.fetch_add(1, Ordering::Relaxed);
                 refuse(&stream).await;
                 return None;
             }
@@ -175,12 +243,12 @@ mod tests {
     /// Returns an acceptor with one place of each kind.
     fn smallest() -> (Acceptor, mpsc::Receiver<std::net::TcpStream>) {
         let (links, accepted) = mpsc::channel(1);
-        let acceptor = Acceptor {
-            client_slots: Arc::new(Semaphore::new(1)),
-            peer_slots: Arc::new(Semaphore::new(1)),
-            waiting_room: Arc::new(Semaphore::new(1)),
-            ..Acceptor::new(&Limits::default(), links)
+        let limits = ConnectionLimits {
+            peers: 1,
+            waiting: 1,
+            ..ConnectionLimits::new(1, 1)
         };
+        let acceptor = Acceptor::new(limits, Duration::from_secs(10), links);
         (acceptor, accepted)
     }
 

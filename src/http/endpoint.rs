@@ -19,6 +19,7 @@ use super::body::{self, BodyLimits, BodyTimeout};
 use super::budget::BodyBudget;
 use super::connection::ConnectionState;
 use super::error::ApiError;
+use super::handlers::operator;
 use super::request::Request;
 use super::state::{SharedState, Worker};
 use crate::metrics::Metrics;
@@ -71,8 +72,10 @@ impl Endpoint {
                     let started = Instant::now();
                     let result = self.call(handler, &http, payload, &worker).await;
                     let response = self.finish(result, &http, &worker.shared);
-                    let metrics = worker.router.handle().metrics();
-                    self.record(metrics, http.method(), response.status(), started.elapsed());
+                    if let Some(router) = worker.router() {
+                        let metrics = router.handle().metrics();
+                        self.record(metrics, http.method(), response.status(), started.elapsed());
+                    }
                     response
                 }
             },
@@ -97,7 +100,17 @@ impl Endpoint {
         if self.body == BodyKind::Client && !body.is_empty() {
             body::check_encoding(http.headers())?;
         }
-        handler(&Request { http, body, worker }).await
+        let Some(router) = worker.router() else {
+            return operator::while_loading(http);
+        };
+        let shared = &worker.shared;
+        handler(&Request {
+            http,
+            body,
+            router,
+            shared,
+        })
+        .await
     }
 
     /// Converts a handler's error into an error response, sets `Retry-After`, and closes the

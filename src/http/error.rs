@@ -43,7 +43,7 @@ pub(super) enum ApiError {
     MalformedShardCount(Option<String>),
     MalformedForget,
     MalformedPeerMessage(String),
-    /// The replica is starting and needs an operator's help. Only `/ready` may use this variant,
+    /// The replica is starting, and this is what holds it up. Only `/ready` may use this variant,
     /// because clients take a `"detail"` in a 503 to mean that their write may have been applied.
     CannotStart(String),
     Service(#[from] ServiceError),

@@ -13,7 +13,7 @@
 //! | `request`, `response` | request headers; building responses |
 //! | `endpoint` | the steps before and after every handler |
 //! | `handlers` | one function for each route and method |
-//! | `routes` | the route table |
+//! | `routes`, `series` | the route table; the request metrics that start at 0 |
 //! | `acceptor` | telling links, peers' calls and clients apart; their connection slots |
 //! | `connection`, `cors`, [`server`] | timeouts on each connection; the listener and its workers |
 
@@ -29,9 +29,11 @@ mod json;
 mod request;
 mod response;
 mod routes;
+mod series;
 pub mod server;
 mod state;
 
-pub use self::acceptor::Acceptor;
+pub use self::acceptor::{Acceptor, ConnectionLimits};
 pub use self::routes::configure;
+pub use self::series::start_request_series;
 pub use self::state::SharedState;

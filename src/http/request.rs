@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use super::json;
 use super::response::CAUSAL_METADATA;
-use super::state::{SharedState, Worker};
+use super::state::SharedState;
 use crate::core::causality::metadata::Metadata;
 use crate::core::wire::forward::InvalidRequest;
 use crate::service::{NodeHandle, Router};
@@ -24,20 +24,21 @@ pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
 pub(super) struct Request<'a> {
     pub(super) http: &'a HttpRequest,
     pub(super) body: Bytes,
-    pub(super) worker: &'a Worker,
+    pub(super) router: &'a Router,
+    pub(super) shared: &'a SharedState,
 }
 
 impl Request<'_> {
     pub(super) fn router(&self) -> &Router {
-        &self.worker.router
+        self.router
     }
 
     pub(super) fn handle(&self) -> &NodeHandle {
-        self.worker.router.handle()
+        self.router.handle()
     }
 
     pub(super) fn shared(&self) -> &SharedState {
-        &self.worker.shared
+        self.shared
     }
 
     /// Returns the last segment of the path, still percent-encoded. This avoids actix-web's `Path`

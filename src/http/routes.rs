@@ -3,6 +3,8 @@
 //! actix-web percent-decodes a path before it matches routes, but the contract's paths are literal:
 //! `/%76iew` is not `/view`. Every route therefore also has a guard on the raw path.
 
+use std::cell::Cell;
+
 use actix_web::dev::{AppService, HttpServiceFactory};
 use actix_web::guard::{self, GuardContext};
 use actix_web::http::Method;
@@ -20,7 +22,13 @@ use crate::transport::{Call, http};
 
 /// Registers all routes of a node on an actix-web application.
 pub fn configure(config: &mut ServiceConfig, router: Router, shared: SharedState) {
-    config.app_data(Data::new(Worker { router, shared }));
+    let router = Cell::new(Some(router));
+    configure_worker(config, Worker::new(move || router.take(), shared));
+}
+
+/// Like [`configure`], for a worker whose node may not have started yet.
+pub(super) fn configure_worker(config: &mut ServiceConfig, worker: Worker) {
+    config.app_data(Data::new(worker));
     // Routes are tried in order, so the frequent ones come first and the patterns last.
     config.service(key_route());
     for call in Call::ALL {

@@ -19,11 +19,12 @@ use super::acceptor::Acceptor;
 use super::connection::{Connection, ConnectionState};
 use super::cors;
 use super::routes;
-use super::state::SharedState;
+use super::state::{SharedState, Worker};
 use crate::config::Settings;
 use crate::service::Router;
 
-/// Serves HTTP on `listener` with one worker thread per core. Each worker calls `new_router` once.
+/// Serves HTTP on `listener`. Each worker thread calls `new_router` until it has a router. Without
+/// one, it answers `/health` and refuses all other requests because the replica is starting.
 ///
 /// # Errors
 /// If the listener cannot be used.
@@ -31,14 +32,15 @@ pub fn serve(
     listener: TcpListener,
     settings: &Settings,
     acceptor: Acceptor,
-    shared: SharedState,
-    new_router: impl Fn() -> Router + Clone + Send + 'static,
+    mut shared: SharedState,
+    new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<Server> {
     let (limits, origins) = (settings.limits, settings.allowed_origins.clone());
-    let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    let workers = acceptor.limits().workers;
+    shared.acceptor = Some(acceptor.clone());
     let server = Server::build()
         .workers(workers)
-        .max_concurrent_connections(Acceptor::capacity(&limits).div_ceil(workers))
+        .max_concurrent_connections(acceptor.limits().total().div_ceil(workers))
         .disable_signals();
     let stopping = server.graceful_shutdown_signal();
     let service = move || {
@@ -47,12 +49,13 @@ pub fn serve(
             let stopping = stopping.clone();
             async move { stopping.notified().await }
         };
+        let worker = Worker::new(new_router.clone(), shared.clone());
         let app = App::new()
             .wrap(Condition::new(
                 !origins.is_empty(),
                 cors::allowing(&origins),
             ))
-            .configure(|config| routes::configure(config, new_router(), shared.clone()));
+            .configure(|config| routes::configure_worker(config, worker));
         let app = map_config(app, |()| AppConfig::default());
         let app = apply_fn_factory(app, |request: Request, app: &_| {
             let state = request.conn_data::<ConnectionState>().cloned();

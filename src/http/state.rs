@@ -1,5 +1,8 @@
 //! The state that the HTTP workers keep between requests.
 
+use std::cell::OnceCell;
+
+use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
 use crate::config::Limits;
 use crate::service::{LogLimiter, Router};
@@ -14,6 +17,8 @@ pub struct SharedState {
     // Clients and peers have separate budgets, so that neither can starve the other.
     pub(super) client_bodies: BodyBudget,
     pub(super) peer_bodies: BodyBudget,
+    /// The source of the connection metrics. `None` if requests arrive without a server.
+    pub(super) acceptor: Option<Acceptor>,
     pub(super) misspelled_metadata_log: LogLimiter,
     pub(super) malformed_call_log: LogLimiter,
 }
@@ -28,6 +33,7 @@ impl SharedState {
             peer_body_max,
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
+            acceptor: None,
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
         }
@@ -35,8 +41,31 @@ impl SharedState {
 }
 
 /// The state of one HTTP worker thread, which actix-web stores as application data.
-#[derive(Debug)]
 pub(super) struct Worker {
-    pub(super) router: Router,
+    router: OnceCell<Router>,
+    new_router: Box<dyn Fn() -> Option<Router>>,
     pub(super) shared: SharedState,
+}
+
+impl Worker {
+    /// Returns a worker that calls `new_router` for each request, until that returns a router.
+    pub(super) fn new(
+        new_router: impl Fn() -> Option<Router> + 'static,
+        shared: SharedState,
+    ) -> Self {
+        Self {
+            router: OnceCell::new(),
+            new_router: Box::new(new_router),
+            shared,
+        }
+    }
+
+    /// Returns this thread's router, or `None` while the node is loading its data directory and has
+    /// no actors yet.
+    pub(super) fn router(&self) -> Option<&Router> {
+        self.router.get().or_else(|| {
+            let router = (self.new_router)()?;
+            Some(self.router.get_or_init(|| router))
+        })
+    }
 }

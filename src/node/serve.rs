@@ -1,26 +1,36 @@
 //! Runs a node as a server process: binds its port, opens its data directory, and serves until
 //! it is asked to stop.
+//!
+//! The HTTP server starts before the data directory is loaded, which can take minutes. Until the
+//! actors exist, it answers `/health` and refuses other requests, and new links wait unanswered.
 
+use std::convert::Infallible;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actix_server::Server;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
 
 use super::actor_config::{connect_timeout_ms, peer_message_max};
+use super::open_files::{FileBudget, TooFewFiles};
 use super::{Environment, Node, listener, own_address};
-use crate::config::{Limits, Settings};
+use crate::config::Settings;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
+use crate::core::store::ListResult;
 use crate::disk::{self, DiskError, RecoveredState};
 use crate::http::{self, Acceptor, SharedState};
+use crate::metrics::Metrics;
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
+use crate::transport::call_slots::CallSlots;
 use crate::transport::dial::Dialer;
+use crate::transport::handshake::STEP_TIMEOUT;
 use crate::transport::http::HttpTransport;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
@@ -28,9 +38,6 @@ const LAST_RESPONSES: Duration = Duration::from_millis(300);
 
 /// The number of new links that may wait for the actors' thread. Further ones are closed.
 const NEW_LINKS_MAX: usize = 256;
-
-/// The number of file descriptors reserved for uses other than client requests.
-const OTHER_FILES: usize = 512;
 
 /// The reason why a node could not start, or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +55,12 @@ pub enum ServeError {
         "{0} is held by another replica that is running; give this one its own address (SOCKET_ADDRESS)"
     )]
     AddressInUse(Address),
+    /// The limit on open files is too low. The node did not start.
+    #[error(transparent)]
+    TooFewFiles(#[from] TooFewFiles),
+    /// The system refused the thread that loads the data directory. The node did not start.
+    #[error("cannot start a thread to load the data directory: {0}")]
+    Loader(io::Error),
     /// The HTTP server failed while the node was running.
     #[error("the HTTP server failed: {0}")]
     Http(io::Error),
@@ -63,47 +76,57 @@ pub enum ServeError {
 }
 
 /// Runs one node in the current `actix_rt::System` until `stop` resolves, then shuts it down
-/// gracefully.
+/// gracefully. `memory` is the number of bytes that the process may use, if that is known.
+///
+/// A stop before the data directory is loaded returns at once. The caller must then end the process,
+/// which interrupts the loading as safely as a crash would.
 ///
 /// # Errors
 /// [`ServeError`] if the node cannot start, or if its HTTP server or disk fails.
-pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(), ServeError> {
-    let stall_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
-    let listener = listener::bind(settings.listen, settings.address.port(), stall_timeout);
-    let listener = listener.map_err(|(address, error)| ServeError::Listen { address, error })?;
-    let address = listener.local_addr().map_err(ServeError::Http)?;
-    let cannot_listen = |error| ServeError::Listen { address, error };
-    let dialer = Dialer::default();
-    let is_used = own_address::is_used_by_another(&dialer, &listener, settings.address).await;
-    if is_used.map_err(cannot_listen)? {
-        return Err(ServeError::AddressInUse(settings.address));
-    }
-    let (disk_failed, mut disk_failure) = oneshot::channel();
-    let recovered = open_disk(&settings, &dialer, disk_failed).await?;
-    raise_open_files_limit(&settings.limits);
-    let environment = Environment {
-        transport: Rc::new(HttpTransport::new(
-            dialer.clone(),
-            peer_message_max(&settings),
-        )),
-        wall_clock: Arc::new(SystemClock),
-        seed: rand::random(),
-        recovered,
-    };
-    let node = Rc::new(Node::start(&settings, environment));
-    let server = start_http(listener, &settings, &node, dialer).map_err(cannot_listen)?;
+pub async fn serve(
+    mut settings: Settings,
+    memory: Option<u64>,
+    stop: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
+    let budget = FileBudget::of_process(&settings)?;
+    settings.limits.connections_max = budget.inbound.clients;
+    let (dialer, handle) = (Dialer::default(), Arc::new(OnceLock::new()));
+    let (listener, address) = listen(&settings, &dialer).await?;
+    let new_router = router_source(&settings, &budget, dialer.clone(), handle.clone());
+    let started = start_http(listener, &settings, &budget, new_router);
+    let (server, mut new_links) = started.map_err(|error| ServeError::Listen { address, error })?;
     log::info!("{} listens on {address}", settings.address);
-    let server_handle = server.handle();
-    let mut server = actix_rt::spawn(server);
+    let (server_handle, server) = (server.handle(), actix_rt::spawn(server));
+    let mut ended = std::pin::pin!(async {
+        tokio::select! {
+            biased;
+            result = server => result.unwrap_or_else(|error| Err(io::Error::other(error))),
+            () = stop => Ok(()),
+        }
+        .map_err(ServeError::Http)
+    });
+
+    let (disk_failed, mut disk_failure) = oneshot::channel();
+    let mut held_links = Vec::new();
+    let recovered = tokio::select! {
+        biased;
+        recovered = open_disk(&settings, &dialer, disk_failed) => recovered?,
+        result = &mut ended => return result,
+        never = hold_links(&mut new_links, &mut held_links) => match never {},
+    };
+    let node = Rc::new(start_node(&settings, &budget, dialer, recovered));
+    start_server_metrics(node.handle().metrics(), &settings, &budget, memory);
+    handle.get_or_init(|| node.handle().clone());
+    for (_, stream) in held_links {
+        accept_link(stream, &node);
+    }
+    actix_rt::spawn(accept_links(new_links, node.clone()));
     tokio::select! {
         biased;
-        result = &mut server => {
-            let result = result.unwrap_or_else(|error| Err(io::Error::other(error)));
-            result.map_err(ServeError::Http)?;
-        }
         Ok(failure) = &mut disk_failure => return Err(failure.into()),
-        () = stop => {}
+        result = ended => result?,
     }
+
     node.stop().await;
     // Without a timeout, idle connections would hold up the graceful stop.
     let _ = tokio::time::timeout(LAST_RESPONSES, server_handle.stop(true)).await;
@@ -114,25 +137,89 @@ pub async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result
     }
 }
 
+/// Binds the node's port, and checks that its address leads to no other node.
+async fn listen(
+    settings: &Settings,
+    dialer: &Dialer,
+) -> Result<(TcpListener, SocketAddr), ServeError> {
+    let stall_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
+    let listener = listener::bind(settings.listen, settings.address.port(), stall_timeout);
+    let listener = listener.map_err(|(address, error)| ServeError::Listen { address, error })?;
+    let address = listener.local_addr().map_err(ServeError::Http)?;
+    let is_used = own_address::is_used_by_another(dialer, &listener, settings.address).await;
+    if is_used.map_err(|error| ServeError::Listen { address, error })? {
+        return Err(ServeError::AddressInUse(settings.address));
+    }
+    Ok((listener, address))
+}
+
+/// Returns the HTTP server, and the receiver of the connections that turn out to be links.
 fn start_http(
     listener: TcpListener,
     settings: &Settings,
-    node: &Rc<Node>,
-    dialer: Dialer,
-) -> io::Result<Server> {
-    let (handle, peer_max) = (node.handle().clone(), peer_message_max(settings));
-    let base_ms = connect_timeout_ms(&settings.replication);
-    let new_router = move || {
-        // Each worker thread has its own connections to the other nodes.
-        let transport = HttpTransport::new(dialer.clone(), peer_max)
-            .with_connect_timeout(connect_timeout(handle.clone(), base_ms));
-        Router::new(handle.clone(), handle.seal(Rc::new(transport)))
-    };
-    let shared = SharedState::new(settings.limits, peer_max);
+    budget: &FileBudget,
+    new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
+) -> io::Result<(Server, mpsc::Receiver<TcpStream>)> {
+    let shared = SharedState::new(settings.limits, peer_message_max(settings));
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
-    actix_rt::spawn(accept_links(new_links, node.clone()));
-    let acceptor = Acceptor::new(&settings.limits, links);
-    http::server::serve(listener, settings, acceptor, shared, new_router)
+    let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
+    let acceptor = Acceptor::new(budget.inbound, request_timeout, links);
+    let server = http::server::serve(listener, settings, acceptor, shared, new_router)?;
+    Ok((server, new_links))
+}
+
+/// Returns a function that makes the router of one HTTP worker, once `handle` is set.
+fn router_source(
+    settings: &Settings,
+    budget: &FileBudget,
+    dialer: Dialer,
+    handle: Arc<OnceLock<NodeHandle>>,
+) -> impl Fn() -> Option<Router> + Clone + Send + use<> {
+    let response_max = peer_message_max(settings) + ListResult::KEY_BYTES_MAX;
+    let base_ms = connect_timeout_ms(&settings.replication);
+    let slots = CallSlots::new(budget.forwards);
+    move || {
+        let handle = handle.get()?;
+        // Each worker thread has its own connections to the other nodes.
+        let transport = HttpTransport::new(dialer.clone(), response_max)
+            .with_slots(slots.clone())
+            .with_connect_timeout(connect_timeout(handle.clone(), base_ms));
+        Some(Router::new(handle.clone(), handle.seal(Rc::new(transport))))
+    }
+}
+
+fn start_node(
+    settings: &Settings,
+    budget: &FileBudget,
+    dialer: Dialer,
+    recovered: Option<RecoveredState>,
+) -> Node {
+    let transport = HttpTransport::new(dialer, peer_message_max(settings));
+    let environment = Environment {
+        transport: Rc::new(transport.with_slots(CallSlots::new(budget.repairs))),
+        wall_clock: Arc::new(SystemClock),
+        seed: rand::random(),
+        recovered,
+    };
+    Node::start(settings, environment)
+}
+
+/// Adds the metrics that only a server process has: its requests, and the limits without a setting.
+fn start_server_metrics(
+    metrics: &Metrics,
+    settings: &Settings,
+    budget: &FileBudget,
+    memory: Option<u64>,
+) {
+    http::start_request_series(metrics);
+    metrics.set_limit("peer-connections-max", budget.inbound.peers);
+    metrics.set_limit("waiting-connections-max", budget.inbound.waiting);
+    if let Some(path) = &settings.storage.data_dir {
+        metrics.set_limit("disk-free-min-bytes", disk::margin_bytes(path));
+    }
+    if let Some(memory) = memory {
+        metrics.set_limit("memory-max-bytes", memory);
+    }
 }
 
 /// Returns the time that a forwarded request has to connect to an owner. The forwarder waits for
@@ -141,13 +228,41 @@ fn connect_timeout(handle: NodeHandle, base_ms: u64) -> impl Fn(Address) -> Dura
     move |owner| Duration::from_millis(handle.topology().distance_to(owner).extend(base_ms))
 }
 
-/// Registers the connections of links with this thread's runtime, and passes them to the node.
-async fn accept_links(mut new_links: mpsc::Receiver<std::net::TcpStream>, node: Rc<Node>) {
-    while let Some(stream) = new_links.recv().await {
-        match tokio::net::TcpStream::from_std(stream) {
-            Ok(stream) => node.accept_link(Box::new(stream)),
-            Err(error) => log::debug!("cannot accept a link: {error}"),
+/// Collects new links in `held`, each with the time at which its peer gives up waiting for a hello.
+///
+/// Closing a link at once would tell its peer that no node is here. An empty peer would then start
+/// without this node's data, although loading usually ends within the time that the peer waits.
+async fn hold_links(
+    new_links: &mut mpsc::Receiver<TcpStream>,
+    held: &mut Vec<(Instant, TcpStream)>,
+) -> Infallible {
+    loop {
+        let now = Instant::now();
+        held.retain(|(expiry, _)| *expiry > now);
+        let next_expiry = held
+            .first()
+            .map_or(now + STEP_TIMEOUT, |(expiry, _)| *expiry);
+        tokio::select! {
+            biased;
+            Some(stream) = new_links.recv(), if held.len() < NEW_LINKS_MAX => {
+                held.push((Instant::now() + STEP_TIMEOUT, stream));
+            }
+            () = sleep_until(next_expiry) => {}
         }
+    }
+}
+
+async fn accept_links(mut new_links: mpsc::Receiver<TcpStream>, node: Rc<Node>) {
+    while let Some(stream) = new_links.recv().await {
+        accept_link(stream, &node);
+    }
+}
+
+/// Registers the connection of a link with this thread's runtime, and passes it to the node.
+fn accept_link(stream: TcpStream, node: &Node) {
+    match tokio::net::TcpStream::from_std(stream) {
+        Ok(stream) => node.accept_link(Box::new(stream)),
+        Err(error) => log::debug!("cannot accept a link: {error}"),
     }
 }
 
@@ -160,8 +275,7 @@ async fn open_disk(
     let Some(path) = &settings.storage.data_dir else {
         return Ok(None);
     };
-    let cluster = settings.storage.cluster_name.as_deref();
-    let recovered = disk::open(path, cluster, SystemClock.now_ms(), rand::random(), failed)?;
+    let recovered = load(path, settings.storage.cluster_name.clone(), failed).await?;
     if let Some(previous) = recovered.checkpoint.as_ref().map(|it| it.member)
         && previous.address() != settings.address
         && own_address::serves_directory(dialer, previous.address(), &recovered.directory_id).await
@@ -170,19 +284,30 @@ async fn open_disk(
     }
     let keys = recovered.versions.summary().keys;
     log::info!("loaded {keys} keys from {}", path.display());
-    Ok(Some(recovered.into_local()))
+    Ok(Some(recovered))
 }
 
-/// Raises the soft limit on open files to the hard limit, because the soft limit is often only
-/// 1,024. Warns if the new limit is too low for a full server.
-fn raise_open_files_limit(limits: &Limits) {
-    // A forwarded request needs a second connection, to the key's owner.
-    let needed = (Acceptor::capacity(limits) + limits.connections_max + OTHER_FILES) as u64;
-    match rlimit::increase_nofile_limit(u64::MAX) {
-        Ok(allowed) if allowed < needed => log::warn!(
-            "the limit on open files is {allowed}, but connections-max needs {needed}; raise the hard limit (ulimit -Hn) or lower connections-max"
-        ),
-        Ok(_) => {}
-        Err(error) => log::warn!("cannot raise the limit on open files: {error}"),
-    }
+/// Runs [`disk::open`] on a detached thread. Tokio's blocking pool is not used, because a runtime
+/// waits for that pool when it ends.
+async fn load(
+    path: &Path,
+    cluster: Option<String>,
+    failed: oneshot::Sender<DiskError>,
+) -> Result<RecoveredState, ServeError> {
+    let (path, (done, loaded)) = (path.to_owned(), oneshot::channel());
+    let open = move || {
+        let (wall_ms, random) = (SystemClock.now_ms(), rand::random());
+        // Without a receiver, the process is about to end.
+        let _ = done.send(disk::open(
+            &path,
+            cluster.as_deref(),
+            wall_ms,
+            random,
+            failed,
+        ));
+    };
+    let thread = std::thread::Builder::new().name("load".to_owned());
+    thread.spawn(open).map_err(ServeError::Loader)?;
+    let loaded = loaded.await.map_err(io::Error::other);
+    Ok(loaded.map_err(ServeError::Loader)??.into_local())
 }

@@ -15,10 +15,11 @@ use actix_tls::connect::{self, ConnectInfo};
 use awc::error::{ConnectError, SendRequestError};
 use awc::http::{StatusCode, Uri};
 use bytes::{Bytes, BytesMut};
-use futures::future::LocalBoxFuture;
+use futures::future::{LocalBoxFuture, OptionFuture};
 use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
+use super::call_slots::{CallSlots, PoolSlots};
 use super::dial::{Dialer, SharedPeer};
 use super::progress::Progress;
 use super::{Call, CallError, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport};
@@ -46,6 +47,7 @@ pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 pub struct HttpTransport {
     dialer: Dialer,
     pools: RefCell<BTreeMap<Address, Pool>>,
+    slots: CallSlots,
     response_max_bytes: usize,
     connect_timeout: Rc<dyn Fn(Address) -> Duration>,
 }
@@ -54,6 +56,7 @@ pub struct HttpTransport {
 #[derive(Clone)]
 struct Pool {
     client: awc::Client,
+    slots: Rc<PoolSlots>,
     peer: SharedPeer,
     /// The peer's `pool_epoch` when the pool was created.
     epoch: u64,
@@ -71,6 +74,7 @@ impl HttpTransport {
         Self {
             dialer,
             pools: RefCell::default(),
+            slots: CallSlots::new(usize::MAX),
             response_max_bytes,
             connect_timeout: Rc::new(|_| CONNECT_TIMEOUT),
         }
@@ -84,6 +88,14 @@ impl HttpTransport {
         self
     }
 
+    /// Limits the connections for calls. A call fails with [`CallError::Unreachable`] if it gets no
+    /// slot within the time that it has for connecting.
+    #[must_use]
+    pub fn with_slots(mut self, slots: CallSlots) -> Self {
+        self.slots = slots;
+        self
+    }
+
     fn pool(&self, to: Address) -> Pool {
         let mut pools = self.pools.borrow_mut();
         if let Some(pool) = pools.get(&to).filter(|pool| pool.is_valid()) {
@@ -94,6 +106,7 @@ impl HttpTransport {
         let epoch = peer.lock().pool_epoch;
         let pool = Pool {
             client,
+            slots: Rc::default(),
             peer,
             epoch,
         };
@@ -190,13 +203,22 @@ impl PeerTransport for HttpTransport {
         body: Bytes,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
-        let (pool, url) = (self.pool(to), format!("http://{to}{}", path(call)));
+        let (mut pool, url) = (self.pool(to), format!("http://{to}{}", path(call)));
         // A repair page holds at least one slot, however large that is.
         let max_bytes = match call {
             Call::Join => usize::MAX,
             _ => self.response_max_bytes,
         };
+        let pooled = pool.slots.take(&self.slots);
+        let transient = pooled.is_none().then(|| {
+            // This pool ends with the call, and closes its connection.
+            (pool.client, pool.slots) = (self.new_client(to), Rc::default());
+            tokio::time::timeout((self.connect_timeout)(to), self.slots.clone().transient())
+        });
         Box::pin(async move {
+            let transient = OptionFuture::from(transient).await.transpose();
+            let no_slot = |_| CallError::Unreachable("too many calls are in progress".to_owned());
+            let _slot = (pooled, transient.map_err(no_slot)?);
             let progress = Progress::starting();
             let exchange = pool.post(url, body, max_bytes, &progress);
             let result = progress.watch(timeout, exchange).await;

@@ -3,6 +3,7 @@
 //! [`PeerTransport`] is the only gate to the network, so that whole clusters of the real actors can
 //! run over a simulated one. The node's own implementation is HTTP for calls and TCP for links.
 
+pub mod call_slots;
 pub mod dial;
 pub mod handshake;
 pub mod http;

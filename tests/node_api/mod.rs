@@ -6,6 +6,7 @@
 
 mod accidents;
 mod add_member;
+mod alerts;
 mod bad_directories;
 mod bodies;
 mod causality;
@@ -28,11 +29,13 @@ mod keys;
 mod limits;
 mod links;
 mod lists;
+mod loading;
 mod long_keys;
 mod lost_writes;
 mod membership;
 mod metadata;
 mod monitoring;
+mod open_files;
 mod parked_requests;
 mod partitions;
 mod reformatted_metadata;

@@ -46,14 +46,17 @@ pub struct ListResult {
     pub observed: Metadata,
 }
 
+impl ListResult {
+    /// A page ends once its keys reach this many bytes. A thousand of the longest keys would take
+    /// 4 MiB, and might not fit into the response to a forwarded request.
+    pub const KEY_BYTES_MAX: usize = 256 << 10;
+}
+
 /// The maximum number of keys that the store examines for one page. The limit keeps a list request
 /// from blocking other actors on the same thread for long.
 const EXAMINED_KEYS_MAX: usize = 4_000;
 /// A page ends once its values reach this many bytes.
 const VALUE_BYTES_MAX: usize = 1 << 20;
-/// A page ends once its keys reach this many bytes. A thousand of the longest keys would take
-/// 4 MiB, and might not fit into the response to a forwarded request.
-const KEY_BYTES_MAX: usize = 256 << 10;
 
 /// A sorted index of the store's keys, including keys with a tombstone. It may still contain keys
 /// of slots that the store has removed.
@@ -156,7 +159,7 @@ impl Store {
             if page.keys.len() >= query.limit
                 || step >= EXAMINED_KEYS_MAX
                 || bytes >= VALUE_BYTES_MAX
-                || key_bytes >= KEY_BYTES_MAX
+                || key_bytes >= ListResult::KEY_BYTES_MAX
             {
                 page.after = last.cloned();
                 break;

@@ -2,8 +2,8 @@
 
 use std::convert::Infallible;
 
-use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
+use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures::stream;
 use serde::{Serialize, Serializer};
@@ -17,7 +17,23 @@ use crate::service::{ServiceError, admin};
 
 /// `GET /health`: succeeds whenever the process is running.
 pub(in crate::http) async fn health(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    Ok(response::json(StatusCode::OK, &json!({ "status": "up" })))
+    Ok(up())
+}
+
+fn up() -> HttpResponse {
+    response::json(StatusCode::OK, &json!({ "status": "up" }))
+}
+
+/// Answers any request while the node is loading its data directory. The process is alive, so a
+/// liveness probe must not restart it.
+pub(in crate::http) fn while_loading(request: &HttpRequest) -> Result<HttpResponse, ApiError> {
+    match request.uri().path() {
+        "/health" => Ok(up()),
+        "/ready" => Err(ApiError::CannotStart(
+            "it is loading its data directory".to_owned(),
+        )),
+        _ => Err(ServiceError::Starting.into()),
+    }
 }
 
 /// `GET /ready`: succeeds if the node is currently serving clients.
@@ -39,6 +55,9 @@ pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse
 pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let (metrics, shared) = (request.handle().metrics(), request.shared());
     metrics.measure_process();
+    if let Some(acceptor) = &shared.acceptor {
+        acceptor.report(metrics);
+    }
     for (source, budget) in [
         ("client", &shared.client_bodies),
         ("peer", &shared.peer_bodies),

@@ -204,3 +204,27 @@ async fn only_the_health_response_of_a_node_identifies_one() {
         );
     }
 }
+
+#[test]
+fn a_call_beyond_the_pooled_slots_closes_its_connection_and_one_beyond_all_is_not_sent() {
+    actix_rt::System::new().block_on(async {
+        let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let to = Address::try_from(peer.local_addr().unwrap()).unwrap();
+        // A single slot is a transient one.
+        let transport = HttpTransport::new(Dialer::default(), 10)
+            .with_slots(CallSlots::new(1))
+            .with_connect_timeout(|_| Duration::from_secs(1));
+        let call = || transport.call(to, Call::Forward, Bytes::new(), Duration::from_secs(30));
+        let serve = async {
+            let (mut stream, _) = peer.accept().await.unwrap();
+            assert!(stream.read(&mut [0; 1_024]).await.unwrap() > 0);
+            assert!(matches!(call().await, Err(CallError::Unreachable(_))));
+            let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+            stream.write_all(answer).await.unwrap();
+            stream.read_to_end(&mut Vec::new()).await.unwrap();
+        };
+        let both = async { tokio::join!(call(), serve).0 };
+        let answer = timeout(Duration::from_secs(30), both).await.unwrap();
+        assert_eq!(answer.unwrap(), "ok");
+    });
+}

@@ -1,0 +1,48 @@
+//! The series of the request metrics that exist at 0 from the start.
+//!
+//! All combinations of route, method and status would make thousands of series. The table therefore
+//! lists the responses that the API gives to each route's own methods. Other combinations, such as a
+//! wrong method, appear with their first response.
+
+use crate::metrics::Metrics;
+
+/// Each route's label, a method, and the statuses of its responses.
+#[rustfmt::skip] // One route and method per line, so that it reads as a table.
+const RESPONSES: &[(&str, &str, &str)] = &[
+    ("/kvs", "GET", "200 400 404 408 413 415 503"),
+    ("/kvs", "PUT", "200 201 400 408 409 413 415 503 507"),
+    ("/kvs", "DELETE", "200 400 404 408 409 413 415 503"),
+    ("/kvs (list)", "GET", "200 400 408 413 415 503"),
+    ("/view", "GET", "200 503"),
+    ("/view", "PUT", "200 201 400 503"),
+    ("/view", "DELETE", "200 400 404 503"),
+    ("/health", "GET", "200"),
+    ("/ready", "GET", "200 503"),
+    ("/metrics", "GET", "200"),
+    ("/internal/v1/digest", "GET", "200 503"),
+    ("/internal/v1/export", "GET", "200 503"),
+    ("/shard/ids", "GET", "200 503"),
+    ("/shard/node-shard-id", "GET", "200 503"),
+    ("/shard/status", "GET", "200 503"),
+    ("/shard/reshard", "PUT", "200 400 503"),
+    ("/shard/members", "GET", "200 404 503"),
+    ("/shard/key-count", "GET", "200 404 503"),
+    ("/shard/add-member", "PUT", "200 400 404 503"),
+    ("write", "POST", "200 400 408 413 421 503"),
+    ("join", "POST", "200 400 408 413 421 503"),
+    ("forward", "POST", "200 400 408 413 421 503"),
+    ("other", "GET", "404"),
+    ("other", "PUT", "404"),
+    ("other", "DELETE", "404"),
+    ("other", "POST", "404"),
+];
+
+/// Creates the request counters and the latency histograms of all routes.
+pub fn start_request_series(metrics: &Metrics) {
+    for (route, method, statuses) in RESPONSES {
+        metrics.latency.with_label_values(&[route]);
+        for status in statuses.split(' ') {
+            metrics.requests.with_label_values(&[route, method, status]);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Limits the connections that a node opens for calls.
+//!
+//! A pool keeps as many connections as it has ever had calls at once, and every thread has a pool
+//! for every peer. Idle connections could therefore use up the process's file descriptors. A pool
+//! grows only while it gets a *pooled* slot, which it keeps. Without one, a call uses a connection of
+//! its own and closes it afterwards, so the *transient* slots for these are never held idle.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The slots for the connections of calls. Clones share them, also across threads.
+#[derive(Debug, Clone)]
+pub struct CallSlots {
+    pooled: Arc<Semaphore>,
+    transient: Arc<Semaphore>,
+}
+
+impl CallSlots {
+    /// Returns slots for `connections` in all, of which pools may keep half.
+    pub fn new(connections: usize) -> Self {
+        let connections = connections.min(Semaphore::MAX_PERMITS);
+        Self {
+            pooled: Arc::new(Semaphore::new(connections / 2)),
+            transient: Arc::new(Semaphore::new(connections.div_ceil(2))),
+        }
+    }
+
+    /// Waits for the slot of a connection that carries one call.
+    pub(super) async fn transient(self) -> Option<OwnedSemaphorePermit> {
+        self.transient.acquire_owned().await.ok()
+    }
+}
+
+/// The slots of one pool: one for each connection that the pool may hold.
+#[derive(Debug, Default)]
+pub(super) struct PoolSlots {
+    held: RefCell<Vec<OwnedSemaphorePermit>>,
+    in_use: Cell<usize>,
+}
+
+/// One call's use of a pool's slot.
+#[derive(Debug)]
+pub(super) struct PooledCall(Rc<PoolSlots>);
+
+impl PoolSlots {
+    /// Takes an idle slot of this pool, or else adds one from `slots`. Returns `None` if neither
+    /// has one.
+    pub(super) fn take(self: &Rc<Self>, slots: &CallSlots) -> Option<PooledCall> {
+        let mut held = self.held.borrow_mut();
+        if self.in_use.get() == held.len() {
+            held.push(slots.pooled.clone().try_acquire_owned().ok()?);
+        }
+        self.in_use.update(|calls| calls + 1);
+        Some(PooledCall(self.clone()))
+    }
+}
+
+impl Drop for PooledCall {
+    fn drop(&mut self) {
+        self.0.in_use.update(|calls| calls - 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_pool_reuses_its_slots_and_returns_them_when_it_is_dropped() {
+        let slots = CallSlots::new(4);
+        let (first, second) = (Rc::<PoolSlots>::default(), Rc::<PoolSlots>::default());
+        let calls = [first.take(&slots), first.take(&slots), first.take(&slots)];
+        assert_eq!(calls.map(|call| call.is_some()), [true, true, false]);
+        assert!(first.take(&slots).is_some() && second.take(&slots).is_none());
+        drop(first);
+        assert!(second.take(&slots).is_some());
+    }
+
+    #[test]
+    fn idle_pools_leave_the_transient_slots_free() {
+        let (slots, pool) = (CallSlots::new(2), Rc::<PoolSlots>::default());
+        drop(pool.take(&slots));
+        let transient = || slots.clone().transient().now_or_never();
+        let first = transient().unwrap();
+        assert!(transient().is_none());
+        drop(first);
+        assert!(transient().is_some());
+    }
+}
