@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, causet, run};
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT};
 
 const TOO_LONG: &str = "Key is too long";
 const HIGHEST: (&str, &str) = ("key-max-chars", "1024");
@@ -50,10 +50,14 @@ fn the_setting_moves_the_limit_for_every_method() {
 #[test]
 fn a_setting_outside_its_bounds_is_refused() {
     for value in ["0", "1025"] {
-        let mut command = causet(&["replica", "--alone-at", "127.0.0.1:1"]);
-        command.env("CAUSET_KEY_MAX_CHARS", value);
-        let refused = run(command).expect_code(2);
-        assert!(refused.stderr.contains("1024"), "{refused:?}");
+        let setting = [("key-max-chars", value)];
+        let mut replica = Replica::builder().settings(&setting).spawn();
+        assert_eq!(replica.await_exit(TIMEOUT).code(), Some(2));
+        assert!(
+            replica.log().contains("from 1 to 1024"),
+            "{}",
+            replica.log()
+        );
     }
 }
 
