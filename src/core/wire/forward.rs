@@ -218,8 +218,9 @@ impl OwnerError {
             Self::UnmetDependencies { .. }
             | Self::Paused
             | Self::ClockSkew { .. }
+            | Self::StoreFull
             | Self::Overloaded => true,
-            Self::Invalid(_) | Self::StoreFull => false,
+            Self::Invalid(_) => false,
         }
     }
 }

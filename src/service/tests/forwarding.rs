@@ -37,6 +37,7 @@ async fn a_write_is_retried_on_the_next_owner_if_it_was_certainly_not_applied() 
         Ok(ForwardResponse::NotServing),
         Ok(ForwardResponse::NotOwner),
         Ok(ForwardResponse::Failed(OwnerError::Overloaded)),
+        Ok(ForwardResponse::Failed(OwnerError::StoreFull)),
         Ok(unmet()),
     ] {
         node.peers_will([failure.clone(), Ok(executed(KvsOutcome::Created))]);
@@ -68,14 +69,10 @@ async fn a_read_with_an_unknown_result_is_sent_to_the_other_owners() {
 #[actix_rt::test]
 async fn an_error_that_no_other_owner_would_avoid_is_returned_at_once() {
     let node = Fixture::new();
-    for error in [
-        OwnerError::StoreFull,
-        OwnerError::Invalid(InvalidRequest::KeyTooLong),
-    ] {
-        node.peers_will([Ok(ForwardResponse::Failed(error.clone()))]);
-        assert_eq!(node.router.kvs(put(REMOTE)).await, Err(error.into()));
-        assert_eq!(node.take_receivers().len(), 1);
-    }
+    let error = OwnerError::Invalid(InvalidRequest::KeyTooLong);
+    node.peers_will([Ok(ForwardResponse::Failed(error.clone()))]);
+    assert_eq!(node.router.kvs(put(REMOTE)).await, Err(error.into()));
+    assert_eq!(node.take_receivers().len(), 1);
 }
 
 #[actix_rt::test]
