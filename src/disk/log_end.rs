@@ -52,3 +52,24 @@ impl LogEnd {
         file.sync_data()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_stored_form_is_one_line_of_fixed_length() {
+        let (directory, stored) = (
+            tempfile::tempdir().unwrap(),
+            "000000000007 00000000000000004096\n",
+        );
+        let (segment, bytes) = (7, 4_096);
+        let end = LogEnd { segment, bytes };
+        end.write(&LogEnd::open(directory.path()).unwrap()).unwrap();
+        assert_eq!(
+            fs::read_to_string(directory.path().join(FILE_NAME)).unwrap(),
+            stored
+        );
+        assert_eq!(LogEnd::parse(stored), Some(end));
+    }
+}

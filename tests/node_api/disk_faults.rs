@@ -11,7 +11,7 @@ use super::disk::{assert_found, persistent, segments};
 use crate::support::faulty_disk::{Fault, FaultyDisk};
 use crate::support::files::{path_in, temp_dir};
 use crate::support::requests::put;
-use crate::support::{Metadata, Replica, TIMEOUT, eventually, until};
+use crate::support::{Metadata, Replica, TIMEOUT, eventually};
 
 const ALWAYS: &[(&str, &str)] = &[("sync", "always")];
 
@@ -66,9 +66,7 @@ fn a_replica_that_cannot_write_at_all_refuses_puts_and_resumes_when_it_can() {
     let mut replica = disk.replica().start();
     let before = replica.create("before", "1");
     disk.begin(Fault::QuotaExceeded);
-    until(TIMEOUT, "PUTs are refused", || {
-        replica.log().contains("the store is full")
-    });
+    replica.await_gauge("causet_disk_full", 1);
     let refused = replica.put("after", "2", &before);
     refused.expect_error(507, "Store is full");
     assert_found(&replica, "before", "1", &before);
@@ -80,6 +78,19 @@ fn a_replica_that_cannot_write_at_all_refuses_puts_and_resumes_when_it_can() {
     replica.restart();
     replica.await_ready();
     assert_found(&replica, "after", "2", &after.metadata());
+}
+
+#[test]
+fn a_replica_that_waits_for_room_stops_with_the_cause() {
+    let Some(disk) = FaultyDisk::new() else {
+        return;
+    };
+    let mut replica = disk.replica().start();
+    disk.begin(Fault::QuotaExceeded);
+    replica.await_gauge("causet_disk_full", 1);
+    replica.terminate();
+    assert_eq!(replica.await_exit(TIMEOUT).code(), Some(1));
+    assert!(replica.log().contains("fix the problem and restart"));
 }
 
 /// Starts a replica whose log has two segments, and applies `accident` to its directory and those

@@ -146,9 +146,13 @@ impl Store {
     }
 }
 
-/// Returns the number of oldest segments that are worth compacting and that the room suffices for.
+/// Returns the smallest number of oldest segments that are worth compacting, or 0 if the room does
+/// not suffice for them.
+///
+/// A longer plan would never end. Its steps leave a segment half rewritten, and that segment's
+/// garbage would then justify rewriting the following ones too.
 fn worthwhile_segments(usage: &LogUsage, encoded_bytes: impl Fn(Slot) -> u64) -> usize {
-    let (mut cost, mut freed, mut worthwhile) = (0, 0, 0);
+    let (mut cost, mut freed) = (0, 0);
     for (index, segment) in usage.segments.iter().enumerate() {
         cost += segment
             .slots
@@ -160,10 +164,10 @@ fn worthwhile_segments(usage: &LogUsage, encoded_bytes: impl Fn(Slot) -> u64) ->
         }
         freed += segment.bytes;
         if freed >= cost + GAIN_BYTES_MIN.max(cost / COST_PER_GAIN_MAX) {
-            worthwhile = index + 1;
+            return index + 1;
         }
     }
-    worthwhile
+    0
 }
 
 #[cfg(test)]
@@ -192,12 +196,17 @@ mod tests {
 
     #[test]
     fn segments_without_live_data_need_no_room() {
-        assert_eq!(plan(0, &[0, 0]), 2);
+        assert_eq!(plan(0, &[0, 0]), 1);
     }
 
     #[test]
     fn the_room_that_one_segment_frees_serves_the_next() {
-        assert_eq!(plan(2, &[2, 9, 5]), 3);
+        assert_eq!(plan(10, &[10, 10, 5]), 3);
+    }
+
+    #[test]
+    fn the_garbage_of_one_segment_does_not_pay_for_rewriting_later_ones() {
+        assert_eq!(plan(100, &[1, 10, 10]), 1);
     }
 
     #[test]
