@@ -108,7 +108,8 @@ fn is_cut_within_a_character(bytes: &[u8]) -> bool {
 fn etcd_response(members: &Members<'_>) -> Item {
     let entries = members.optional::<Vec<IgnoredAny>>("kvs", "an array");
     if !entries.is_ok_and(|entries| entries.is_none_or(|it| it.is_empty())) {
-        let reason = "an etcd response inside an array is not read; unpack it with: jq -c '.[]'";
+        let reason = "the etcd response is inside an array, or has \"kvs\" before \"header\"; \
+                      extract its entries with: jq -c '.. | .kvs? // empty | .[]'";
         return unrecognized(reason.to_owned());
     }
     Item::EtcdResponse {
