@@ -237,7 +237,7 @@ impl Families {
             // Nothing counts `swim`, but dashboards for earlier releases may read it.
             (
                 &self.peer_messages_malformed,
-                "link write join forward swim",
+                "link write join forward report swim",
             ),
         ] {
             for value in values.split(' ') {

@@ -1,13 +1,19 @@
 //! The routes for health, membership and shards, with the types of their responses.
 
+use std::time::Duration;
+
 use awc::http::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use tokio::time::sleep;
 
 use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::AdminError;
 use crate::core::id::Address;
+
+/// The time between two health checks of a node that is changing the shards.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The response to `GET /shard/status`: the members of the cluster, as one node knows them.
 #[derive(Debug, Clone, Deserialize)]
@@ -16,6 +22,9 @@ pub(crate) struct ClusterStatus {
     /// True if all members that are up use the newest shard map, so no reshard is in progress.
     pub(crate) settled: bool,
     pub(crate) shard_count: u32,
+    /// An opaque identifier of the shard map that the node uses.
+    #[serde(default)]
+    pub(crate) map: String,
     /// All members, up or down, sorted by address. Nodes that the cluster has forgotten (stopped
     /// waiting for) are not listed.
     #[serde(rename = "nodes")]
@@ -190,16 +199,6 @@ impl AdminClient {
         self.get_json(node, "/shard/status").await
     }
 
-    /// Returns an opaque identifier of the shard map that the node currently uses.
-    pub(crate) async fn active_map(&self, node: &Endpoint) -> Result<String, AdminError> {
-        #[derive(Deserialize)]
-        struct Body {
-            map: String,
-        }
-        let body: Body = self.get_json(node, "/shard/status").await?;
-        Ok(body.map)
-    }
-
     /// Returns the IDs of all shards, such as `s0`.
     pub(crate) async fn shard_ids(&self, node: &Endpoint) -> Result<Vec<String>, AdminError> {
         #[derive(Deserialize)]
@@ -209,17 +208,6 @@ impl AdminClient {
         }
         let body: Body = self.get_json(node, "/shard/ids").await?;
         Ok(body.shard_ids)
-    }
-
-    /// Returns the ID of the shard that the node owns, or `None` if it owns none.
-    pub(crate) async fn own_shard(&self, node: &Endpoint) -> Result<Option<String>, AdminError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "kebab-case")]
-        struct Body {
-            node_shard_id: Option<String>,
-        }
-        let body: Body = self.get_json(node, "/shard/node-shard-id").await?;
-        Ok(body.node_shard_id)
     }
 
     /// Returns the owners of `shard` that are up.
@@ -277,7 +265,18 @@ impl AdminClient {
         request: String,
     ) -> Result<String, AdminError> {
         let client = self.without_timeout();
-        let response = client.call(Method::PUT, node, path, Some(request)).await?;
+        // The response comes only at the end, so health checks supply the signs of progress.
+        let check_health = async {
+            loop {
+                sleep(HEALTH_INTERVAL).await;
+                let _ = self.check_health(node).await;
+            }
+        };
+        let response = tokio::select! {
+            biased;
+            response = client.call(Method::PUT, node, path, Some(request)) => response?,
+            never = check_health => never,
+        };
         match response.status {
             200 => Ok(response.body),
             _ => Err(AdminError::unexpected(node, response)),

@@ -1,7 +1,7 @@
-//! Reads the export of one replica as a stream.
+//! Reads a survey of the cluster's writes, and the export of one replica as a stream.
 //!
-//! A replica sends one JSON line for each key, and then a trailer line `{"end": COUNT}`. The
-//! trailer distinguishes a complete export from one that was cut off.
+//! A replica sends a line `{"report": REPORT}`, one JSON line for each key, and then a trailer line
+//! `{"end": COUNT}`. The trailer distinguishes a complete export from one that was cut off.
 
 use std::fmt::Display;
 
@@ -11,14 +11,17 @@ use bytes::Bytes;
 use futures::stream::{LocalBoxStream, StreamExt};
 use serde::Deserialize;
 
-use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::{AdminError, RequestError};
+use super::progress::Progress;
 use super::response::Response;
+use super::{AdminClient, RESPONSE_MAX_BYTES};
+use crate::core::replication::survey::{NodeReport, Survey};
 
 /// The body of an export, returned in batches of complete lines.
 pub(crate) struct ExportStream {
     body: LocalBoxStream<'static, Result<Bytes, PayloadError>>,
+    progress: Progress,
     /// Bytes that were received but not yet returned. The last line is always held back, because it
     /// may be the trailer.
     buffer: Vec<u8>,
@@ -34,46 +37,101 @@ pub(crate) struct ExportBatch {
 }
 
 impl AdminClient {
-    /// Starts an export of all keys that the node owns. The client's timeout does not apply. If the
-    /// status is not 200, the error holds the status and an empty body.
-    pub(crate) async fn export(&self, node: &Endpoint) -> Result<ExportStream, AdminError> {
-        let request = self.request(Method::GET, node, "/internal/v1/export");
-        let response = request.send().await.map_err(|error| {
-            AdminError::no_response(node, RequestError::classify(error, self.connect_timeout))
-        })?;
+    /// Makes the node ask all members which writes they have. Returns `None` if its version has no
+    /// surveys. The client's timeout does not apply.
+    pub(crate) async fn survey(&self, node: &Endpoint) -> Result<Option<Survey>, AdminError> {
+        let client = self.without_timeout();
+        match client.get_json(node, "/internal/v1/survey").await {
+            Err(AdminError::Unexpected { response, .. }) if response.status == 404 => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Starts an export of all keys that the node owns. The report tells which writes it includes,
+    /// and is `None` if the node's version has no reports. The client's timeout does not apply.
+    pub(crate) async fn export(
+        &self,
+        node: &Endpoint,
+    ) -> Result<(Option<NodeReport>, ExportStream), AdminError> {
+        let no_response = |cause| AdminError::no_response(node, cause);
+        // With `Connection: close`, the replica would hand the end of the export to its kernel,
+        // which does not wait long for a paused reader.
+        let url = format!("http://{node}/internal/v1/export?report");
+        let request = self.http.request(Method::GET, url);
+        let progress = self.dialers.progress(request.get_uri());
+        let sent = progress.watch(Box::pin(request.send())).await;
+        let mut response = sent
+            .map_err(no_response)?
+            .map_err(|error| no_response(RequestError::classify(error, self.connect_timeout)))?;
         let status = response.status().as_u16();
         if status != 200 {
-            let body = String::new();
+            let body = progress.watch(response.body().limit(RESPONSE_MAX_BYTES));
+            let body = body.await.map_err(no_response)?.unwrap_or_default();
+            let body = String::from_utf8_lossy(&body).into_owned();
             return Err(AdminError::unexpected(node, Response { status, body }));
         }
-        Ok(ExportStream {
+        let mut stream = ExportStream {
             body: response.boxed_local(),
+            progress,
             buffer: Vec::new(),
             lines: 0,
-        })
+        };
+        let report = stream.take_report().await.map_err(no_response)?;
+        Ok((report, stream))
     }
 }
 
 impl ExportStream {
     /// Returns the next batch, or `None` at the end of a complete export. Fails if the stream ends
-    /// without a trailer that matches the number of lines.
+    /// without a trailer that matches the number of lines, or if the replica stalls during the call.
     pub(crate) async fn next_batch(&mut self) -> Result<Option<ExportBatch>, RequestError> {
         #[derive(Deserialize)]
         struct Trailer {
             end: u64,
         }
-        let interrupted = |reason: &dyn Display| RequestError::Interrupted(reason.to_string());
-        while let Some(chunk) = self.body.next().await {
-            let chunk = chunk.map_err(|error| interrupted(&error))?;
-            self.buffer.extend_from_slice(&chunk);
+        loop {
             if let Some(batch) = self.take_all_but_last_line() {
                 return Ok(Some(batch));
+            }
+            if !self.receive().await? {
+                break;
             }
         }
         match serde_json::from_slice(&self.buffer) {
             Ok(Trailer { end }) if end == self.lines => Ok(None),
-            _ => Err(interrupted(&"the end of the export is missing")),
+            _ => Err(interrupted("the end of the export is missing")),
         }
+    }
+
+    /// Removes and returns the first line, if it is a report.
+    async fn take_report(&mut self) -> Result<Option<NodeReport>, RequestError> {
+        #[derive(Deserialize)]
+        struct Head {
+            report: NodeReport,
+        }
+        let length = loop {
+            if let Some(line_break) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                break line_break + 1;
+            }
+            if !self.receive().await? {
+                return Err(interrupted("the export is empty"));
+            }
+        };
+        if !self.buffer.starts_with(br#"{"report":"#) {
+            return Ok(None);
+        }
+        let line: Vec<u8> = self.buffer.drain(..length).collect();
+        let head: Head = serde_json::from_slice(&line).map_err(interrupted)?;
+        Ok(Some(head.report))
+    }
+
+    /// Appends the next chunk to the buffer. Returns false at the end of the body.
+    async fn receive(&mut self) -> Result<bool, RequestError> {
+        let Some(chunk) = self.progress.watch(self.body.next()).await? else {
+            return Ok(false);
+        };
+        self.buffer.extend_from_slice(&chunk.map_err(interrupted)?);
+        Ok(true)
     }
 
     fn take_all_but_last_line(&mut self) -> Option<ExportBatch> {
@@ -85,4 +143,8 @@ impl ExportStream {
         self.lines += lines;
         Some(ExportBatch { bytes, lines })
     }
+}
+
+fn interrupted(reason: impl Display) -> RequestError {
+    RequestError::Interrupted(reason.to_string())
 }

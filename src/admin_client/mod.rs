@@ -16,6 +16,7 @@ mod error;
 mod export;
 mod keys;
 mod metrics;
+mod progress;
 mod response;
 #[cfg(test)]
 mod tests;
@@ -35,6 +36,7 @@ pub(crate) use self::error::{AdminError, RequestError};
 pub(crate) use self::export::ExportStream;
 pub(crate) use self::keys::{KeyRequest, KeyResponse};
 pub(crate) use self::metrics::Metrics;
+pub(crate) use self::progress::STALL_TIMEOUT;
 pub(crate) use self::response::Response;
 
 /// The default time limit for a request. A healthy replica responds within milliseconds.
@@ -52,9 +54,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct AdminClient {
     http: awc::Client,
+    dialers: connector::Dialers,
     connect_timeout: Duration,
     /// The time limit for a whole request, from connecting to the end of the response body. `None`
-    /// means no limit.
+    /// means that a request fails only after [`STALL_TIMEOUT`] without progress.
     timeout: Option<Duration>,
     reuses_connections: bool,
 }
@@ -72,8 +75,9 @@ impl AdminClient {
     /// Returns a client that reuses connections, for commands that send many requests. The number
     /// of connections is not limited.
     pub(crate) fn pooled(connect_timeout: Duration) -> Self {
+        let dialers = connector::Dialers::default();
         let connector = Connector::new()
-            .connector(connector::Dialers::default())
+            .connector(dialers.clone())
             .limit(0)
             .timeout(connect_timeout)
             .conn_keep_alive(IDLE_TIMEOUT);
@@ -86,6 +90,7 @@ impl AdminClient {
             .finish();
         Self {
             http,
+            dialers,
             connect_timeout,
             timeout: Some(DEFAULT_TIMEOUT),
             reuses_connections: true,
@@ -100,7 +105,8 @@ impl AdminClient {
         }
     }
 
-    /// Returns a copy of this client that, once connected, waits indefinitely for a response.
+    /// Returns a copy of this client whose requests may take any time. They still fail once the
+    /// replica has made no progress for [`STALL_TIMEOUT`].
     pub(crate) fn without_timeout(&self) -> Self {
         Self {
             timeout: None,
@@ -124,6 +130,7 @@ impl AdminClient {
         request: ClientRequest,
         body: Option<String>,
     ) -> Result<Response, RequestError> {
+        let progress = self.dialers.progress(request.get_uri());
         // Boxed because awc's futures are large, and every caller's future would contain them.
         let exchange = Box::pin(async {
             let sent = match body {
@@ -141,7 +148,7 @@ impl AdminClient {
             })
         });
         match self.timeout {
-            None => exchange.await,
+            None => progress.watch(exchange).await?,
             Some(limit) => tokio::time::timeout(limit, exchange)
                 .await
                 .unwrap_or(Err(RequestError::TimedOut(limit))),

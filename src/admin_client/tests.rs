@@ -76,7 +76,7 @@ async fn an_export_is_complete_only_with_a_trailer_that_counts_its_lines() {
         ("{\"en", false),
     ] {
         let node = serve_once(chunked(&format!("1\n2\n{trailer}"))).await;
-        let mut stream = AdminClient::new().export(&node).await.unwrap();
+        let (_, mut stream) = AdminClient::new().export(&node).await.unwrap();
         let mut received = Vec::new();
         let end = loop {
             match stream.next_batch().await {
@@ -87,4 +87,54 @@ async fn an_export_is_complete_only_with_a_trailer_that_counts_its_lines() {
         assert_eq!(received, b"1\n2\n", "{trailer}");
         assert_eq!(end.is_ok(), is_complete, "{trailer}");
     }
+}
+
+/// Starts a server that reads one request, writes `start`, and then freezes. Time is virtual from
+/// then on.
+async fn freeze_after(start: &'static str) -> Endpoint {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let node = listener.local_addr().unwrap().into();
+    actix_rt::spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        assert!(stream.read(&mut [0; 1_024]).await.unwrap() > 0);
+        stream.write_all(start.as_bytes()).await.unwrap();
+        tokio::time::pause();
+        std::future::pending::<()>().await;
+    });
+    node
+}
+
+#[track_caller]
+fn assert_stalled<T>(result: Result<T, impl ToString>) {
+    let error = result.err().unwrap().to_string();
+    assert!(error.ends_with("within 35s"), "{error}");
+}
+
+#[actix_rt::test]
+async fn an_export_fails_if_the_replica_freezes_before_it() {
+    let node = freeze_after("").await;
+    assert_stalled(AdminClient::new().export(&node).await);
+}
+
+#[actix_rt::test]
+async fn an_export_fails_if_the_replica_freezes_during_it() {
+    let start = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n1\n2\n\r\n";
+    let node = freeze_after(start).await;
+    let (_, mut stream) = AdminClient::new().export(&node).await.unwrap();
+    assert_eq!(stream.next_batch().await.unwrap().unwrap().bytes, b"1\n");
+    assert_stalled(stream.next_batch().await);
+}
+
+#[actix_rt::test]
+async fn a_request_without_a_timeout_fails_if_the_replica_freezes() {
+    let node = freeze_after("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{").await;
+    let client = AdminClient::pooled(DEFAULT_TIMEOUT).without_timeout();
+    let request = KeyRequest::new(Method::PUT, "k");
+    assert_stalled(client.send_key_request(&node, &request).await);
+}
+
+#[actix_rt::test]
+async fn a_reshard_fails_if_the_replica_freezes() {
+    let node = freeze_after("").await;
+    assert_stalled(AdminClient::new().reshard(&node, 2).await);
 }

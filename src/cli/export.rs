@@ -1,180 +1,193 @@
 //! `causet export`: writes all keys of a running cluster as JSON lines.
 //!
-//! The command reads each shard from one of its replicas. It fails if the shard map changes during
-//! the export, because shards from different maps could omit or repeat keys.
+//! The command first takes a [`survey`] of the writes that the reachable members have. It then
+//! reads each shard from a [`source`] that has them all. The [`output`] says whether it is complete.
 
-use std::io::{self, Write};
+mod destination;
+mod error;
+mod output;
+mod patience;
+mod source;
+mod survey;
+
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 
-use super::node_args::{NODE_HINT, NodeArgs};
+use self::error::ExportError;
+use self::output::Output;
+use self::patience::Patience;
+use self::source::Sources;
+use super::node_args::NodeArgs;
 use super::progress::KeyCounter;
+use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
-use crate::admin_client::{AdminClient, AdminError, Endpoint, ExportStream, RequestError};
+use crate::admin_client::AdminClient;
+use crate::core::id::ShardId;
+use crate::core::id::writer::ShardRange;
 
-/// How long the export retries a replica that returns 503. A replica does so while it catches up.
-const READY_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// After a signal, a paused reader has this long to take the last line.
+const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Write all keys of a running cluster to standard output, as JSON lines.
+/// Write all keys of a running cluster to standard output or a file, as JSON lines.
 ///
 /// Each line is {"key": KEY, "value": VALUE}; a key that expires also has "expires", in seconds
-/// since 1970. Each shard is a snapshot of one replica, so it includes the dependencies of its keys
-/// within that shard. In a sharded cluster, the command also contacts replicas other than --node.
-/// The cluster keeps accepting writes. `causet import` reads the output.
+/// since 1970. The export holds every write that a reachable replica had when it began, and waits
+/// up to 35 s for a replica that has them all. Each shard is a snapshot of one replica. The command
+/// may contact replicas other than --node. The cluster keeps accepting writes. `causet import`
+/// reads the output, and refuses that of a failed export.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
 pub(super) struct ExportArgs {
     #[command(flatten)]
     node: NodeArgs,
+    /// Replace FILE once the export is complete, and add a count and a checksum; - is standard output
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
 }
 
 const AFTER_HELP: &str = "\
 Example:
 
-  causet export --node http://127.0.0.1:8082 > backup.jsonl
+  causet export --node http://127.0.0.1:8082 --output backup.jsonl
 
 Exit codes: 0 all keys were written, 1 some are missing, 2 bad arguments.";
 
-/// The reason why an export failed. Standard output may already hold part of the export.
-#[derive(Debug, thiserror::Error)]
-enum ExportError {
-    #[error("{0}; {NODE_HINT}")]
-    Query(#[from] AdminError),
-    #[error(transparent)]
-    NotStarted(AdminError),
-    #[error("{0} refused the export with status {1}")]
-    Refused(Endpoint, u16),
-    #[error("the export from {0} was interrupted: {1}")]
-    Interrupted(Endpoint, RequestError),
-    #[error("the shards changed during the export, so keys may be missing; export again")]
-    Resharded,
-    #[error("no replica of shard {0} is up")]
-    ShardDown(String),
-    #[error(
-        "shard {0} is missing: {1}. Run this command where all replicas are reachable, such as in \
-         one of their containers"
-    )]
-    ShardUnreachable(String, Box<Self>),
-    #[error("cannot write to standard output: {0}")]
-    Output(#[from] io::Error),
-}
-
 pub(super) fn run(args: &ExportArgs, variables: &Variables) -> ExitCode {
-    let node = match block_on(args.node.choose(variables)) {
-        Ok(node) => node,
-        Err(reason) => return fail(USAGE_ERROR, &reason),
-    };
-    match block_on(export(&node)) {
-        Ok(keys) => {
-            KeyCounter::overwrite(&format!("{keys} keys written"));
-            ExitCode::SUCCESS
-        }
+    match Output::open(args.output.as_deref()) {
+        Ok(output) => block_on(run_with(&output, &args.node, variables)),
         Err(error) => fail(FAILED, &error),
     }
 }
 
-/// Writes the keys of all shards to standard output, and returns the number of keys.
-async fn export(node: &Endpoint) -> Result<u64, ExportError> {
-    let client = AdminClient::new();
+async fn run_with(output: &Output, node: &NodeArgs, variables: &Variables) -> ExitCode {
+    let mut signals = match Signals::listen() {
+        Ok(signals) => signals,
+        Err(error) => return fail(FAILED, &format_args!("cannot handle signals: {error}")),
+    };
+    let result = tokio::select! {
+        biased;
+        name = signals.next() => Err(ExportError::Signal(name)),
+        result = export(output, node, variables) => result,
+    };
+    let result = match result {
+        Ok(keys) => finish(output.commit(), &mut signals).await.map(|()| keys),
+        Err(error) => return report_failure(output, &error, &mut signals).await,
+    };
+    match result {
+        Ok(_) if output.is_shared_with_stderr() => {}
+        Ok(keys) => KeyCounter::overwrite(&format!("{keys} keys written")),
+        Err(error) => return fail(exit_code(&error), &error),
+    }
+    ExitCode::SUCCESS
+}
+
+/// Waits for the output's last write. After a signal, waits only for `LAST_LINE_TIMEOUT`.
+async fn finish(
+    write: impl Future<Output = Result<(), ExportError>>,
+    signals: &mut Signals,
+) -> Result<(), ExportError> {
+    let mut write = std::pin::pin!(write);
+    tokio::select! {
+        biased;
+        result = &mut write => result,
+        name = signals.next() => {
+            let result = timeout(LAST_LINE_TIMEOUT, write).await;
+            result.unwrap_or(Err(ExportError::Signal(name)))
+        }
+    }
+}
+
+async fn report_failure(output: &Output, error: &ExportError, signals: &mut Signals) -> ExitCode {
+    let is_marked = if matches!(error, ExportError::Signal(_)) {
+        let result = timeout(LAST_LINE_TIMEOUT, output.fail(error)).await;
+        matches!(result, Ok(Ok(())))
+    } else {
+        finish(output.fail(error), signals).await.is_ok()
+    };
+    // In a shared output the marker is the message, and has to stay the last line.
+    if is_marked && output.is_shared_with_stderr() {
+        return ExitCode::from(exit_code(error));
+    }
+    fail(exit_code(error), error)
+}
+
+/// After a signal, returns the code that a shell shows for a process which the signal has killed.
+fn exit_code(error: &ExportError) -> u8 {
+    match error {
+        ExportError::Usage(_) => USAGE_ERROR,
+        ExportError::Signal("SIGINT") => 130,
+        ExportError::Signal(_) => 143,
+        _ => FAILED,
+    }
+}
+
+/// Writes the keys of all shards, and returns the number of keys.
+async fn export(
+    output: &Output,
+    node: &NodeArgs,
+    variables: &Variables,
+) -> Result<u64, ExportError> {
+    let node = &node.choose(variables).await.map_err(ExportError::Usage)?;
+    let client = &AdminClient::new();
     let mut exporter = Exporter {
-        client: &client,
-        map: client.active_map(node).await?,
+        output,
         keys: 0,
         counter: KeyCounter::default(),
     };
-    let shards = client.shard_ids(node).await?;
-    let own_shard = client.own_shard(node).await?;
-    for shard in shards {
-        if own_shard.as_ref() == Some(&shard) {
-            exporter.copy_from(node).await?;
-        } else {
-            exporter.copy_other_shard(node, shard).await?;
+    let survey = &survey::take(client, node, exporter.patience()).await?;
+    for warning in survey::warnings(survey) {
+        output.warn(warning).await?;
+    }
+    let mut patience = exporter.patience();
+    loop {
+        let status = client.status(node).await?;
+        let sources = Sources {
+            client,
+            node,
+            status,
+            survey,
+        };
+        match exporter.copy_shards(&sources).await {
+            // A node that has missed a reshard learns the new map while the export waits for it.
+            Err(error @ ExportError::Resharded) if exporter.keys == 0 => {
+                patience.wait(error).await?;
+            }
+            result => return result.map(|()| exporter.keys),
         }
     }
-    let status = client.status(node).await?;
-    for member in status.members.iter().filter(|member| !member.up) {
-        KeyCounter::overwrite(&format!(
-            "{} is down: writes that only it has are not in this export",
-            member.address
-        ));
-    }
-    Ok(exporter.keys)
 }
 
 /// An export in progress.
 struct Exporter<'a> {
-    client: &'a AdminClient,
-    /// The shard map at the start of the export. The export fails if a replica reports another map.
-    map: String,
+    output: &'a Output,
     /// The number of keys written so far.
     keys: u64,
     counter: KeyCounter,
 }
 
 impl Exporter<'_> {
-    /// Exports a shard that `node` does not own. Asks `node` for the shard's replicas, and tries
-    /// them in turn.
-    async fn copy_other_shard(
-        &mut self,
-        node: &Endpoint,
-        shard: String,
-    ) -> Result<(), ExportError> {
-        let keys_before = self.keys;
-        let mut last_error = None;
-        for owner in self.client.shard_members(node, &shard).await? {
-            match self.copy_from(&owner.into()).await {
-                Ok(()) => return Ok(()),
-                Err(ExportError::Resharded) => return Err(ExportError::Resharded),
-                // Another replica would repeat the lines that were already written.
-                Err(error) if self.keys > keys_before => return Err(error),
-                Err(error) => last_error = Some(error),
-            }
-        }
-        Err(match last_error {
-            Some(error) => ExportError::ShardUnreachable(shard, Box::new(error)),
-            None => ExportError::ShardDown(shard),
-        })
+    fn patience(&self) -> Patience {
+        Patience::new(self.output.is_shared_with_stderr())
     }
 
-    /// Writes all keys that `node` owns to standard output.
-    async fn copy_from(&mut self, node: &Endpoint) -> Result<(), ExportError> {
-        // The node takes its snapshot between the two checks, and therefore under the same map.
-        self.check_map(node).await?;
-        let mut stream = self.start_stream(node).await?;
-        self.check_map(node).await?;
-        let interrupted = |cause| ExportError::Interrupted(node.clone(), cause);
-        while let Some(batch) = stream.next_batch().await.map_err(interrupted)? {
-            let mut out = io::stdout().lock();
-            out.write_all(&batch.bytes).and_then(|()| out.flush())?;
-            self.keys += batch.lines;
-            self.counter.update(self.keys);
+    async fn copy_shards(&mut self, sources: &Sources<'_>) -> Result<(), ExportError> {
+        let count = sources.status.shard_count;
+        for range in (0..count).filter_map(|shard| ShardRange::new(ShardId(shard), count)) {
+            // A failure from here on is final: another replica would repeat the written lines.
+            let (source, mut stream) = sources.open(range, self.patience()).await?;
+            let interrupted = |cause| ExportError::Interrupted(source.clone(), cause);
+            while let Some(batch) = stream.next_batch().await.map_err(interrupted)? {
+                self.output.write(batch.bytes).await?;
+                self.keys += batch.lines;
+                if !self.output.is_shared_with_stderr() {
+                    self.counter.update(self.keys);
+                }
+            }
         }
         Ok(())
-    }
-
-    async fn check_map(&self, node: &Endpoint) -> Result<(), ExportError> {
-        let is_same = self.client.active_map(node).await? == self.map;
-        is_same.then_some(()).ok_or(ExportError::Resharded)
-    }
-
-    /// Asks `node` to stream its keys. Retries for up to `READY_TIMEOUT` while the node returns
-    /// 503.
-    async fn start_stream(&self, node: &Endpoint) -> Result<ExportStream, ExportError> {
-        let start = Instant::now();
-        loop {
-            let status = match self.client.export(node).await {
-                Ok(stream) => return Ok(stream),
-                Err(AdminError::Unexpected { response, .. }) => response.status,
-                Err(error) => return Err(ExportError::NotStarted(error)),
-            };
-            if status != 503 || start.elapsed() >= READY_TIMEOUT {
-                return Err(ExportError::Refused(node.clone(), status));
-            }
-            sleep(RETRY_INTERVAL).await;
-        }
     }
 }

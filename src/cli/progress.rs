@@ -8,26 +8,50 @@ use tokio::time::Instant;
 use super::output::{and_list, eprint_line};
 use crate::admin_client::ClusterStatus;
 
+/// The time between two updates of the count on a terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Shows how many keys a command has processed so far. Prints to standard error, and only if that
-/// is a terminal.
-#[derive(Debug, Default)]
+/// A log gets a line after this time or this many further keys. A small job therefore logs none.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const LOG_KEYS: u64 = 100_000;
+
+/// Shows on standard error how many keys a command has processed so far.
+#[derive(Debug)]
 pub(super) struct KeyCounter {
-    /// When the count was last shown, or `None` if it has not been shown yet.
-    shown_at: Option<Instant>,
+    is_terminal: bool,
+    /// The count that was last shown, and when. Before the first, zero and the start.
+    shown: (u64, Instant),
+}
+
+impl Default for KeyCounter {
+    fn default() -> Self {
+        Self {
+            is_terminal: io::stderr().is_terminal(),
+            shown: (0, Instant::now()),
+        }
+    }
 }
 
 impl KeyCounter {
-    /// Replaces the count on the terminal with `keys`. Updates the display at most once a second.
+    /// Shows `keys` if an update is due. The count replaces the previous one on a terminal, and
+    /// is a line of its own elsewhere.
     pub(super) fn update(&mut self, keys: u64) {
-        let is_due = self
-            .shown_at
-            .is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL);
-        if is_due && io::stderr().is_terminal() {
-            self.shown_at = Some(Instant::now());
-            let _ = write!(io::stderr(), "\r{keys} keys ");
+        if let Some(text) = self.due_text(keys) {
+            let _ = io::stderr().write_all(text.as_bytes());
         }
+    }
+
+    fn due_text(&mut self, keys: u64) -> Option<String> {
+        let (shown, elapsed) = (self.shown.0, self.shown.1.elapsed());
+        let text = if self.is_terminal {
+            let is_first = shown == 0 && keys > 0;
+            (is_first || elapsed >= UPDATE_INTERVAL).then(|| format!("\r{keys} keys "))
+        } else {
+            let is_due = elapsed >= LOG_INTERVAL || keys >= shown + LOG_KEYS;
+            is_due.then(|| format!("{keys} keys so far\n"))
+        }?;
+        self.shown = (keys, Instant::now());
+        Some(text)
     }
 
     /// Prints a line to standard error. On a terminal, the line overwrites the running count of
@@ -49,4 +73,22 @@ pub(super) fn copy_progress(status: &ClusterStatus) -> String {
     }
     let copying = and_list(copying);
     format!("{ready} of {all} replicas have their keys; still copying: {copying}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_log_gets_a_line_after_many_keys_or_a_long_time() {
+        let mut counter = KeyCounter {
+            is_terminal: false,
+            ..KeyCounter::default()
+        };
+        let lines = (1..=250_000).filter_map(|keys| counter.due_text(keys));
+        let expected = "100000 keys so far\n200000 keys so far\n";
+        assert_eq!(lines.collect::<String>(), expected);
+        tokio::time::advance(LOG_INTERVAL).await;
+        assert_eq!(counter.due_text(250_001).unwrap(), "250001 keys so far\n");
+    }
 }

@@ -7,7 +7,8 @@
 //! The [`link`] to each peer decides when its connection may be used, by deadlines that follow the
 //! [`round_trip`]. A [`session`] is the protocol on one connection, with an [`outbox`] and an
 //! [`inbox`] of pushes; [`cadence`] spaces its heartbeats (protocol §5). [`persistence`] schedules
-//! checkpoints, and [`pauses`] detects that the process was suspended.
+//! checkpoints, and [`pauses`] detects that the process was suspended. A [`survey`] tells an export
+//! which writes it must hold.
 //!
 //! A push may be lost, and by default a client's write does not wait for it. Replicas still
 //! converge, because each one fetches its missing writes in a *repair*.
@@ -22,3 +23,4 @@ pub mod replica;
 pub mod round_trip;
 pub mod session;
 pub mod stability;
+pub mod survey;

@@ -7,14 +7,16 @@
 //! request is arriving. When the client exceeds a limit, the wrapper reports end of file. actix-web
 //! then acts as if the client had disconnected.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -22,6 +24,9 @@ use tokio::time::{Instant, Sleep, sleep};
 /// the socket, because actix-web has no complete request to answer.
 const HEAD_TIMEOUT_RESPONSE: &[u8] = b"HTTP/1.1 408 Request Timeout\r\ncontent-type: application/json\r\n\
     content-length: 47\r\nconnection: close\r\n\r\n{\"error\":\"Request head did not arrive in time\"}";
+
+/// The kernel starts to probe a client that may pause after this much silence.
+const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 
 /// The timeouts of a connection.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +40,14 @@ pub(super) struct Timeouts {
 
 /// The current [`Phase`] of a connection and the time at which it began. Clones share the state.
 #[derive(Debug, Clone)]
-pub(super) struct ConnectionState(Rc<Cell<(Phase, Instant)>>);
+pub(super) struct ConnectionState(Rc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    phase: Cell<(Phase, Instant)>,
+    /// Set once the client may pause. The permit limits the number of such connections.
+    pause_permit: OnceCell<OwnedSemaphorePermit>,
+}
 
 /// The part of a request that the next incoming bytes belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,11 +70,14 @@ enum Phase {
 
 impl ConnectionState {
     fn new() -> Self {
-        Self(Rc::new(Cell::new((Phase::Idle, Instant::now()))))
+        Self(Rc::new(Shared {
+            phase: Cell::new((Phase::Idle, Instant::now())),
+            pause_permit: OnceCell::new(),
+        }))
     }
 
     fn enter(&self, phase: Phase) {
-        self.0.set((phase, Instant::now()));
+        self.0.phase.set((phase, Instant::now()));
     }
 
     /// Records that a complete request head has arrived.
@@ -74,7 +89,7 @@ impl ConnectionState {
 
     /// True if the current request has a body but neither `Content-Length` nor `Transfer-Encoding`.
     pub(super) fn has_undeclared_body(&self) -> bool {
-        self.0.get().0 == Phase::BodyWithoutLength
+        self.0.phase.get().0 == Phase::BodyWithoutLength
     }
 
     /// Records that the server rejected the request. The connection then reads at most `remaining`
@@ -83,9 +98,19 @@ impl ConnectionState {
         self.enter(Phase::Draining { remaining });
     }
 
+    /// Lets the client stop reading for as long as it is alive, until the connection ends.
+    pub(super) fn allow_pauses(&self, permit: OwnedSemaphorePermit) {
+        // A connection that already has a permit returns the second one.
+        let _ = self.0.pause_permit.set(permit);
+    }
+
+    fn allows_pauses(&self) -> bool {
+        self.0.pause_permit.get().is_some()
+    }
+
     /// Records that the handler has returned a response.
     pub(super) fn end_request(&self) {
-        if !matches!(self.0.get().0, Phase::Draining { .. }) {
+        if !matches!(self.0.phase.get().0, Phase::Draining { .. }) {
             self.enter(Phase::Idle);
         }
     }
@@ -93,13 +118,13 @@ impl ConnectionState {
     /// Records that the server wrote response bytes, and restarts the current timeout. The client
     /// cannot continue before it has the response.
     fn record_write(&self) {
-        self.enter(self.0.get().0);
+        self.enter(self.0.phase.get().0);
     }
 
     /// Records that `bytes` arrived on the socket. Returns how many of them to pass to actix-web. A
     /// result of 0 closes the connection.
     fn record_read(&self, bytes: &[u8]) -> usize {
-        match self.0.get() {
+        match self.0.phase.get() {
             // No request starts with a brace, so this is an undeclared body of the previous
             // request.
             (Phase::Idle, _) if bytes.starts_with(b"{") => return 0,
@@ -111,7 +136,7 @@ impl ConnectionState {
             (Phase::Draining { remaining }, _) if remaining < bytes.len() => return 0,
             (Phase::Draining { remaining }, since) => {
                 let remaining = remaining - bytes.len();
-                self.0.set((Phase::Draining { remaining }, since));
+                self.0.phase.set((Phase::Draining { remaining }, since));
             }
             _ => {}
         }
@@ -141,6 +166,22 @@ fn head_length_if_body_undeclared(request: &[u8]) -> Option<usize> {
     None
 }
 
+/// A stream that the kernel closes if its client stops reading.
+pub(super) trait Socket {
+    /// Makes the kernel close the stream only if the client's machine stops responding.
+    fn allow_pauses(&self) -> io::Result<()>;
+}
+
+impl Socket for TcpStream {
+    fn allow_pauses(&self) -> io::Result<()> {
+        let socket = SockRef::from(self);
+        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(None)?;
+        Ok(())
+    }
+}
+
 /// A client's socket, with the timeouts and read limits applied.
 #[derive(Debug)]
 pub(super) struct Connection<S> {
@@ -152,6 +193,8 @@ pub(super) struct Connection<S> {
     timer: Pin<Box<Sleep>>,
     /// True if the last write was incomplete, so the client is still receiving a response.
     is_write_blocked: bool,
+    /// True once [`Socket::allow_pauses`] has been called.
+    socket_allows_pauses: bool,
     /// The server's connection slot, which becomes free when this connection is dropped.
     slot: Option<OwnedSemaphorePermit>,
 }
@@ -164,6 +207,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             timeouts,
             timer: Box::pin(sleep(timeouts.request)),
             is_write_blocked: false,
+            socket_allows_pauses: false,
             slot: None,
         }
     }
@@ -181,10 +225,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// is handling a request or is blocked on sending a response. If a client never reads its
     /// response, the kernel's TCP user timeout closes the connection.
     fn deadline(&self) -> Option<Instant> {
-        let (phase, since) = self.state.0.get();
+        let (phase, since) = self.state.0.phase.get();
         match phase {
             Phase::Request | Phase::BodyWithoutLength => None,
             _ if self.is_write_blocked => None,
+            // The end of the response may still be in the kernel, which soon discards it after a close.
+            Phase::Idle if self.state.allows_pauses() => None,
             Phase::Idle => Some(since + self.timeouts.idle),
             Phase::Head | Phase::Draining { .. } => Some(since + self.timeouts.request),
         }
@@ -207,7 +253,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Sends a 408 response if the client has sent only part of its request headers. Sends nothing
     /// if the write would block.
     fn send_head_timeout(&mut self, context: &mut Context<'_>) {
-        if matches!(self.state.0.get(), (Phase::Head, _)) && !self.is_write_blocked {
+        if matches!(self.state.0.phase.get(), (Phase::Head, _)) && !self.is_write_blocked {
             let _ = Pin::new(&mut self.stream).poll_write(context, HEAD_TIMEOUT_RESPONSE);
         }
     }
@@ -219,7 +265,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.state.0.get().0 == Phase::BodyWithoutLength {
+        if self.state.0.phase.get().0 == Phase::BodyWithoutLength {
             // The error response is written without delay, and that wakes the reader.
             return Poll::Pending;
         }
@@ -241,12 +287,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
+impl<S: AsyncWrite + Socket + Unpin> AsyncWrite for Connection<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        if self.state.allows_pauses() && !self.socket_allows_pauses {
+            self.socket_allows_pauses = true;
+            if let Err(error) = self.stream.allow_pauses() {
+                log::debug!("cannot let a client pause: {error}");
+            }
+        }
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.is_write_blocked = !matches!(written, Poll::Ready(Ok(all)) if all == bytes.len());
         self.state.record_write();
@@ -272,6 +324,12 @@ mod tests {
         request: Duration::from_secs(10),
         idle: Duration::from_secs(75),
     };
+
+    impl Socket for DuplexStream {
+        fn allow_pauses(&self) -> io::Result<()> {
+            Ok(())
+        }
+    }
 
     fn connected() -> (DuplexStream, Connection<DuplexStream>) {
         let (client, server) = duplex(1_000);
@@ -335,6 +393,21 @@ mod tests {
         assert_eq!(closes_after(&mut connection).await, TIMEOUTS.idle);
         drop(connection);
         assert_eq!(client.read(&mut [0; 100]).await.unwrap(), 0, "no response");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_may_pause_is_never_idle_and_holds_its_permit_until_it_leaves() {
+        let (client, mut connection) = connected();
+        let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
+        let permit = permits.clone().try_acquire_owned().unwrap();
+        connection.state().allow_pauses(permit);
+        let wait = tokio::time::timeout(TIMEOUTS.idle * 9, closes_after(&mut connection));
+        assert!(wait.await.is_err());
+        assert_eq!(permits.available_permits(), 0);
+        drop(client);
+        assert_eq!(closes_after(&mut connection).await, Duration::ZERO);
+        drop(connection);
+        assert_eq!(permits.available_permits(), 1);
     }
 
     #[tokio::test(start_paused = true)]

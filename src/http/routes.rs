@@ -47,6 +47,7 @@ pub(super) fn configure_worker(config: &mut ServiceConfig, worker: Worker) {
         .service(path("/metrics").get(operator::metrics))
         .service(path("/internal/v1/digest").get(operator::digest))
         .service(path("/internal/v1/export").get(operator::export))
+        .service(path("/internal/v1/survey").get(operator::survey))
         .service(path("/shard/ids").get(shard::ids))
         .service(path("/shard/node-shard-id").get(shard::own_shard))
         .service(path("/shard/status").get(shard::status))
@@ -95,7 +96,7 @@ fn peer_route(call: Call) -> PathRoutes {
         label: call.name(),
         body: match call {
             Call::Forward => BodyKind::Forwarded,
-            Call::Write | Call::Join => BodyKind::Peer,
+            Call::Write | Call::Join | Call::Report => BodyKind::Peer,
         },
     };
     let handler = async move |request: &Request<'_>| peer::call(request, call).await;

@@ -9,7 +9,7 @@ use crate::core::causality::metadata::Metadata;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::{Dependencies, Value, Version};
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Generation, ShardRange, WriteId, Writer};
+use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::replication::persistence::DiskRoom;
 use crate::core::replication::replica::{Admission, AdmitError, MemberProgress, RequestScope};
@@ -337,6 +337,8 @@ pub struct DigestReport {
     /// The time at which it became necessary for the owners to merge, that is, to compare all their
     /// data. `None` if no merge is pending.
     pub merge_mark: Option<Timestamp>,
+    /// The forgotten members that the cluster still tries to contact. They may have other writes.
+    pub probed_members: Vec<Member>,
     /// The key counts, total size and hash of the data that this node owns.
     pub summary: StoreSummary,
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::error::ServiceError;
 use super::identity::IdentityCheck;
@@ -37,6 +37,10 @@ use crate::time::Uptime;
 use crate::transport::handshake::OfferedLink;
 use crate::transport::sealed::{SealedTransport, Sender};
 use crate::transport::{Call, LinkStream, PeerTransport};
+
+/// The number of exports whose readers may pause for any length of time. Each keeps its snapshot in
+/// memory meanwhile. Further exports are cut off like any client that does not read.
+const PAUSABLE_EXPORTS_MAX: usize = 4;
 
 /// The channels that a [`NodeHandle`] uses to reach the actors, one for each message type.
 #[derive(Debug, Clone)]
@@ -91,6 +95,7 @@ pub struct NodeHandle {
     parts: HandleParts,
     is_stopping: SharedValue<bool>,
     identity: IdentityCheck,
+    pausable_exports: Arc<Semaphore>,
 }
 
 /// Methods that send a message to an actor.
@@ -215,7 +220,7 @@ impl NodeHandle {
     }
 
     /// Returns a snapshot of the keys that this node owns. Fails with [`ServiceError::Starting`]
-    /// while the node is not serving or lacks writes that its peers have.
+    /// while the node is not serving or is in the middle of a repair.
     pub async fn export(&self) -> Result<StoreSnapshot, ServiceError> {
         let message = |reply| ExportSnapshot { reply };
         match self.ask(&self.parts.edges.export_snapshot, message).await {
@@ -266,6 +271,7 @@ impl NodeHandle {
         Self {
             is_stopping: SharedValue::new(false),
             identity: IdentityCheck::new(identity, metrics, parts.uptime),
+            pausable_exports: Arc::new(Semaphore::new(PAUSABLE_EXPORTS_MAX)),
             parts,
         }
     }
@@ -330,6 +336,11 @@ impl NodeHandle {
     /// Otherwise closes the connection and returns `None`.
     pub(crate) async fn open_link(&self, stream: Box<dyn LinkStream>) -> Option<OfferedLink> {
         self.identity.open_link(stream).await
+    }
+
+    /// Returns the permit that lets an export's reader pause, or `None` if all are in use.
+    pub fn permit_pauses(&self) -> Option<OwnedSemaphorePermit> {
+        self.pausable_exports.clone().try_acquire_owned().ok()
     }
 
     /// Returns the node's metrics in the Prometheus text format.

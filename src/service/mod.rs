@@ -15,12 +15,14 @@
 //! | `handle` | [`NodeHandle`]: one method for each actor message |
 //! | `local` | get, put, delete, list and count on this node |
 //! | `forward` | chooses an owner of a shard, and retries on the others |
+//! | [`export`] | snapshots, and surveys of the members' writes |
 //! | `router` | [`Router`]: local or remote execution; scatter-gather for lists |
 //! | [`admin`] | view changes, resharding and status reports |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub mod admin;
 mod error;
+pub mod export;
 mod forward;
 mod handle;
 mod identity;

@@ -1,15 +1,15 @@
 //! Handles calls from other nodes. It checks that a call is addressed to this node, decodes the
 //! message, and encodes the response.
 //!
-//! Requests for repair pages and large writes go straight to an actor. A forwarded client request is
-//! executed on this node or refused; it is never forwarded again.
+//! Requests for repair pages, large writes and reports go straight to an actor. A forwarded client
+//! request is executed on this node or refused; it is never forwarded again.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::error::{PeerError, ServiceError};
 use super::handle::NodeHandle;
-use super::local;
+use super::{export, local};
 use crate::core::id::Address;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::Topology;
@@ -54,6 +54,10 @@ pub async fn handle_call(
         Call::Forward => {
             let request = decode(handle, call, payload)?;
             wire::encode(&handle_forward(handle, request).await)
+        }
+        Call::Report => {
+            decode::<()>(handle, call, payload)?;
+            wire::encode(&export::report(handle).await?)
         }
     };
     Ok(response.into())

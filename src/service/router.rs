@@ -8,10 +8,11 @@ use futures::future::try_join_all;
 use super::error::ServiceError;
 use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX};
 use super::handle::NodeHandle;
-use super::local;
+use super::{export, local};
 use crate::core::causality::metadata::Metadata;
 use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
+use crate::core::replication::survey::Survey;
 use crate::core::store::ListQuery;
 use crate::core::wire::ServingStatus;
 use crate::core::wire::forward::{
@@ -38,19 +39,32 @@ const LIST_RETRY_MS: u64 = 50;
 pub struct Router {
     handle: NodeHandle,
     forwarder: Forwarder,
+    transport: Rc<dyn PeerTransport>,
 }
 
 impl Router {
     /// Returns a router that reaches this node through `handle` and other nodes through
     /// `transport`.
     pub fn new(handle: NodeHandle, transport: Rc<dyn PeerTransport>) -> Self {
-        let forwarder = Forwarder::new(handle.clone(), transport);
-        Self { handle, forwarder }
+        let forwarder = Forwarder::new(handle.clone(), transport.clone());
+        Self {
+            handle,
+            forwarder,
+            transport,
+        }
     }
 
     /// Returns the handle to this node's actors.
     pub fn handle(&self) -> &NodeHandle {
         &self.handle
+    }
+
+    /// Asks every member which writes it has, for an export.
+    ///
+    /// # Errors
+    /// If this node's actors are overloaded or have stopped.
+    pub async fn survey(&self) -> Result<Survey, ServiceError> {
+        export::survey(&self.handle, &*self.transport).await
     }
 
     /// Returns how many replicas a write must reach, and how long to wait for them. The arguments

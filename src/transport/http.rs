@@ -204,9 +204,9 @@ impl PeerTransport for HttpTransport {
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         let (mut pool, url) = (self.pool(to), format!("http://{to}{}", path(call)));
-        // A repair page holds at least one slot, however large that is.
+        // A repair page holds at least one slot, however large that is, and a report whole clocks.
         let max_bytes = match call {
-            Call::Join => usize::MAX,
+            Call::Join | Call::Report => usize::MAX,
             _ => self.response_max_bytes,
         };
         let pooled = pool.slots.take(&self.slots);

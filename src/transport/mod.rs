@@ -33,11 +33,13 @@ pub enum Call {
     Join,
     /// A client's request for a key of the peer's shard.
     Forward,
+    /// The writes that the peer has, for an export.
+    Report,
 }
 
 impl Call {
     /// All of them.
-    pub const ALL: [Self; 3] = [Self::Write, Self::Join, Self::Forward];
+    pub const ALL: [Self; 4] = [Self::Write, Self::Join, Self::Forward, Self::Report];
 
     /// Its route's last segment, also its metric label.
     pub fn name(self) -> &'static str {
@@ -45,6 +47,7 @@ impl Call {
             Self::Write => "write",
             Self::Join => "join",
             Self::Forward => "forward",
+            Self::Report => "report",
         }
     }
 }

@@ -1,5 +1,9 @@
 //! `causet export` and `causet import`, and restarts of `causet cluster --data-dir`.
 
+mod completeness;
+mod failures;
+mod files;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::ops::Range;
@@ -104,6 +108,17 @@ fn entries(export: &Finished) -> BTreeMap<String, Value> {
     let expected = format!("{} keys written", entries.len());
     assert_eq!(export.last_stderr_line(), expected);
     entries
+}
+
+/// Asserts that every line of `output` is whole and that the last one marks a failed export.
+/// Returns the error text.
+#[track_caller]
+fn failure(output: &str) -> String {
+    let parse = |line| serde_json::from_str::<Value>(line).expect("a whole line");
+    let last = output.lines().map(parse).collect::<Vec<_>>().pop();
+    let last = last.expect("a line");
+    assert!(last["causet-export"] == "failed", "no failure marker");
+    last["error"].as_str().unwrap().to_owned()
 }
 
 /// Like `assert_eq!`, but does not print the values, which may be several MiB long.
@@ -241,10 +256,11 @@ fn bad_lines_are_reported_by_number_and_the_others_are_written() {
 }
 
 #[test]
-fn an_export_from_an_unreachable_node_fails_and_writes_nothing() {
+fn an_export_from_an_unreachable_node_fails_and_writes_only_its_failure() {
     let port = ports::take();
     let output = export(port);
-    assert_eq!((output.code, output.stdout.as_str()), (Some(1), ""));
+    assert_eq!((output.code, output.stdout.lines().count()), (Some(1), 1));
+    assert!(failure(&output.stdout).starts_with("no response from"));
     let start = format!("causet: no response from 127.0.0.1:{port}: ");
     assert!(output.stderr.starts_with(&start), "{output:?}");
     assert_eq!(output.stderr.lines().count(), 1, "{output:?}");

@@ -129,7 +129,7 @@ fn malformed_peer_messages_change_nothing() {
     let replica = Replica::start();
     replica.create("k", "1");
     let before = (replica.data_summary(), replica.view());
-    for call in ["write", "join", "forward"] {
+    for call in ["write", "join", "forward", "report"] {
         for body in [
             &b""[..],
             b"{}",

@@ -158,6 +158,7 @@ impl Handler<Mail<ReadDigest>> for Causality {
             range_states: self.replica.held_states().cloned().collect(),
             owned_slots: self.replica.owned_slots(),
             merge_mark: self.replica.pending_merge(),
+            probed_members: self.replica.cluster().probed_members().collect(),
             summary: StoreSummary::default(),
         };
         let (reply, now) = (mail.open().reply, self.expiry_time());

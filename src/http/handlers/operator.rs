@@ -9,11 +9,12 @@ use futures::stream;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
+use crate::http::connection::ConnectionState;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response::{self, CHUNK_BYTES};
 use crate::metrics::as_gauge;
-use crate::service::{ServiceError, admin};
+use crate::service::{ServiceError, admin, export};
 
 /// `GET /health`: succeeds whenever the process is running.
 pub(in crate::http) async fn health(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
@@ -113,12 +114,27 @@ pub(in crate::http) async fn digest(request: &Request<'_>) -> Result<HttpRespons
     Ok(response::json(StatusCode::OK, &body))
 }
 
+/// `GET /internal/v1/survey`: the writes that this node and the members within its reach have.
+pub(in crate::http) async fn survey(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let survey = request.router().survey().await?;
+    Ok(response::json(StatusCode::OK, &survey))
+}
+
 /// `GET /internal/v1/export`: a snapshot of this node's keys as JSON lines, for `causet export`.
+/// With the query `report`, a first line tells which writes the snapshot includes.
 pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let snapshot = request.handle().export().await?;
+    let (report, snapshot) = export::snapshot(request.handle()).await?;
+    if let Some(connection) = request.http.conn_data::<ConnectionState>()
+        && let Some(permit) = request.handle().permit_pauses()
+    {
+        connection.allow_pauses(permit);
+    }
+    let wants_report = request.http.query_string() == "report";
+    let report = wants_report.then(|| format!("{}\n", json!({ "report": report })));
     // The last line holds the key count, so that the reader can detect a truncated export.
     let end = format!("{{\"end\":{}}}\n", snapshot.keys());
-    let chunks = snapshot.lines(CHUNK_BYTES).chain([end]).map(Bytes::from);
+    let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
+    let chunks = lines.chain([end]).map(Bytes::from);
     Ok(HttpResponse::Ok()
         .content_type("application/jsonl")
         .streaming(stream::iter(chunks.map(Ok::<_, Infallible>))))

@@ -21,6 +21,7 @@ impl Fixture {
             range_states: Vec::new(),
             owned_slots,
             merge_mark: None,
+            probed_members: Vec::new(),
             summary: StoreSummary::default(),
         };
         let now = at(now_ms);

@@ -61,6 +61,12 @@ impl ClusterState {
             || self.generation(node.member) > node.generation
     }
 
+    /// Returns the forgotten members that the cluster still tries to contact, sorted.
+    pub fn probed_members(&self) -> impl Iterator<Item = Member> + '_ {
+        let known = self.known_members();
+        known.filter(|member| !self.is_member(*member) && !self.is_retired(*member))
+    }
+
     /// True if an operator has told the cluster to forget the member, and has not added it back. No
     /// node contacts such a member, because its address may belong to another cluster by now.
     pub fn is_retired(&self, member: Member) -> bool {

@@ -200,10 +200,7 @@ impl Membership {
     /// Returns the address to probe in this round, if any. The members that the cluster has stopped
     /// waiting for take turns, except those that an operator told the cluster to forget.
     pub(super) fn next_probe(&mut self) -> Option<Address> {
-        let forgotten = self
-            .cluster
-            .known_members()
-            .filter(|member| !self.cluster.is_member(*member) && !self.cluster.is_retired(*member));
+        let forgotten = self.cluster.probed_members();
         let mut rest = forgotten.filter(|member| Some(*member) > self.last_probed);
         // After the last member `next` is `None`, which restarts the cycle.
         let next = rest.next();

@@ -1,0 +1,92 @@
+//! The server's part of an export: reports on this node's writes, and surveys of the other members
+//! (protocol §17).
+
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use super::error::ServiceError;
+use super::handle::NodeHandle;
+use crate::core::id::Address;
+use crate::core::replication::replica::MemberProgress;
+use crate::core::replication::survey::{AppliedWrites, Members, NodeReport, Survey};
+use crate::core::store::StoreSnapshot;
+use crate::core::wire;
+use crate::transport::{Call, CallError, PeerTransport};
+
+/// Returns a snapshot of the keys that this node owns, and a report of writes that it includes.
+///
+/// # Errors
+/// [`ServiceError::Starting`] while the node is not serving or is in the middle of a repair, and
+/// [`ServiceError::Moved`] if its shard map has just changed.
+pub async fn snapshot(handle: &NodeHandle) -> Result<(NodeReport, StoreSnapshot), ServiceError> {
+    // The clocks of a slot only grow, so a report from before the snapshot never claims too much.
+    let report = report(handle).await?;
+    let snapshot = handle.export().await?;
+    let has_same_slots = handle.digest().await?.owned_slots == report.owned_slots;
+    has_same_slots
+        .then_some((report, snapshot))
+        .ok_or(ServiceError::Moved)
+}
+
+/// Returns this node's report, which covers every write that the node has acknowledged.
+pub(super) async fn report(handle: &NodeHandle) -> Result<NodeReport, ServiceError> {
+    let progress = handle.member_progress().await?;
+    let digest = handle.digest().await?;
+    let address = |it: &MemberProgress| it.member.address();
+    let up = progress.iter().filter(|it| it.up && it.map.is_some());
+    Ok(NodeReport {
+        identity: handle.sender().identity().clone(),
+        members: Members {
+            all: progress.iter().map(address).collect(),
+            up: up.map(address).collect(),
+            forgotten: digest
+                .probed_members
+                .iter()
+                .map(|it| it.address())
+                .collect(),
+        },
+        owned_slots: digest.owned_slots,
+        writes: AppliedWrites::of(&digest.range_states),
+    })
+}
+
+/// Asks every member for its report. The calls also go to members that seem to be down, because
+/// they all do to a node that has just woken or reconnected.
+pub(super) async fn survey(
+    handle: &NodeHandle,
+    transport: &dyn PeerTransport,
+) -> Result<Survey, ServiceError> {
+    let own = report(handle).await?;
+    let mut survey = Survey::new(own.identity.clone(), Members::default());
+    survey.record(handle.topology().own_address, &own);
+    let ask = async |peer| (peer, ask_peer(handle, transport, peer).await);
+    for (peer, response) in join_all(survey.silent().into_iter().map(ask)).await {
+        match response {
+            Ok(report) => survey.record(peer, &report),
+            Err(CallError::Refused(404)) => survey.record_outdated(peer),
+            Err(error) => log::debug!("{peer} sent no report for an export: {error}"),
+        }
+    }
+    Ok(survey)
+}
+
+async fn ask_peer(
+    handle: &NodeHandle,
+    transport: &dyn PeerTransport,
+    peer: Address,
+) -> Result<NodeReport, CallError> {
+    let timeout_ms = handle.forward_timeout_ms(handle.topology().distance_to(peer));
+    let timeout = Duration::from_millis(timeout_ms);
+    let call = || transport.call(peer, Call::Report, wire::encode(&()).into(), timeout);
+    let mut response = call().await;
+    // A pooled connection may not have survived the outage from which this node is recovering.
+    if response.as_ref().is_err_and(CallError::may_have_acted) {
+        transport.disconnect(peer);
+        response = call().await;
+    }
+    wire::decode(&response?).map_err(|error| {
+        handle.count_malformed(Call::Report);
+        CallError::BrokenOff(error.to_string())
+    })
+}

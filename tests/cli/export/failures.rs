@@ -1,0 +1,190 @@
+//! An export survives a slow reader and a terminal, and says in its output when it has failed.
+
+use std::fs;
+use std::io::{PipeReader, Read};
+use std::net::TcpListener;
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{failure, import, lines, many};
+use crate::support::files::{path_in, read_files, temp_dir};
+use crate::support::process::launched_by;
+use crate::support::tools::require_program;
+use crate::support::waiting::sleep;
+use crate::support::{
+    Cluster, Finished, Process, Replica, Signal, TIMEOUT, causet, eventually, run,
+};
+
+/// The number of values of 1 MB that exceed the buffers between a replica and a paused reader.
+const LARGE_KEYS: usize = 16;
+
+fn with_large_values(settings: &[(&str, &str)]) -> Replica {
+    let replica = Replica::builder().settings(settings).start();
+    let value = format!("\"{}\"", "x".repeat(1_000_000));
+    for n in 0..LARGE_KEYS {
+        replica.create(&format!("key{n}"), &value);
+    }
+    replica
+}
+
+/// An export whose reader has stopped after the first byte.
+struct Paused {
+    export: Process,
+    output: PipeReader,
+}
+
+impl Paused {
+    fn start(replica: &Replica) -> Self {
+        let command = causet(&["export", "--node", &replica.url()]);
+        let (export, mut output) = Process::spawn_piped(command);
+        output.read_exact(&mut [0]).unwrap();
+        Self { export, output }
+    }
+
+    /// Reads the rest of the output.
+    fn resume(mut self) -> Finished {
+        let mut stdout = "{".to_owned();
+        self.output.read_to_string(&mut stdout).unwrap();
+        Finished {
+            stdout,
+            ..self.export.finish()
+        }
+    }
+}
+
+/// Returns an export whose output has these shell redirections.
+fn redirected(replica: &Replica, redirections: &str) -> Command {
+    let launcher = ["/bin/sh", "-c", &format!("exec \"$@\" {redirections}"), "-"];
+    let export = causet(&["export", "--node", &replica.url()]);
+    launched_by(&launcher.map(str::to_owned), export)
+}
+
+#[test]
+fn an_export_whose_replica_dies_ends_with_a_line_that_import_refuses() {
+    let mut replica = with_large_values(&[]);
+    let paused = Paused::start(&replica);
+    replica.kill();
+    let export = paused.resume();
+    assert_eq!(export.code, Some(1), "{}", export.stderr);
+    assert!(failure(&export.stdout).contains("was interrupted"));
+
+    let (dir, target) = (temp_dir(), Replica::start());
+    let file = path_in(&dir, "backup.jsonl");
+    fs::write(&file, export.stdout).unwrap();
+    target.cli(&["import", &file]).expect_code(1);
+}
+
+#[test]
+fn a_signal_ends_an_export_with_a_failure_line_and_a_kill_with_half_a_line() {
+    let replica = with_large_values(&[]);
+    for (signal, name, code) in [(Signal::INT, "SIGINT", 130), (Signal::TERM, "SIGTERM", 143)] {
+        let paused = Paused::start(&replica);
+        paused.export.signal(signal);
+        let export = paused.resume();
+        assert_eq!(export.code, Some(code), "{}", export.stderr);
+        assert!(failure(&export.stdout).ends_with(name));
+    }
+    // With a frozen replica, the export has written all that it can when it is killed.
+    let mut paused = Paused::start(&replica);
+    replica.freeze();
+    let reader = std::thread::spawn(move || std::io::read_to_string(paused.output).unwrap());
+    sleep(Duration::from_millis(500));
+    paused.export.kill();
+    let output = reader.join().unwrap();
+    let last = output.lines().skip(1).last().unwrap_or(&output);
+    assert!(serde_json::from_str::<Value>(last).is_err());
+}
+
+#[test]
+fn a_signal_ends_an_export_whose_reader_never_resumes() {
+    let replica = with_large_values(&[]);
+    let paused = Paused::start(&replica);
+    paused.export.signal(Signal::TERM);
+    let export = paused.export.finish().expect_code(143);
+    assert_eq!(export.stderr, "causet: the export was stopped by SIGTERM\n");
+}
+
+#[test]
+fn a_signal_leaves_the_old_file_and_no_temporary_one() {
+    let (dir, silent) = (temp_dir(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (file, node) = (path_in(&dir, "backup.jsonl"), silent.local_addr().unwrap());
+    fs::write(&file, "old").unwrap();
+    let before = read_files(dir.path());
+    let export = Process::spawn(causet(&[
+        "export",
+        "--node",
+        &node.to_string(),
+        "-o",
+        &file,
+    ]));
+    silent.set_nonblocking(true).unwrap();
+    let _request = eventually(TIMEOUT, "the export connects", || silent.accept());
+    assert_eq!(read_files(dir.path()).len(), 2, "a temporary file");
+    export.signal(Signal::TERM);
+    export.finish().expect_code(143);
+    assert_eq!(read_files(dir.path()), before);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn four_readers_may_pause_for_longer_than_the_client_timeout_and_a_fifth_is_cut_off() {
+    let replica = with_large_values(&[("client-timeout-ms", "1000")]);
+    let readers = [(); 4].map(|()| Paused::start(&replica));
+    let fifth = Paused::start(&replica);
+    sleep(Duration::from_secs(4));
+    for export in readers.map(Paused::resume) {
+        assert_eq!(export.code, Some(0), "{}", export.stderr);
+        assert_eq!(export.stdout.lines().count(), LARGE_KEYS);
+    }
+    assert!(failure(&fifth.resume().stdout).contains("was interrupted"));
+}
+
+#[test]
+fn an_export_fails_if_its_output_is_closed_full_or_read_only() {
+    let replica = with_large_values(&[]);
+    let Paused { export, output } = Paused::start(&replica);
+    drop(output);
+    let mut exports = vec![export.finish(), run(redirected(&replica, "1</dev/null"))];
+    if cfg!(target_os = "linux") {
+        exports.push(run(redirected(&replica, ">/dev/full")));
+    }
+    for export in exports {
+        let stderr = export.expect_code(1).stderr;
+        assert!(stderr.contains("write to standard output"), "{stderr}");
+    }
+}
+
+#[test]
+fn under_a_terminal_the_output_has_only_key_lines() {
+    let Some(mut terminal) = require_program("script", &["--version"]) else {
+        return;
+    };
+    let replica = Replica::start();
+    import(replica.address().port(), &lines(many())).expect_code(0);
+    let program = causet(&[]).get_program().display().to_string();
+    let export = format!("'{program}' export --node {}", replica.url());
+    terminal.args(["--quiet", "--return", "--command", &export, "/dev/null"]);
+    terminal.stdin(std::process::Stdio::piped());
+    let output = run(terminal).expect_code(0).stdout;
+    let (mut found, expected) = (output.lines().collect::<Vec<_>>(), lines(many()));
+    found.sort_unstable();
+    assert_eq!(found, expected.lines().collect::<Vec<_>>());
+}
+
+#[test]
+fn messages_that_share_the_output_keep_it_fit_for_import() {
+    let mut cluster = Cluster::start(2);
+    cluster[0].create("k", "1");
+    cluster[1].kill();
+    let output = run(redirected(&cluster[0], "2>&1")).expect_code(0).stdout;
+    let warning = "is down: writes that only it has are not in this export";
+    let down = cluster[1].name();
+    let expected = format!("# {down} {warning}\n{{\"key\":\"k\",\"value\":1}}\n");
+    assert_eq!(output, expected);
+    import(cluster[0].address().port(), &output).expect_code(0);
+
+    let output = run(redirected(&cluster[1], "2>&1")).expect_code(1).stdout;
+    assert!(failure(&output).starts_with("no response from"));
+}
