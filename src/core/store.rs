@@ -11,7 +11,6 @@
 //! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
 
 mod changes;
-mod compaction;
 mod expiry;
 mod interning;
 mod list;
@@ -24,8 +23,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::changes::ChangeLog;
+pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
-pub use self::compaction::{LogUsage, SegmentUsage};
 use self::list::KeyIndex;
 pub use self::list::{ListQuery, ListResult};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};

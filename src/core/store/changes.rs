@@ -7,10 +7,12 @@
 //! Once all slots have been rewritten, the log records from before that cycle are obsolete. This
 //! compacts the log incrementally, without a separate snapshot.
 
+pub(super) mod compaction;
+
 use serde::{Deserialize, Serialize};
 
+use self::compaction::Compaction;
 use super::Store;
-use super::compaction::Compaction;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{Content, Dependencies, Value, Version, Write};
 use crate::core::id::Key;
@@ -115,7 +117,7 @@ impl StoreChanges {
 }
 
 /// Returns the number of bytes that `write` takes in the log.
-pub(super) fn encoded_size(write: &Write) -> usize {
+fn encoded_size(write: &Write) -> usize {
     let put = ChangeRef::Put(&write.key, &write.version);
     let size = postcard::serialize_with_flavor(&put, postcard::ser_flavors::Size::default());
     LENGTH_BYTES + size.unwrap_or_default()
@@ -125,7 +127,7 @@ pub(super) fn encoded_size(write: &Write) -> usize {
 #[derive(Debug)]
 pub(super) struct ChangeLog {
     changes: StoreChanges,
-    pub(super) compaction: Compaction,
+    compaction: Compaction,
 }
 
 impl ChangeLog {
