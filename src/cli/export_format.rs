@@ -34,7 +34,7 @@ impl Marker {
     /// Returns the marker as a line of JSON, with its line break.
     pub(super) fn to_line(&self) -> String {
         let json = serde_json::to_string(self).expect("strings and integers serialize");
-        json + "\n"
+        super::escape::json(&json) + "\n"
     }
 
     /// Returns the marker in `line`, or `None` if the line is not a marker. Fails if the line is a
