@@ -42,6 +42,7 @@ use crate::core::membership::view::Membership;
 use crate::core::sharding::routing::Topology;
 use crate::core::store::PageLimits;
 use crate::core::wire::envelope::EnvelopeIdentity;
+pub use crate::disk::is_volume_entry;
 use crate::disk::{Disk, RecoveredState};
 use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
 use crate::messages::lifecycle::Halt;

@@ -149,7 +149,12 @@ fn check_empty(path: &Path) -> Result<(), DiskError> {
 /// True for the entries of a new volume, and for those of an interrupted initialization.
 fn counts_as_empty(name: &str) -> bool {
     let is_ours = name.starts_with(FILE_NAME) || name == log_end::FILE_NAME;
-    is_ours || name.starts_with('.') || VOLUME_ENTRIES.contains(&name)
+    is_ours || is_volume_entry(name)
+}
+
+/// True if a new volume may hold an entry of this name, which is then no sign of a user's data.
+pub fn is_volume_entry(name: &str) -> bool {
+    name.starts_with('.') || VOLUME_ENTRIES.contains(&name)
 }
 
 fn check_format(path: &Path, format: &str) -> Result<u32, DiskError> {

@@ -32,6 +32,7 @@ use crate::core::store::{LogUsage, Store, StoreChanges};
 
 pub use self::directory::open;
 pub use self::error::DiskError;
+pub use self::format_file::is_volume_entry;
 pub use self::space::margin_bytes;
 pub use self::writer::DataDirectory;
 

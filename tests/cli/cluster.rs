@@ -249,3 +249,14 @@ fn the_walkthrough_produces_the_responses_that_it_describes() {
         }
     }
 }
+
+#[test]
+fn the_data_directory_may_hold_the_entries_of_a_new_volume() {
+    let (ports, volume) = (ports::take_range(2), tempfile::tempdir().unwrap());
+    std::fs::write(volume.path().join(".gitkeep"), "").unwrap();
+    std::fs::create_dir(volume.path().join(".zfs")).unwrap();
+    let mut command = cluster(&ports);
+    command.arg("--data-dir").arg(volume.path());
+    let _cluster = LocalCluster::start_with(&ports, command);
+    assert!(volume.path().join("replica-1/causet-format").exists());
+}

@@ -11,6 +11,7 @@ use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
 use crate::core::id::Address;
 use crate::core::sharding::map::{REPLICAS_MIN, ShardMap};
+use crate::node::is_volume_entry;
 
 /// The replica settings whose values `causet cluster` chooses itself. It passes the values as
 /// flags, which override the environment variables that the replicas inherit.
@@ -152,7 +153,7 @@ const DIRECTORY_PREFIX: &str = "replica-";
 fn check_data_dir(raw: &RawSetting) -> Result<(), SettingsError> {
     let entries = fs::read_dir(&raw.text).into_iter().flatten().flatten();
     let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let is_foreign = |name: &String| !name.starts_with(DIRECTORY_PREFIX) && name != "lost+found";
+    let is_foreign = |name: &String| !name.starts_with(DIRECTORY_PREFIX) && !is_volume_entry(name);
     names.find(is_foreign).map_or(Ok(()), |found| {
         let problem = format!("contains {found:?}");
         let expected = "an empty directory, a new one, or one that this command created";
