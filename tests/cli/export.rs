@@ -5,6 +5,7 @@ mod failures;
 mod files;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
 use std::process::Command;
@@ -350,6 +351,11 @@ fn a_local_cluster_with_a_data_directory_keeps_its_keys_across_restarts() {
         let code = running.finish().code;
         assert_eq!(code, (signal != Signal::KILL).then_some(0), "{signal:?}");
         ports::await_free(&ports);
+        // A replica outlives a killed cluster, and closes its port before its last sync.
+        until(TIMEOUT, "the replicas release their directories", || {
+            let open = |n| File::open(path_in(&dir, &format!("data/replica-{n}"))).unwrap();
+            (1..=ports.len()).all(|n| open(n).try_lock().is_ok())
+        });
     }
 }
 
