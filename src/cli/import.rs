@@ -16,6 +16,7 @@ mod dry_run;
 mod entry;
 mod foreign;
 mod input;
+mod limit;
 mod members;
 mod pending;
 mod records;

@@ -8,6 +8,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep};
 
 use super::entry::{Entry, Refusal};
+use super::limit::{Limit, Quantity};
 use super::pending::{Pending, remaining_s};
 use super::records::Place;
 use super::report::{Outcome, Report};
@@ -105,6 +106,10 @@ async fn write(client: &AdminClient, node: &Endpoint, entry: &Entry) -> Result<O
             .await
             .map(|it| it.http)
         {
+            Err(_) if start.elapsed() <= RETRY_TIMEOUT && is_too_large(node, &request).await => {
+                let (key, reason) = (Some(entry.key.clone()), value_too_large(entry));
+                return Ok(Outcome::Refused(Refusal { key, reason }));
+            }
             Err(error) => format!("no response from {node}: {error}"),
             Ok(response) => match response.status {
                 201 => return Ok(Outcome::Created),
@@ -123,6 +128,13 @@ async fn write(client: &AdminClient, node: &Endpoint, entry: &Entry) -> Result<O
         }
         sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// True if `node` is known to refuse the body of `put`. The replica breaks off a body far beyond its
+/// limit, so such a PUT gets no response.
+async fn is_too_large(node: &Endpoint, put: &KeyRequest<'_>) -> bool {
+    let mut limit = Limit::unknown(Quantity::BodyBytes);
+    limit.allows(put.body().len(), node).await == Ok(false)
 }
 
 fn refusal(entry: &Entry, response: &Response) -> Outcome {

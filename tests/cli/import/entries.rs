@@ -134,12 +134,13 @@ fn keys_and_values_at_the_limits_survive_an_export_and_an_import() {
     assert!(contents(&target) == contents(&source), "a value differs");
 }
 
-/// Returns lines of which the second and third exceed the limits of [`strict_replica`].
+/// Returns lines of which the second and third exceed the limits of [`strict_replica`]. The third is
+/// too large for the sockets' buffers, so the replica breaks off a request that carries it.
 fn lines_beyond_the_limits() -> String {
     let entries = [
         json!({"key": "k".repeat(60), "value": 1}),
         json!({"key": "k".repeat(61), "value": 2}),
-        json!({"key": "large", "value": "x".repeat(3 << 20)}),
+        json!({"key": "large", "value": "x".repeat(24 << 20)}),
         json!({"key": "over", "value": 4, "expires": 7}),
     ];
     entries.map(|entry| entry.to_string()).join("\n")
