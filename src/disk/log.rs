@@ -278,7 +278,7 @@ impl Log {
     /// Makes the current segment and its name durable, and then records it as the end of the log.
     fn publish_current(&mut self) -> io::Result<()> {
         self.current.sync()?;
-        // The file is opened anew, because it may have been deleted.
+        // The file is opened again, because it may have been deleted.
         match LogEnd::open(&self.directory) {
             Err(error) if is_temporary(&error) => {}
             file => self.end_file = Some(file?),

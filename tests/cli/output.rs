@@ -1,4 +1,4 @@
-//! What all commands guarantee about their output: its loss is a failure, a closed pipe is none,
+//! Tests the output of all commands: its loss is a failure, a closed pipe is none,
 //! and no text from a server or a user controls the terminal.
 
 use std::io;
