@@ -134,13 +134,13 @@ fn keys_and_values_at_the_limits_survive_an_export_and_an_import() {
     assert!(contents(&target) == contents(&source), "a value differs");
 }
 
-/// Returns lines of which the second and third exceed the limits of [`strict_replica`]. The third is
-/// too large for the sockets' buffers, so the replica breaks off a request that carries it.
-fn lines_beyond_the_limits() -> String {
+/// Returns lines of which the second and third exceed the limits of [`strict_replica`]. The third has
+/// a value of `large_bytes`.
+fn lines_beyond_the_limits(large_bytes: usize) -> String {
     let entries = [
         json!({"key": "k".repeat(60), "value": 1}),
         json!({"key": "k".repeat(61), "value": 2}),
-        json!({"key": "large", "value": "x".repeat(24 << 20)}),
+        json!({"key": "large", "value": "x".repeat(large_bytes)}),
         json!({"key": "over", "value": 4, "expires": 7}),
     ];
     entries.map(|entry| entry.to_string()).join("\n")
@@ -154,14 +154,16 @@ fn strict_replica() -> Replica {
 #[test]
 fn a_dry_run_lists_the_same_refusals_as_the_import_and_writes_nothing() {
     let replica = strict_replica();
-    let dry = import(&replica, &["--dry-run"], lines_beyond_the_limits()).expect_code(1);
+    // The value is too large for the sockets' buffers, so the replica breaks off its PUT.
+    let lines = lines_beyond_the_limits(24 << 20);
+    let dry = import(&replica, &["--dry-run"], lines.clone()).expect_code(1);
     assert_says(
         &dry,
         "dry run: 1 keys would be written, 2 lines refused, 1 had expired",
     );
     assert_eq!(contents(&replica), Contents::new());
 
-    let real = import(&replica, &[], lines_beyond_the_limits()).expect_code(1);
+    let real = import(&replica, &[], lines).expect_code(1);
     assert_says(&real, "it has 61 characters; raise --key-max-chars");
     assert_says(&real, "line 3: key \"large\": Value is too large");
     for refusal in real.stderr.lines().filter(|line| line.starts_with("line ")) {
@@ -175,7 +177,7 @@ fn a_dry_run_without_a_cluster_assumes_the_default_limits() {
     let node = format!("http://{}", loopback(ports::take()));
     let dry_run = |input: &str| run_piped(causet(&["import", "--dry-run", "--node", &node]), input);
     dry_run(r#"{"key":"k","value":1}"#).expect_code(0);
-    let output = dry_run(&lines_beyond_the_limits()).expect_code(1);
+    let output = dry_run(&lines_beyond_the_limits(3 << 20)).expect_code(1);
     assert_says(&output, "assuming the default limits");
     assert_says(&output, "line 1: key");
     assert_says(&output, "1 keys would be written, 2 lines refused");
