@@ -86,7 +86,11 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
         Ok(log) => log,
         Err(error) => return fail_without_log(FAILED, &raw, &RunError::Log(error)),
     };
-    let error = block_on(serve(settings, &raw, args.stop_on_stdin_eof)).err();
+    let stop_on_stdin_eof = args.stop_on_stdin_eof;
+    let serving = async move { serve(settings, &raw, stop_on_stdin_eof).await };
+    // A runtime polls its main future whenever any task wakes, and a task only when it wakes itself.
+    let served = block_on(async { actix_rt::spawn(serving).await });
+    let error = served.expect("a panic ends the process").err();
     let code = if error.is_some() { FAILED } else { 0 };
     log.finish(error.map(|error| logging::process_line(format, Level::Error, &error)));
     ExitCode::from(code)

@@ -7,8 +7,8 @@
 //!
 //! A request that depends on a missing write waits in the [`parking`] lot, and a pushed write that
 //! arrives before its causes waits in the causal [`buffer`]. A write that the replica has stopped
-//! waiting for is reported to the client ([`losses`]). [`wall_time`] guards timestamps and expiry
-//! against wrong clocks.
+//! waiting for ([`watermark`]) is reported to the client ([`losses`]). [`wall_time`] guards
+//! timestamps and expiry against wrong clocks.
 //!
 //! The rules that combine these types are in [`replication`](super::replication); see protocol §2,
 //! §3 and §7.
@@ -22,4 +22,5 @@ pub mod parking;
 pub mod range_state;
 pub mod vector_clock;
 pub mod wall_time;
+pub mod watermark;
 pub mod write;

@@ -23,9 +23,10 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::vector_clock::{StableId, VectorClock};
+use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::Write;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::clock::Clock;
 use crate::core::causality::losses::HistoryBounds;
 use crate::core::causality::range_state::{Coverage, RangeState};
+use crate::core::causality::watermark::Watermark;
 use crate::core::id::Address;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};

@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::replay_pool::ReplayPool;
 use super::{PersistBatch, format1};
-use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::clock::Clock;
 use crate::core::causality::vector_clock::{StableClock, StableId};
+use crate::core::causality::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;

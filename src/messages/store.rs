@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::causality::{ClientReply, ClientWrite, DigestReport};
 use super::mailbox::Reply;
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::Write;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;

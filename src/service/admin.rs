@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
-use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::clock::Clock;
+use crate::core::causality::watermark::Watermark;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, ShardId};
 use crate::core::replication::replica::MemberProgress;

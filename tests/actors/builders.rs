@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use causet::core::causality::buffer::PushedWrite;
-use causet::core::causality::clock::Watermark;
+use causet::core::causality::watermark::Watermark;
 use causet::core::causality::write::{Content, Value, Version, Write};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};

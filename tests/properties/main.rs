@@ -16,8 +16,10 @@ mod metadata;
 mod outbox;
 mod parsers;
 mod queues;
+mod slots;
 mod store;
 mod strategies;
+mod watermarks;
 
 use proptest::test_runner::{Config, RngSeed};
 

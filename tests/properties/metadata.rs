@@ -1,7 +1,7 @@
 //! Client metadata, timestamps and writes: their merge rules and their encodings.
 
-use causet::core::causality::clock::Watermark;
 use causet::core::causality::metadata::Metadata;
+use causet::core::causality::watermark::Watermark;
 use causet::core::causality::write::{Value, Write};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::wire;

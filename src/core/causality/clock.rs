@@ -8,15 +8,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{Member, Writer};
+use crate::core::id::writer::Writer;
 
 /// Maps each writer to a timestamp. The clock *covers* a write if the write's timestamp is at or
 /// below its writer's entry.
 pub type Clock = TimestampMap<Writer>;
-
-/// Maps each member to a timestamp. A replica no longer waits for that member's writes at or below
-/// the timestamp.
-pub type Watermark = TimestampMap<Member>;
 
 /// A map from keys to timestamps. A missing key reads as zero, and zero entries are never stored.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -81,22 +77,6 @@ impl<K: Copy + Ord> TimestampMap<K> {
             return self.clone();
         }
         self.combine(other, Timestamp::min)
-    }
-
-    /// Replaces this map by its [`meet`](Self::meet) with `other`. Allocates nothing if both have
-    /// the same keys.
-    pub fn lower_to(&mut self, other: &Self) {
-        let mut has_same_keys = self.0.len() == other.0.len();
-        for (ours, theirs) in self.0.iter_mut().zip(&other.0) {
-            if ours.0 == theirs.0 {
-                ours.1 = ours.1.min(theirs.1);
-            } else {
-                has_same_keys = false;
-            }
-        }
-        if !has_same_keys {
-            *self = self.meet(other);
-        }
     }
 
     /// Returns a map in which each key has the timestamp that `choose` picks from its entries in
@@ -226,12 +206,6 @@ mod tests {
         assert_eq!(a.meet(&b), clock(&[(4, 1), (6, 1)]));
         assert_eq!(a.meet(&a), a);
         assert!(a.meet(&Clock::default()).is_empty());
-        let same_keys = clock(&[(1, 1), (4, 5), (6, 2)]);
-        for other in [b, same_keys, clock(&[(1, 2)]), Clock::default()] {
-            let mut lowered = a.clone();
-            lowered.lower_to(&other);
-            assert_eq!(lowered, a.meet(&other));
-        }
     }
 
     #[test]

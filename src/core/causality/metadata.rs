@@ -27,8 +27,9 @@ use std::sync::Arc;
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::core::causality::clock::{Clock, Watermark};
+use crate::core::causality::clock::Clock;
 use crate::core::causality::json_integer::JsonInteger;
+use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::{Dependencies, Version, fingerprint};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;

@@ -6,9 +6,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::losses::HistoryBounds;
 use crate::core::causality::vector_clock::VectorClock;
+use crate::core::causality::watermark::Watermark;
 use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::Slot;
 use crate::core::sharding::slots::SlotSet;

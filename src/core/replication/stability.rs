@@ -5,15 +5,16 @@
 //! member is down. An advance cannot be undone. A report therefore counts only if its sender has
 //! the same membership state and shard map as this node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::core::Millis;
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::range_state::{RangeState, RangeStates};
+use crate::core::causality::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
 use crate::core::membership::cluster::ClusterState;
+use crate::core::sharding::slots::SlotSet;
 use crate::core::wire::{Heartbeat, ProgressReport};
 
 /// The latest reports of all peers, and the stable watermark that follows from them.
@@ -22,6 +23,10 @@ pub struct StabilityTracker {
     peers: BTreeMap<Member, PeerReports>,
     /// The stable watermark: the least watermark of all members. It never decreases.
     stable: Watermark,
+    /// The slots that the last call of `set_held_slots` has named.
+    held_slots: SlotSet,
+    /// The peers whose latest report names any of `held_slots`.
+    sharing_peers: BTreeSet<Member>,
 }
 
 /// The reports received from one peer during its current generation (run).
@@ -94,6 +99,26 @@ impl StabilityTracker {
                 reports.agreed_cluster = Some(reports.latest.cluster.clone());
             }
         }
+        if reports.holds_any(&self.held_slots) {
+            self.sharing_peers.insert(from.member);
+        } else {
+            self.sharing_peers.remove(&from.member);
+        }
+    }
+
+    /// Records the slots that this node holds, for [`sharing_peers`](Self::sharing_peers).
+    pub fn set_held_slots(&mut self, slots: SlotSet) {
+        if slots != self.held_slots {
+            let sharing = self.peers.iter().filter(|(_, it)| it.holds_any(&slots));
+            self.sharing_peers = sharing.map(|(member, _)| *member).collect();
+            self.held_slots = slots;
+        }
+    }
+
+    /// Returns the peers whose latest report names a slot that this node holds too, in order. In a
+    /// large cluster they are few, and only they can be asked for a repair.
+    pub fn sharing_peers(&self) -> impl Iterator<Item = Member> {
+        self.sharing_peers.iter().copied()
     }
 
     /// Prevents the reports received so far from advancing any watermark. Call this when the
@@ -154,7 +179,7 @@ impl StabilityTracker {
         for member in cluster.members().filter(|member| *member != own) {
             let report = self.peers.get(&member).and_then(|it| it.agreed.as_deref());
             match report {
-                Some(report) => least.lower_to(&report.watermark),
+                Some(report) => least = least.meet(&report.watermark),
                 None => return &self.stable,
             }
         }
@@ -165,6 +190,7 @@ impl StabilityTracker {
     /// Drops the reports of nodes that are no longer members.
     pub fn retain_members(&mut self, cluster: &ClusterState) {
         self.peers.retain(|member, _| cluster.is_member(*member));
+        self.sharing_peers.retain(|it| cluster.is_member(*it));
     }
 
     /// Returns the earliest wall time in the peers' latest reports, or `None` if there are none.
@@ -175,6 +201,11 @@ impl StabilityTracker {
 }
 
 impl PeerReports {
+    fn holds_any(&self, slots: &SlotSet) -> bool {
+        let mut range_states = self.latest.report.range_states.iter();
+        range_states.any(|it| it.slots.intersects(slots))
+    }
+
     /// Returns the latest closed timestamp of the peer that this node has caught up with. This node
     /// has caught up once `range_states` includes every write that the peer reported with that
     /// timestamp.
@@ -277,6 +308,24 @@ mod tests {
         assert_eq!(bound(&mut tracker, &[2], 0), 200);
         tracker.reset_agreement();
         assert_eq!(bound(&mut tracker, &[2], 0), 0);
+    }
+
+    #[test]
+    fn the_sharing_peers_follow_the_reports_the_own_slots_and_the_membership() {
+        let mut tracker = StabilityTracker::default();
+        let sharing = |tracker: &StabilityTracker| Vec::from_iter(tracker.sharing_peers());
+        tracker.record_heartbeat(heartbeat(2, 100, 0), 0, true);
+        assert_eq!(sharing(&tracker), []);
+        tracker.set_held_slots(SlotSet::between(0, 9));
+        tracker.record_heartbeat(heartbeat(3, 100, 0), 0, true);
+        assert_eq!(sharing(&tracker), [member(2), member(3)]);
+
+        let mut without_slots = heartbeat(2, 200, 0);
+        Arc::make_mut(&mut Arc::make_mut(&mut without_slots).report).range_states = Vec::new();
+        tracker.record_heartbeat(without_slots, 0, true);
+        assert_eq!(sharing(&tracker), [member(3)]);
+        tracker.retain_members(replica(1, &[2]).cluster());
+        assert_eq!(sharing(&tracker), []);
     }
 
     #[test]

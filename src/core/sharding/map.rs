@@ -278,12 +278,12 @@ impl ShardMap {
     /// Returns the slots that `node` owns; empty if it is in no shard.
     pub fn slots_of(&self, node: Member) -> SlotSet {
         let slots = self.slots.get_or_init(|| {
-            let mut slots = vec![SlotSet::empty(); self.shard_count() as usize];
+            let mut slots = vec![Vec::new(); self.shard_count() as usize];
             for slot in 0..placement::SLOTS {
                 let shard = placement::shard_of(slot, self.shard_count());
-                slots[shard.0 as usize].insert(slot);
+                slots[shard.0 as usize].push(slot);
             }
-            slots
+            slots.into_iter().map(SlotSet::from_iter).collect()
         });
         let range = self.range_of(node);
         range.map_or_else(SlotSet::empty, |range| {

@@ -1,10 +1,10 @@
-//! Sets of slots, as fixed-size bitmaps.
+//! Sets of slots, as sorted runs of consecutive slots.
 //!
-//! A set is serialized as its runs of consecutive slots, each a `(first, last)` pair. A shard
-//! consists of few runs, so this form is small. Every heartbeat carries sets, so serialization must
-//! be fast. It scans the bitmap 64 bits at a time.
+//! A shard consists of few runs, so its set takes a few bytes in memory and on the wire. That
+//! matters because every heartbeat carries sets. A set is serialized as `(first, last)` pairs.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize, Serializer};
@@ -12,41 +12,28 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::core::id::writer::ShardRange;
 use crate::core::sharding::placement::{SLOTS, Slot};
 
-const WORDS: usize = SLOTS as usize / 64;
-
-/// The number of words for each bit of [`SlotSet::occupied`].
-const CHUNK: usize = WORDS / 64;
-
-/// A set of slots. Clones share the bitmap until one of them is modified.
-#[derive(Clone, PartialEq, Eq, Deserialize)]
+/// A set of slots. Cheap to clone.
+#[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Vec<(Slot, Slot)>")]
 pub struct SlotSet {
-    /// One bit for each chunk of `words` that has a slot. Most sets of different shards are told
-    /// apart by it, without loading their bitmaps from memory.
-    occupied: u64,
-    words: Arc<[u64; WORDS]>,
+    /// Strictly ascending. Each run adds its first slot and the slot after its last.
+    bounds: Arc<[Slot]>,
 }
 
 impl SlotSet {
-    fn from_words(words: &[u64; WORDS]) -> Self {
-        let chunks = words.as_chunks::<CHUNK>().0.iter().rev();
-        Self {
-            occupied: chunks.fold(0, |bits, chunk| bits << 1 | u64::from(*chunk != [0; CHUNK])),
-            words: Arc::new(*words),
-        }
-    }
-
     /// Returns the empty set.
     pub fn empty() -> Self {
-        Self {
-            occupied: 0,
-            words: Arc::new([0; WORDS]),
-        }
+        Self::default()
     }
 
     /// Returns the set of all slots.
     pub fn all() -> Self {
-        Self::from_words(&[u64::MAX; WORDS])
+        Self::between(0, SLOTS - 1)
+    }
+
+    /// Returns the slots from `first` to `last`, both included.
+    pub fn between(first: Slot, last: Slot) -> Self {
+        Self::from_runs(vec![(first, last)])
     }
 
     /// Returns the slots that belong to the shard that `range` names.
@@ -57,53 +44,72 @@ impl SlotSet {
         (0..SLOTS).filter(|slot| range.contains(*slot)).collect()
     }
 
-    /// True if `slot` is in the set.
-    pub fn contains(&self, slot: Slot) -> bool {
-        self.words[usize::from(slot / 64)] >> (slot % 64) & 1 == 1
+    /// Returns the union of `(first, last)` runs, which may be unsorted, overlap or be reversed.
+    /// A reversed run is empty.
+    fn from_runs(mut runs: Vec<(Slot, Slot)>) -> Self {
+        runs.sort_unstable();
+        let mut bounds: Vec<Slot> = Vec::new();
+        for (first, last) in runs.into_iter().filter(|(first, last)| first <= last) {
+            debug_assert!(last < SLOTS);
+            match bounds.last_mut() {
+                Some(end) if first <= *end => *end = (*end).max(last + 1),
+                _ => bounds.extend([first, last + 1]),
+            }
+        }
+        Self {
+            bounds: bounds.into(),
+        }
     }
 
-    /// Adds a slot.
-    pub fn insert(&mut self, slot: Slot) {
-        self.insert_run(slot, slot);
+    /// True if `slot` is in the set.
+    pub fn contains(&self, slot: Slot) -> bool {
+        self.first_from(slot) == Some(slot)
     }
 
     /// Returns the slots that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        self.combine(other, |a, b| a & b)
+        self.combine(other, |ours, theirs| ours && theirs)
     }
 
     /// Returns the slots that are in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
-        self.combine(other, |a, b| a | b)
+        self.combine(other, |ours, theirs| ours || theirs)
     }
 
     /// Returns the slots of this set that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
-        self.combine(other, |a, b| a & !b)
+        self.combine(other, |ours, theirs| ours && !theirs)
     }
 
-    fn combine(&self, other: &Self, operation: impl Fn(u64, u64) -> u64) -> Self {
-        let mut words = *self.words;
-        for (word, other) in words.iter_mut().zip(other.words.iter()) {
-            *word = operation(*word, *other);
+    /// Returns the slots for which `is_included` holds. Its arguments tell whether this set and
+    /// `other` contain the slot.
+    fn combine(&self, other: &Self, is_included: impl Fn(bool, bool) -> bool) -> Self {
+        let (mut ours, mut theirs, mut bounds) = (0, 0, Vec::new());
+        loop {
+            let (our, their) = (self.bounds.get(ours), other.bounds.get(theirs));
+            let Some(bound) = our.into_iter().chain(their).min() else {
+                let bounds = bounds.into();
+                return Self { bounds };
+            };
+            ours += usize::from(our == Some(bound));
+            theirs += usize::from(their == Some(bound));
+            // A slot is inside a run if an odd number of bounds is at or below it.
+            if is_included(ours % 2 == 1, theirs % 2 == 1) != (bounds.len() % 2 == 1) {
+                bounds.push(*bound);
+            }
         }
-        Self::from_words(&words)
     }
 
     /// True if the two sets have a slot in common.
     pub fn intersects(&self, other: &Self) -> bool {
-        let mut chunks = self.occupied & other.occupied;
-        while chunks != 0 {
-            let first = usize::from(lowest_bit(chunks)) * CHUNK;
-            if (first..first + CHUNK).any(|at| self.words[at] & other.words[at] != 0) {
-                return true;
-            }
-            chunks &= chunks - 1;
-        }
-        false
+        let mut theirs = other.ranges().peekable();
+        self.ranges().any(|run| {
+            while theirs.next_if(|it| it.end <= run.start).is_some() {}
+            theirs.peek().is_some_and(|it| it.start < run.end)
+        })
     }
 
     /// True if any of the slots lies in the shard range.
@@ -113,86 +119,38 @@ impl SlotSet {
 
     /// True if the set contains no slot.
     pub fn is_empty(&self) -> bool {
-        self.occupied == 0
-    }
-
-    /// Returns the slots from `first` to `last`, both included.
-    pub fn between(first: Slot, last: Slot) -> Self {
-        let mut slots = Self::empty();
-        slots.insert_run(first, last);
-        slots
+        self.bounds.is_empty()
     }
 
     /// Returns the slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> + '_ {
-        let words = (0..SLOTS / 64).zip(self.words.iter());
-        words.flat_map(|(index, word)| {
-            let bits = std::iter::successors(Some(*word), |rest| Some(rest & rest.wrapping_sub(1)));
-            let bits = bits.take_while(|rest| *rest != 0);
-            bits.map(move |rest| index * 64 + lowest_bit(rest))
-        })
+        self.ranges().flatten()
     }
 
     /// Returns the smallest slot in the set that is at least `from`.
     pub fn first_from(&self, from: Slot) -> Option<Slot> {
-        self.find_bit(from, |word| word)
+        let passed = self.bounds.partition_point(|bound| *bound <= from);
+        if passed % 2 == 1 {
+            Some(from)
+        } else {
+            self.bounds.get(passed).copied()
+        }
     }
 
-    /// Applies `transform` to each word of the bitmap, and returns the first slot at or after
-    /// `from` whose bit is then set.
-    fn find_bit(&self, from: Slot, transform: impl Fn(u64) -> u64) -> Option<Slot> {
-        let mut mask = u64::MAX << (from % 64);
-        let words = self.words.get(usize::from(from / 64)..).unwrap_or_default();
-        for (index, word) in (from / 64..).zip(words) {
-            let found = transform(*word) & mask;
-            if found != 0 {
-                return Some(index * 64 + lowest_bit(found));
-            }
-            mask = u64::MAX;
-        }
-        None
+    fn ranges(&self) -> impl ExactSizeIterator<Item = Range<Slot>> + '_ {
+        let (runs, _) = self.bounds.as_chunks();
+        runs.iter().map(|[first, end]| *first..*end)
     }
 
     /// Returns the first and last slot of each run of consecutive slots.
     fn runs(&self) -> Vec<(Slot, Slot)> {
-        let mut runs = Vec::new();
-        let mut from = 0;
-        while let Some(first) = self.first_from(from) {
-            from = self.find_bit(first, |word| !word).unwrap_or(SLOTS);
-            runs.push((first, from - 1));
-        }
-        runs
-    }
-
-    fn insert_run(&mut self, first: Slot, last: Slot) {
-        let words = Arc::make_mut(&mut self.words);
-        for word in first / 64..=last / 64 {
-            let below = if word == first / 64 { first % 64 } else { 0 };
-            let above = if word == last / 64 { 63 - last % 64 } else { 0 };
-            words[usize::from(word)] |= u64::MAX << below & u64::MAX >> above;
-            self.occupied |= 1 << (usize::from(word) / CHUNK);
-        }
-    }
-}
-
-/// Returns the index of the lowest set bit.
-fn lowest_bit(word: u64) -> Slot {
-    Slot::try_from(word.trailing_zeros()).unwrap_or(Slot::MAX)
-}
-
-impl Default for SlotSet {
-    fn default() -> Self {
-        Self::empty()
+        self.ranges().map(|run| (run.start, run.end - 1)).collect()
     }
 }
 
 impl FromIterator<Slot> for SlotSet {
     fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> Self {
-        let mut words = [0; WORDS];
-        for slot in slots {
-            words[usize::from(slot / 64)] |= 1 << (slot % 64);
-        }
-        Self::from_words(&words)
+        Self::from_runs(slots.into_iter().map(|slot| (slot, slot)).collect())
     }
 }
 
@@ -206,14 +164,11 @@ impl TryFrom<Vec<(Slot, Slot)>> for SlotSet {
     type Error = InvalidSlotRun;
 
     fn try_from(runs: Vec<(Slot, Slot)>) -> Result<Self, InvalidSlotRun> {
-        let mut set = Self::empty();
-        for (first, last) in runs {
-            if first > last || last >= SLOTS {
-                return Err(InvalidSlotRun(first, last));
-            }
-            set.insert_run(first, last);
+        let is_invalid = |(first, last): &&(Slot, Slot)| first > last || *last >= SLOTS;
+        match runs.iter().find(is_invalid) {
+            Some(&(first, last)) => Err(InvalidSlotRun(first, last)),
+            None => Ok(Self::from_runs(runs)),
         }
-        Ok(set)
     }
 }
 
@@ -265,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn set_operations_work_across_word_boundaries() {
+    fn set_operations_split_and_join_runs() {
         let (low, high) = (SlotSet::between(60, 130), SlotSet::between(128, 200));
         assert_eq!(low.intersection(&high).runs(), [(128, 130)]);
         assert_eq!(low.union(&high).runs(), [(60, 200)]);
@@ -275,14 +230,6 @@ mod tests {
         assert_eq!(firsts, [Some(60), Some(64), Some(130), None, None]);
         let last = SlotSet::between(SLOTS - 1, SLOTS - 1);
         assert!(low.intersects(&high) && !low.intersects(&last) && !last.is_empty());
-    }
-
-    #[test]
-    fn inserting_into_a_clone_leaves_the_original_unchanged() {
-        let original = SlotSet::empty();
-        let mut clone = original.clone();
-        clone.insert(7);
-        assert!(clone.contains(7) && !original.contains(7));
     }
 
     #[test]

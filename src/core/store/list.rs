@@ -12,8 +12,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{Store, StoreSnapshot};
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::metadata::Metadata;
+use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;

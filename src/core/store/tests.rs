@@ -2,9 +2,9 @@ mod changes;
 mod list;
 
 use super::*;
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::vector_clock::VectorClock;
+use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::{Content, Value};
 use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::testing::{member, write_after, write_id};

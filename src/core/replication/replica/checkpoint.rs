@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{MergeMarks, Replica, ReplicaConfig};
 use crate::core::Millis;
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::range_state::RangeStates;
+use crate::core::causality::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::membership::cluster::ClusterState;

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 
 use super::Replica;
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::losses::LostWrites;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::parking::AwaitedWrite;
 use crate::core::causality::range_state::RangeState;
+use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::{Content, Dependencies, Version, Write};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;

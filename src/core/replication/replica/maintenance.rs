@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use super::Replica;
 use crate::core::Millis;
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::wall_time::WallTime;
+use crate::core::causality::watermark::Watermark;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Writer;
 use crate::core::replication::stability::{PeerReports, includes_all};
@@ -85,11 +85,7 @@ impl Replica {
         if timestamp == Timestamp::ZERO {
             return;
         }
-        let watermark: Watermark = self
-            .cluster
-            .known_members()
-            .map(|member| (member, timestamp))
-            .collect();
+        let watermark = self.uniform_watermark(timestamp);
         for range_state in self
             .range_states
             .iter_mut()
@@ -164,13 +160,11 @@ impl Replica {
             .iter()
             .map(|range_state| range_state.coverage.watermark.clone());
         let least = watermarks.reduce(|one, other| one.meet(&other));
-        let without_slots = || {
-            self.cluster
-                .known_members()
-                .map(|it| (it, self.closed_timestamp))
-                .collect()
-        };
-        least.unwrap_or_else(without_slots)
+        least.unwrap_or_else(|| self.uniform_watermark(self.closed_timestamp))
+    }
+
+    fn uniform_watermark(&self, timestamp: Timestamp) -> Watermark {
+        Watermark::uniform(self.cluster.known_members().collect(), timestamp)
     }
 
     /// Returns the timestamp up to which tombstones can be collected. All owners have all writes up

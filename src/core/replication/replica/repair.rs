@@ -86,6 +86,11 @@ impl Replica {
         if self.stable_clocks.is_fetching() {
             return None;
         }
+        let held = self
+            .range_states
+            .slots()
+            .union(&self.handoff_copies.slots());
+        self.stability.set_held_slots(held);
         let Some(mut source) = self.repair_source(now) else {
             self.requests.reset_turns();
             return None;
@@ -150,9 +155,10 @@ impl Replica {
 
     /// Returns the most urgent repair that is due.
     fn repair_source(&self, now: Millis) -> Option<Source> {
-        let reachable = self.reachable(now);
-        let peers: Vec<_> = reachable
-            .filter(|it| self.shares_slots(&it.latest.report))
+        let sharing = self.stability.sharing_peers();
+        let peers: Vec<_> = sharing
+            .filter(|it| *it != self.own && self.cluster.is_member(*it))
+            .filter_map(|it| self.reachable_peer(it, now))
             .collect();
         let purposes = [Purpose::Bootstrap, Purpose::CatchUp, Purpose::Compare];
         purposes.into_iter().find_map(|purpose| {

@@ -10,12 +10,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::core::causality::clock::Watermark;
 use crate::core::causality::losses::HistoryBounds;
 use crate::core::causality::range_state::{Coverage, RangeState};
 use crate::core::causality::vector_clock::VectorClock;
+use crate::core::causality::watermark::{MemberList, Watermark};
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Member;
 use crate::core::membership::cluster::{ClusterState, NodeIdentity};
 use crate::core::sharding::placement::SLOTS;
 use crate::core::sharding::slots::SlotSet;
@@ -27,8 +26,8 @@ use crate::core::wire::{
 #[derive(Debug, Clone)]
 pub struct ClusterTable {
     cluster: Arc<ClusterState>,
-    /// The known members of `cluster`, sorted.
-    members: Arc<[Member]>,
+    /// The known members of `cluster`.
+    members: MemberList,
     bytes: Bytes,
 }
 
@@ -155,8 +154,8 @@ impl ClusterTable {
             status: packed.status,
             wall_ms: packed.wall_ms,
             closed_timestamp: packed.closed_timestamp,
-            watermark: self.unpack(packed.watermark)?,
-            range_states: range_states.collect::<Result<_, _>>()?,
+            watermark: self.unpack(packed.watermark),
+            range_states: range_states.collect(),
             ready: packed.ready,
         };
         Ok(Heartbeat {
@@ -168,36 +167,30 @@ impl ClusterTable {
         })
     }
 
-    fn unpack_state(&self, state: PackedRangeState) -> Result<RangeState, WireError> {
-        Ok(RangeState {
+    fn unpack_state(&self, state: PackedRangeState) -> RangeState {
+        RangeState {
             slots: state.slots,
             coverage: Coverage {
-                watermark: self.unpack(state.watermark)?,
+                watermark: self.unpack(state.watermark),
                 clock: state.clock,
             },
-            gc_horizon: self.unpack(state.gc_horizon)?,
+            gc_horizon: self.unpack(state.gc_horizon),
             bootstrapped: state.bootstrapped,
             history: state.history,
-        })
-    }
-
-    fn pack(&self, watermark: &Watermark) -> PackedWatermark {
-        let timestamp = watermark.highest();
-        let uniform = self.members.iter().map(|member| (*member, timestamp));
-        if !watermark.is_empty() && watermark.iter().eq(uniform) {
-            PackedWatermark::Uniform(timestamp)
-        } else {
-            PackedWatermark::Listed(watermark.clone())
         }
     }
 
-    fn unpack(&self, watermark: PackedWatermark) -> Result<Watermark, WireError> {
+    fn pack(&self, watermark: &Watermark) -> PackedWatermark {
+        match watermark.uniform_over(&self.members) {
+            Some(timestamp) => PackedWatermark::Uniform(timestamp),
+            None => PackedWatermark::Listed(watermark.clone()),
+        }
+    }
+
+    fn unpack(&self, watermark: PackedWatermark) -> Watermark {
         match watermark {
-            PackedWatermark::Listed(watermark) => Ok(watermark),
-            PackedWatermark::Uniform(timestamp) => {
-                let entries: Vec<_> = self.members.iter().map(|it| (*it, timestamp)).collect();
-                Watermark::try_from(entries).map_err(|it| WireError::Malformed(it.to_string()))
-            }
+            PackedWatermark::Listed(watermark) => watermark,
+            PackedWatermark::Uniform(it) => Watermark::uniform(self.members.clone(), it),
         }
     }
 }
