@@ -7,12 +7,14 @@
 
 mod error;
 mod memory;
+mod security;
 mod table;
 #[cfg(test)]
 mod tests;
 mod validate;
 
 pub use error::{SettingSource, SettingsError};
+pub use security::{PlainHttp, SecuritySettings, TOKEN_PREFIX, resembles_credential};
 pub use table::{NumberSetting, SETTINGS, Setting, SettingKind, Unit};
 pub use validate::{RawSetting, trim_value};
 
@@ -50,6 +52,8 @@ pub struct Settings {
     pub limits: Limits,
     /// The settings of persistence.
     pub storage: StorageSettings,
+    /// The files with the secret, the certificate and the tokens.
+    pub security: SecuritySettings,
     /// The web origins whose scripts may call this node (CORS). Each entry is [`ANY_ORIGIN`], or an
     /// origin spelled as in a browser's `Origin` header.
     pub allowed_origins: Vec<String>,
@@ -76,6 +80,7 @@ impl Settings {
             membership: MembershipSettings::default(),
             limits: Limits::default(),
             storage: StorageSettings::default(),
+            security: SecuritySettings::default(),
             allowed_origins: Vec::new(),
             log: "warn,actix_http=off,causet=info".to_owned(),
             log_format: LogFormat::default(),

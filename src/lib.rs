@@ -6,7 +6,9 @@
 //! | module | job |
 //! |---|---|
 //! | [`core`] | the protocol as pure state machines, without I/O, clocks or threads |
-//! | [`config`], [`time`], [`transport`], [`disk`] | settings, clocks, the network, and storage |
+//! | [`config`], [`time`], `encoding` | settings, clocks, and the decoding of text files |
+//! | [`security`] | secrets, certificates and tokens |
+//! | [`transport`], [`disk`] | the network and storage |
 //! | [`messages`], [`metrics`] | the messages between actors; Prometheus metrics |
 //! | [`actors`] | the actors that own the state machines and perform their effects |
 //! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
@@ -29,10 +31,12 @@ pub mod cli;
 pub mod config;
 pub mod core;
 pub mod disk;
+mod encoding;
 pub mod http;
 pub mod messages;
 pub mod metrics;
 pub mod node;
+pub mod security;
 pub mod service;
 #[cfg(feature = "sim")]
 pub mod sim;

@@ -6,7 +6,6 @@
 
 mod cluster;
 mod default_command;
-mod encoding;
 mod escape;
 mod export;
 mod export_format;

@@ -19,6 +19,7 @@ use super::{FAILED, USAGE_ERROR, block_on, logging, memory};
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::node::{self, ServeError};
+use crate::security::Security;
 
 /// The process gives up on a graceful stop after this time. That leaves time to log the failure
 /// before `docker stop` sends SIGKILL, which it does after 10 s.
@@ -81,13 +82,20 @@ pub(super) fn run(args: &ReplicaArgs, variables: &Variables) -> ExitCode {
         Ok(settings) => settings,
         Err(error) => return fail_without_log(USAGE_ERROR, &raw, &error),
     };
+    let (security, reloader) = match Security::load(&settings.security) {
+        Ok(loaded) => loaded,
+        Err(error) => return fail_without_log(USAGE_ERROR, &raw, &error),
+    };
     let format = settings.log_format;
     let log = match logging::start(&settings.log, format) {
         Ok(log) => log,
         Err(error) => return fail_without_log(FAILED, &raw, &RunError::Log(error)),
     };
     let stop_on_stdin_eof = args.stop_on_stdin_eof;
-    let serving = async move { serve(settings, &raw, stop_on_stdin_eof).await };
+    let serving = async move {
+        let _reloading = reloader.start().map_err(RunError::Reloader)?;
+        serve(settings, security, &raw, stop_on_stdin_eof).await
+    };
     // A runtime polls its main future whenever any task wakes, and a task only when it wakes itself.
     let served = block_on(async { actix_rt::spawn(serving).await });
     let error = served.expect("a panic ends the process").err();
@@ -130,6 +138,8 @@ enum RunError {
     Serve(#[from] ServeError),
     #[error("cannot start the log: {0}")]
     Log(std::io::Error),
+    #[error("cannot start a thread to reload the credentials: {0}")]
+    Reloader(std::io::Error),
     #[error("cannot handle signals: {0}")]
     Signals(std::io::Error),
     #[error("cannot watch standard input: {0}")]
@@ -142,6 +152,7 @@ enum RunError {
 
 async fn serve(
     mut settings: Settings,
+    security: Security,
     raw: &[RawSetting],
     stop_on_stdin_eof: bool,
 ) -> Result<(), RunError> {
@@ -158,7 +169,7 @@ async fn serve(
         let _ = stop.await;
     };
     until_stopped(
-        node::serve(settings, memory, stop),
+        node::serve(settings, security, memory, stop),
         begin_stop,
         async || requests.next().await,
     )

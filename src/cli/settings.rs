@@ -101,6 +101,8 @@ fn value_name(kind: &SettingKind) -> &'static str {
         SettingKind::Log => "FILTER",
         SettingKind::LogFormat => "text|json",
         SettingKind::Directory => "DIR",
+        SettingKind::File(_) => "FILE",
+        SettingKind::PlainHttp => "refuse|allow",
         SettingKind::Zone | SettingKind::ClusterName => "NAME",
         SettingKind::Sync => "always|interval|never",
         SettingKind::ShardCount => "SHARDS",

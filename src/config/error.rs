@@ -52,6 +52,22 @@ pub enum SettingsError {
         /// The rule that the two values break.
         expected: &'static str,
     },
+    /// A setting that needs another one, which is not set.
+    #[error("{from} needs --{needed}: {reason}")]
+    Incomplete {
+        /// The flag or variable that the operator set.
+        from: SettingSource,
+        /// The flag of the missing setting, without the leading dashes.
+        needed: &'static str,
+        /// The reason for the rule.
+        reason: &'static str,
+    },
+    /// The value of a setting that takes a path looks like a secret, a key or a token.
+    #[error("{from}: the value looks like a file's contents; expected the path of the file")]
+    CredentialAsPath {
+        /// The flag or variable.
+        from: SettingSource,
+    },
     /// `SOCKET_ADDRESS` is not set.
     #[error(
         "SOCKET_ADDRESS is not set{because}; expected the IP:PORT at which peers reach this replica, \

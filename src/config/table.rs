@@ -1,8 +1,9 @@
 //! The table of all settings, with each one's flag, variable, help text, unit and bounds.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 
-use super::Settings;
+use super::{SecuritySettings, Settings};
 use crate::core::id::Key;
 use crate::core::wire::forward::SHORT_WAIT_MAX_MS;
 
@@ -46,6 +47,10 @@ pub enum SettingKind {
     ClusterName,
     /// The name of a [`SyncMode`](super::SyncMode).
     Sync,
+    /// The path of a file with credentials. The function selects the field that holds it.
+    File(fn(&mut SecuritySettings) -> &mut Option<PathBuf>),
+    /// The name of a [`PlainHttp`](super::PlainHttp).
+    PlainHttp,
     /// A whole number.
     Number(NumberSetting),
     /// A whole number, with its unit and bounds, that has no effect. A node checks the value,
@@ -137,9 +142,11 @@ impl Setting {
             SettingKind::Zone
             | SettingKind::Origins
             | SettingKind::ClusterName
+            | SettingKind::File(_)
             | SettingKind::Obsolete(..) => "none".to_owned(),
             SettingKind::Directory => "none, data is kept in memory only".to_owned(),
             SettingKind::LogFormat => "text".to_owned(),
+            SettingKind::PlainHttp => "refuse".to_owned(),
             SettingKind::Sync => "interval".to_owned(),
             SettingKind::Log => format!("RUST_LOG if set, else {}", defaults().log),
             SettingKind::Number(_) if self.flag == "wait-default-ms" => {
@@ -170,6 +177,17 @@ macro_rules! text {
             variable: $variable,
             help: $about,
             kind: SettingKind::$kind,
+        }
+    };
+}
+
+macro_rules! file {
+    ($flag:literal, $variable:literal, $field:ident, $about:literal) => {
+        Setting {
+            flag: $flag,
+            variable: concat!("CAUSET_", $variable),
+            help: $about,
+            kind: SettingKind::File(|security| &mut security.$field),
         }
     };
 }
@@ -217,6 +235,12 @@ pub static SETTINGS: &[Setting] = &[
     text!("cluster-name", "CAUSET_CLUSTER_NAME", ClusterName, "Name of the cluster, such as staging; peers and data directories with another name are refused"),
     text!("sync", "CAUSET_SYNC", Sync, "When writes are synced to disk: always (before the response), interval (within the sync interval), never (left to the operating system)"),
     number!("sync-interval-ms", "SYNC_INTERVAL_MS", Millis, 1..=DAY_MS, U64 storage.sync_interval_ms, "Time between syncs with sync = interval; a power failure may lose the writes of this period"),
+
+    file!("cluster-secret-file", "CLUSTER_SECRET_FILE", cluster_secret_file, "File with the secret from `causet secret`, which authenticates and encrypts all traffic between nodes; reloaded when it changes"),
+    file!("tls-cert-file", "TLS_CERT_FILE", tls_cert_file, "PEM file with the certificate chain for HTTPS, which clients then use on the same port; reloaded when it changes"),
+    file!("tls-key-file", "TLS_KEY_FILE", tls_key_file, "PEM file with the private key of that certificate; reloaded when it changes"),
+    text!("plain-http", "CAUSET_PLAIN_HTTP", PlainHttp, "Whether a node with a certificate serves plain HTTP: refuse (all but /health and /ready), or allow during a migration"),
+    file!("tokens-file", "TOKENS_FILE", tokens_file, "File from `causet token add`; every request but /health and /ready then needs a token. Reloaded when it changes"),
 
     number!("heartbeat-ms", "HEARTBEAT_MS", Millis, 10..=DAY_MS, U64 replication.heartbeat_ms, "Time between heartbeats, which report progress to peers and test the links"),
     number!("link-break-ms", "LINK_BREAK_MS", Millis, 20..=DAY_MS, U64 replication.link_break_ms, "How long a peer on a fast network may be silent before its link counts as broken; the time grows with the round trip. At least two heartbeats"),

@@ -396,6 +396,7 @@ fn every_field_has_a_row_in_the_table_and_every_row_sets_its_own_field() {
         "membership",
         "limits",
         "storage",
+        "security",
     ];
     let without_flag = ["small-cluster-max"];
     let fields = printed

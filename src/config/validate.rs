@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use super::error::quoted;
 use super::{
-    ANY_ORIGIN, LogFormat, NumberSetting, SETTINGS, Setting, SettingKind, SettingSource, Settings,
-    SettingsError, SyncMode, Unit, is_ipv6,
+    ANY_ORIGIN, LogFormat, NumberSetting, PlainHttp, SETTINGS, Setting, SettingKind, SettingSource,
+    Settings, SettingsError, SyncMode, Unit, is_ipv6, security,
 };
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};
@@ -142,6 +142,7 @@ impl Settings {
             }
         }
         check_rules(&settings, given)?;
+        security::check_rules(&settings, given)?;
         Ok(settings)
     }
 }
@@ -175,6 +176,8 @@ fn apply(
         SettingKind::Directory => settings.storage.data_dir = Some(directory(given)?),
         SettingKind::ClusterName => settings.storage.cluster_name = Some(cluster_name(given)?),
         SettingKind::Sync => settings.storage.sync = sync_mode(given)?,
+        SettingKind::File(field) => *field(&mut settings.security) = Some(given.credential_path()?),
+        SettingKind::PlainHttp => settings.security.plain_http = plain_http(given)?,
         SettingKind::Number(number) => {
             number.set(settings, given.number(number.unit, &number.range)?);
         }
@@ -270,6 +273,11 @@ fn sync_mode(given: &RawSetting) -> Result<SyncMode, SettingsError> {
             "always, interval or never",
         )
     })
+}
+
+fn plain_http(given: &RawSetting) -> Result<PlainHttp, SettingsError> {
+    let choice = given.choice(PlainHttp::NAMED);
+    choice.ok_or_else(|| given.invalid(&given.text, "is not a choice", "refuse or allow"))
 }
 
 /// Parses the number of shards, and checks that `VIEW` has enough nodes for them.

@@ -38,12 +38,25 @@ pub(super) struct Timeouts {
     pub(super) idle: Duration,
 }
 
+/// The protection of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Channel {
+    /// Plain HTTP, from a client or from a peer without a secret.
+    #[default]
+    Plain,
+    /// A client's TLS connection.
+    Tls,
+    /// A TLS connection whose other end has proved that it has a cluster secret.
+    Peer,
+}
+
 /// The current [`Phase`] of a connection and the time at which it began. Clones share the state.
 #[derive(Debug, Clone)]
 pub(super) struct ConnectionState(Rc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
+    channel: Channel,
     phase: Cell<(Phase, Instant)>,
     /// Set once the client may pause. The permit limits the number of such connections.
     pause_permit: OnceCell<OwnedSemaphorePermit>,
@@ -71,9 +84,14 @@ enum Phase {
 impl ConnectionState {
     fn new() -> Self {
         Self(Rc::new(Shared {
+            channel: Channel::Plain,
             phase: Cell::new((Phase::Idle, Instant::now())),
             pause_permit: OnceCell::new(),
         }))
+    }
+
+    pub(super) fn channel(&self) -> Channel {
+        self.0.channel
     }
 
     fn enter(&self, phase: Phase) {

@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
 use crate::config::Limits;
+use crate::security::Security;
 use crate::service::{LogLimiter, Router};
 use crate::time::Uptime;
 
@@ -12,6 +13,7 @@ use crate::time::Uptime;
 #[derive(Debug, Clone)]
 pub struct SharedState {
     pub(super) limits: Limits,
+    pub(super) security: Security,
     /// The size limit for the body of a request from another node, in bytes.
     pub(super) peer_body_max: usize,
     // Clients and peers have separate budgets, so that neither can starve the other.
@@ -30,6 +32,7 @@ impl SharedState {
         let uptime = Uptime::starting();
         Self {
             limits,
+            security: Security::default(),
             peer_body_max,
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
@@ -37,6 +40,12 @@ impl SharedState {
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
         }
+    }
+
+    /// Makes the server check requests against `security`. Otherwise it accepts all of them.
+    #[must_use]
+    pub fn with_security(self, security: Security) -> Self {
+        Self { security, ..self }
     }
 }
 

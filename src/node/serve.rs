@@ -26,6 +26,7 @@ use crate::core::store::ListResult;
 use crate::disk::{self, DiskError, RecoveredState};
 use crate::http::{self, Acceptor, SharedState};
 use crate::metrics::Metrics;
+use crate::security::Security;
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
 use crate::transport::call_slots::CallSlots;
@@ -85,6 +86,7 @@ pub enum ServeError {
 /// [`ServeError`] if the node cannot start, or if its HTTP server or disk fails.
 pub async fn serve(
     mut settings: Settings,
+    security: Security,
     memory: Option<u64>,
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
@@ -93,7 +95,7 @@ pub async fn serve(
     let (dialer, handle) = (Dialer::default(), Arc::new(OnceLock::new()));
     let (listener, address) = listen(&settings, &dialer).await?;
     let new_router = router_source(&settings, &budget, dialer.clone(), handle.clone());
-    let started = start_http(listener, &settings, &budget, new_router);
+    let started = start_http(listener, (&settings, security), &budget, new_router);
     let (server, mut new_links) = started.map_err(|error| ServeError::Listen { address, error })?;
     log::info!("{} listens on {address}", settings.address);
     let (server_handle, server) = (server.handle(), actix_rt::spawn(server));
@@ -156,11 +158,12 @@ async fn listen(
 /// Returns the HTTP server, and the receiver of the connections that turn out to be links.
 fn start_http(
     listener: TcpListener,
-    settings: &Settings,
+    (settings, security): (&Settings, Security),
     budget: &FileBudget,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<(Server, mpsc::Receiver<TcpStream>)> {
-    let shared = SharedState::new(settings.limits, peer_message_max(settings));
+    let shared =
+        SharedState::new(settings.limits, peer_message_max(settings)).with_security(security);
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let acceptor = Acceptor::new(budget.inbound, request_timeout, links);

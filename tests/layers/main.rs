@@ -13,16 +13,21 @@ const LAYERS: &[(&str, &str)] = &[
     ("core", ""),
     ("config", "core"),
     ("time", "core"),
-    ("transport", "core"),
+    ("encoding", ""),
+    ("security", "config core encoding"),
+    ("transport", "core security"),
     ("disk", "core"),
     ("messages", "core transport"),
     ("metrics", "core messages"),
     ("actors", "config core disk messages metrics time transport"),
     ("service", "config core messages metrics time transport"),
-    ("http", "config core metrics service time transport"),
+    (
+        "http",
+        "config core metrics security service time transport",
+    ),
     (
         "node",
-        "actors config core disk http messages metrics service time transport",
+        "actors config core disk http messages metrics security service time transport",
     ),
     ("checker", ""),
     (
@@ -31,7 +36,10 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     ("admin_client", "core"),
     ("verify", "admin_client checker time"),
-    ("cli", "admin_client checker config core node time verify"),
+    (
+        "cli",
+        "admin_client checker config core encoding node security time verify",
+    ),
 ];
 
 /// Crates that do I/O, run tasks or read clocks.

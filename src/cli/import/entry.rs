@@ -6,10 +6,10 @@ use serde::de::IgnoredAny;
 
 use super::members::Members;
 use super::records::Record;
-use crate::cli::encoding::{EncodingError, check_utf8};
 use crate::cli::export_format::Marker;
 use crate::core::causality::write::Value;
 use crate::core::id::Key;
+use crate::encoding::{EncodingError, check_utf8};
 
 /// The longest time to live that a replica accepts, in seconds: 100 years.
 pub(super) const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;

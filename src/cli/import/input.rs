@@ -12,8 +12,8 @@ use tempfile::SpooledTempFile;
 use super::foreign;
 use super::records::Records;
 use super::ticker::Ticker;
-use crate::cli::encoding::utf8_reader;
 use crate::cli::output::{format_bytes, stdin_with_hint};
+use crate::encoding::utf8_reader;
 
 const BUFFER_BYTES: usize = 64 << 10;
 /// The number of bytes at the start of a file that identify its format.

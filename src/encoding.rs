@@ -11,7 +11,7 @@ const SAMPLE_BYTES: usize = 16;
 
 /// The reason why bytes are not text. Each message continues a sentence such as "the value is".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum EncodingError {
+pub(crate) enum EncodingError {
     #[error("encoded in UTF-32; convert it with: iconv -f UTF-32 -t UTF-8")]
     Utf32,
     #[error("not valid UTF-16: a character is incomplete")]
@@ -30,7 +30,7 @@ impl From<EncodingError> for io::Error {
 }
 
 /// Decodes a whole text, and removes its byte order mark.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let (order, mark) = detect(bytes)?;
     let body = &bytes[mark..];
     // Without a mark, UTF-16 is only a guess, which an odd length disproves.
@@ -46,13 +46,13 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 }
 
 /// Returns `bytes` as a string if they are valid UTF-8.
-pub(super) fn check_utf8(bytes: &[u8]) -> Result<&str, EncodingError> {
+pub(crate) fn check_utf8(bytes: &[u8]) -> Result<&str, EncodingError> {
     str::from_utf8(bytes).map_err(|error| EncodingError::InvalidUtf8(bytes[error.valid_up_to()]))
 }
 
 /// Returns a reader of `input` as UTF-8 without a byte order mark. Input that is not UTF-16 passes
 /// unchecked, so that the caller can apply [`check_utf8`] to each line and name the faulty one.
-pub(super) fn utf8_reader<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
+pub(crate) fn utf8_reader<'a>(mut input: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut sample = Vec::new();
     let mut start = input.by_ref().take(SAMPLE_BYTES as u64);
     start.read_to_end(&mut sample)?;

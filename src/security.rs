@@ -1,0 +1,87 @@
+//! The credentials of a node: the cluster secret, the certificate for clients, and the tokens.
+//!
+//! Each comes from a file and is [reloaded](reload) when that file changes. This module parses the
+//! files and builds rustls' configurations. It opens no connection and authorizes no route:
+//! `transport` and `http` do that with the [`Security`] that they are given.
+//!
+//! Invariants:
+//! - Tokens are never in force while the node accepts unauthenticated peers, because the routes for
+//!   peers can read and write every key.
+//! - No error, log line or `Debug` output contains a secret, a private key or a token.
+//!
+//! `SECURITY.md` states what these credentials guard against.
+
+pub mod certificate;
+pub mod crypto;
+pub mod file;
+pub mod reload;
+pub mod secret;
+pub mod tokens;
+
+use self::certificate::Certificate;
+use self::file::{FileError, FileSource};
+use self::reload::{Reloaded, Reloader};
+use self::secret::SecretList;
+use self::tokens::Tokens;
+use crate::config::{PlainHttp, SecuritySettings};
+
+/// The current credentials of one node. Clones follow the same files.
+#[derive(Debug, Clone)]
+pub struct Security {
+    /// The secrets that peers authenticate with.
+    pub secrets: Reloaded<SecretList>,
+    /// The certificate for clients. `None` if the node serves clients only plain HTTP.
+    pub certificate: Option<Reloaded<Certificate>>,
+    /// The tokens of clients. `None` if requests need no token.
+    pub tokens: Option<Reloaded<Tokens>>,
+    /// True if a client must use TLS for every route except `/health` and `/ready`.
+    pub requires_tls: bool,
+}
+
+impl Default for Security {
+    /// Returns the credentials of a node that accepts every peer and every client.
+    fn default() -> Self {
+        Self {
+            secrets: Reloaded::fixed(SecretList::plain()),
+            certificate: None,
+            tokens: None,
+            requires_tls: false,
+        }
+    }
+}
+
+impl Security {
+    /// Reads the files that `settings` name. The result follows them once the reloader is started.
+    ///
+    /// # Errors
+    /// [`FileError`] for the first file that is unreadable or invalid.
+    pub fn load(settings: &SecuritySettings) -> Result<(Self, Reloader), FileError> {
+        let mut reloader = Reloader::default();
+        let has_tokens = settings.tokens_file.is_some();
+        let secrets = match &settings.cluster_secret_file {
+            Some(path) => {
+                let sources = [FileSource::new("--cluster-secret-file", path)];
+                reloader.follow(sources, move |[file]| SecretList::parse(file, !has_tokens))?
+            }
+            // A single node needs no secret for its tokens. With an unknown one, it has no peers.
+            None if has_tokens => Reloaded::fixed(SecretList::unshared()),
+            None => Reloaded::fixed(SecretList::plain()),
+        };
+        let certificate = settings.tls_files().map(|(chain, key)| {
+            let chain = FileSource::new("--tls-cert-file", chain);
+            let sources = [chain, FileSource::new("--tls-key-file", key)];
+            reloader.follow(sources, |[chain, key]| Certificate::parse(chain, key))
+        });
+        let tokens = settings.tokens_file.as_ref().map(|path| {
+            let sources = [FileSource::new("--tokens-file", path)];
+            reloader.follow(sources, |[file]| Tokens::parse(file))
+        });
+        let security = Self {
+            secrets,
+            requires_tls: certificate.is_some() && settings.plain_http == PlainHttp::Refuse,
+            certificate: certificate.transpose()?,
+            tokens: tokens.transpose()?,
+        };
+        Ok((security, reloader))
+    }
+}

@@ -1,0 +1,176 @@
+//! Reads a file of credentials as text, and reports what is wrong with it.
+//!
+//! An error names the setting, the file, the line and the cause. It never quotes the file.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use crate::encoding;
+
+/// A larger file is refused. The limit leaves room for about 30,000 tokens.
+const FILE_MAX_BYTES: u64 = 4 << 20;
+
+/// The path of a file, with the flag or variable that names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileSource {
+    setting: &'static str,
+    path: PathBuf,
+}
+
+/// The decoded contents of a file.
+#[derive(Clone, PartialEq, Eq)]
+pub struct TextFile {
+    source: FileSource,
+    text: String,
+}
+
+/// A file that cannot be used. Nothing of it was applied.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{file}{}: {cause}", line.map(|it| format!(", line {it}")).unwrap_or_default())]
+pub struct FileError {
+    file: FileSource,
+    line: Option<usize>,
+    cause: String,
+}
+
+impl FileSource {
+    /// Returns the source for `path`. `setting` is a flag with its dashes, or a variable.
+    pub fn new(setting: &'static str, path: &Path) -> Self {
+        let path = path.to_owned();
+        Self { setting, path }
+    }
+
+    /// Returns the flag or variable that names the file.
+    pub fn setting(&self) -> &'static str {
+        self.setting
+    }
+
+    /// Returns the path as the operator gave it.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads the file as UTF-8 or UTF-16, with or without a byte order mark.
+    ///
+    /// # Errors
+    /// [`FileError`] if the file is unreadable, too large, or not text.
+    pub fn read(&self) -> Result<TextFile, FileError> {
+        let mut bytes = Vec::new();
+        File::open(&self.path)
+            .and_then(|file| file.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes))
+            .map_err(|error| self.error(read_failure(&error)))?;
+        if bytes.len() as u64 > FILE_MAX_BYTES {
+            let cause = format!("the file is larger than {} MiB", FILE_MAX_BYTES >> 20);
+            return Err(self.error(cause));
+        }
+        // The decoder's own message would quote a byte of the file.
+        let text = encoding::decode(&bytes);
+        let text = text.map_err(|_| self.error("the file is not text in UTF-8 or UTF-16"))?;
+        Ok(self.with_text(text))
+    }
+
+    /// Returns `text` as the contents of this file.
+    pub fn with_text(&self, text: impl Into<String>) -> TextFile {
+        let (source, text) = (self.clone(), text.into());
+        TextFile { source, text }
+    }
+
+    /// Returns an error about the file as a whole.
+    pub fn error(&self, cause: impl Into<String>) -> FileError {
+        FileError {
+            file: self.clone(),
+            line: None,
+            cause: cause.into(),
+        }
+    }
+}
+
+fn read_failure(error: &io::Error) -> String {
+    match error.kind() {
+        io::ErrorKind::NotFound => "the file does not exist".to_owned(),
+        io::ErrorKind::PermissionDenied => {
+            let user = rustix::process::geteuid().as_raw();
+            format!("this process, which runs as user {user}, may not read the file")
+        }
+        io::ErrorKind::IsADirectory => {
+            "this is a directory; Docker creates one if the file to mount is missing".to_owned()
+        }
+        _ => format!("cannot read the file: {error}"),
+    }
+}
+
+impl TextFile {
+    /// Returns the file that the text came from.
+    pub fn source(&self) -> &FileSource {
+        &self.source
+    }
+
+    /// Returns the whole text, without its byte order mark.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the trimmed lines with their numbers, except blank lines and `#` comments. Appending
+    /// one file to another can leave a byte order mark on any line, so each line is trimmed of it.
+    pub fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
+        let is_padding = |c: char| c.is_whitespace() || c == '\u{feff}';
+        let lines = (1..).zip(self.text.lines().map(move |it| it.trim_matches(is_padding)));
+        lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+    }
+
+    /// Returns an error about the line with this number. `cause` must not quote a credential.
+    pub fn error_at(&self, line: usize, cause: impl Into<String>) -> FileError {
+        FileError {
+            line: Some(line),
+            ..self.source.error(cause)
+        }
+    }
+}
+
+impl fmt::Display for FileSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.setting, self.path.display())
+    }
+}
+
+impl fmt::Debug for TextFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TextFile").field(&self.source).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn lines_are_numbered_and_free_of_marks_comments_and_carriage_returns() {
+        let directory = tempfile::tempdir().unwrap();
+        let source = FileSource::new("--tokens-file", &directory.path().join("tokens"));
+        fs::write(source.path(), "\u{feff}a \r\n\r\n# b\r\n\u{feff}c\r\n\r\n").unwrap();
+        let file = source.read().unwrap();
+        assert_eq!(Vec::from_iter(file.lines()), [(1, "a"), (4, "c")]);
+        let message = file.error_at(4, "wrong").to_string();
+        assert!(message.starts_with("--tokens-file /") && message.ends_with("s, line 4: wrong"));
+    }
+
+    #[test]
+    fn an_unusable_file_is_refused_with_the_cause() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("binary"), [0x80; 32]).unwrap();
+        for (name, cause) in [
+            ("missing", "does not exist"),
+            ("", "directory"),
+            ("binary", "not text"),
+            ("/dev/zero", "larger than 4 MiB"),
+        ] {
+            let source = FileSource::new("--tls-key-file", &directory.path().join(name));
+            let message = source.read().unwrap_err().to_string();
+            assert!(message.contains(cause), "{message}");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Keeps values in step with the files that they were parsed from.
+//!
+//! A thread polls the files' contents. Unlike change notifications or modification times, that also
+//! follows a replaced file and a swapped symbolic link, which is how Kubernetes updates a mount.
+//!
+//! New contents count only once two polls in a row have read them, so a file that is being written
+//! is not taken for a shorter one. Invalid contents leave the last good value in use.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+use std::{fmt, io, thread};
+
+use tokio::sync::watch;
+
+use super::file::{FileError, FileSource, TextFile};
+
+/// A change takes effect within twice this time.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The last good value of some files. Clones follow the same files.
+#[derive(Debug)]
+pub struct Reloaded<T> {
+    value: watch::Receiver<Arc<T>>,
+    is_outdated: Arc<AtomicBool>,
+}
+
+impl<T> Reloaded<T> {
+    /// Returns a value that never changes.
+    pub fn fixed(value: T) -> Self {
+        Self::replaceable(value).1
+    }
+
+    /// Returns a value, and the sender that replaces it.
+    pub fn replaceable(value: T) -> (watch::Sender<Arc<T>>, Self) {
+        let (sender, value) = watch::channel(Arc::new(value));
+        let is_outdated = Arc::default();
+        (sender, Self { value, is_outdated })
+    }
+
+    /// Returns the value that is in use.
+    pub fn current(&self) -> Arc<T> {
+        self.value.borrow().clone()
+    }
+
+    /// Waits for a value that this clone has not waited for yet, and returns it.
+    pub async fn changed(&mut self) -> Arc<T> {
+        if self.value.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        self.value.borrow_and_update().clone()
+    }
+
+    /// True while the files are invalid, so that the value comes from their earlier contents.
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Ordering::Relaxed)
+    }
+}
+
+impl<T> Clone for Reloaded<T> {
+    fn clone(&self) -> Self {
+        Self {
+            value: self.value.clone(),
+            is_outdated: self.is_outdated.clone(),
+        }
+    }
+}
+
+/// Polls the files of several [`Reloaded`] values.
+#[derive(Default)]
+pub struct Reloader {
+    polls: Vec<Box<dyn FnMut() + Send>>,
+}
+
+/// Keeps a started [`Reloader`] running until it is dropped.
+#[derive(Debug)]
+pub struct ReloadGuard {
+    _stop: mpsc::Sender<()>,
+}
+
+impl Reloader {
+    /// Reads and parses `sources`, and does so again whenever a poll finds that they have changed.
+    /// A source that is not a regular file, such as a pipe, can be read only once and is not polled.
+    ///
+    /// # Errors
+    /// [`FileError`] if the present contents are unreadable or invalid.
+    pub fn follow<T: Send + Sync + 'static, const N: usize>(
+        &mut self,
+        sources: [FileSource; N],
+        parse: impl Fn(&[TextFile; N]) -> Result<T, FileError> + Send + 'static,
+    ) -> Result<Reloaded<T>, FileError> {
+        let first = read_all(&sources)?;
+        let (sender, reloaded) = Reloaded::replaceable(parse(&first)?);
+        if !sources.iter().all(|source| source.path().is_file()) {
+            return Ok(reloaded);
+        }
+        let is_outdated = reloaded.is_outdated.clone();
+        let mut changes = Changes::starting_at(Ok(first));
+        self.polls.push(Box::new(move || {
+            let Some(contents) = changes.settled(read_all(&sources)) else {
+                return;
+            };
+            let parsed = contents.and_then(|files| parse(&files));
+            is_outdated.store(parsed.is_err(), Ordering::Relaxed);
+            match parsed {
+                Ok(value) => {
+                    sender.send_replace(Arc::new(value));
+                    log::info!("reloaded {}", sources[0]);
+                }
+                Err(error) => log::warn!("{error}; the last good version stays in use"),
+            }
+        }));
+        Ok(reloaded)
+    }
+
+    fn poll(&mut self) {
+        for poll in &mut self.polls {
+            poll();
+        }
+    }
+
+    /// Starts the polling, on a thread of its own because a network mount can block.
+    ///
+    /// # Errors
+    /// If the system refuses the thread.
+    pub fn start(mut self) -> io::Result<ReloadGuard> {
+        let (stop, stopped) = mpsc::channel();
+        if !self.polls.is_empty() {
+            let thread = thread::Builder::new().name("reload".to_owned());
+            thread.spawn(move || {
+                while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                    self.poll();
+                }
+            })?;
+        }
+        Ok(ReloadGuard { _stop: stop })
+    }
+}
+
+impl fmt::Debug for Reloader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reloader").finish_non_exhaustive()
+    }
+}
+
+fn read_all<const N: usize>(sources: &[FileSource; N]) -> Result<[TextFile; N], FileError> {
+    let files: Result<Vec<_>, _> = sources.iter().map(FileSource::read).collect();
+    Ok(files?.try_into().expect("each source gives one file"))
+}
+
+/// Detects that a polled value has changed and has then stayed the same for one poll.
+struct Changes<T> {
+    reported: T,
+    previous: T,
+}
+
+impl<T: Clone + PartialEq> Changes<T> {
+    fn starting_at(value: T) -> Self {
+        Self {
+            reported: value.clone(),
+            previous: value,
+        }
+    }
+
+    /// Returns `polled` if it is such a change.
+    fn settled(&mut self, polled: T) -> Option<T> {
+        let is_settled = polled == self.previous && polled != self.reported;
+        self.previous = polled;
+        is_settled.then(|| {
+            self.reported = self.previous.clone();
+            self.previous.clone()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+    use std::path::Path;
+
+    use super::*;
+
+    fn follow_number(path: &Path) -> (Reloader, Reloaded<u32>) {
+        let mut reloader = Reloader::default();
+        let parse = |[file]: &[TextFile; 1]| {
+            let number = file.text().parse();
+            number.map_err(|_| file.error_at(1, "not a number"))
+        };
+        let number = reloader.follow([FileSource::new("--number-file", path)], parse);
+        (reloader, number.unwrap())
+    }
+
+    fn poll_twice(reloader: &mut Reloader) {
+        reloader.poll();
+        reloader.poll();
+    }
+
+    #[test]
+    fn a_file_that_is_still_being_written_is_not_applied() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("number");
+        fs::write(&path, "1").unwrap();
+        let (mut reloader, number) = follow_number(&path);
+        for (text, expected) in [("2", 1), ("23", 1), ("234", 1), ("234", 234)] {
+            fs::write(&path, text).unwrap();
+            reloader.poll();
+            assert_eq!(*number.current(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_or_missing_file_leaves_the_last_good_value_in_use() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("number");
+        fs::write(&path, "1").unwrap();
+        let (mut reloader, number) = follow_number(&path);
+        let mut state_after = |change: io::Result<()>| {
+            change.unwrap();
+            poll_twice(&mut reloader);
+            (*number.current(), number.is_outdated())
+        };
+        assert_eq!(state_after(fs::write(&path, "x")), (1, true));
+        assert_eq!(state_after(fs::write(&path, "1")), (1, false));
+        assert_eq!(state_after(fs::remove_file(&path)), (1, true));
+        assert_eq!(state_after(fs::write(&path, "2")), (2, false));
+    }
+
+    #[test]
+    fn every_swap_of_a_symbolic_link_is_followed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (link, next) = (directory.path().join("link"), directory.path().join("next"));
+        let swap_to = |version: u32| {
+            let target = directory.path().join(version.to_string());
+            fs::write(&target, version.to_string()).unwrap();
+            symlink(target, &next).unwrap();
+            fs::rename(&next, &link).unwrap();
+        };
+        swap_to(1);
+        let (mut reloader, number) = follow_number(&link);
+        for version in 2..5 {
+            swap_to(version);
+            poll_twice(&mut reloader);
+            assert_eq!(*number.current(), version);
+        }
+    }
+}
