@@ -13,5 +13,6 @@ mod a_containers;
 mod cli;
 mod clients;
 mod node_api;
+mod security;
 mod support;
 mod verify;

@@ -1,0 +1,1 @@
+//! Secrets, certificates and tokens, tested against real replica processes.
