@@ -73,7 +73,7 @@ pub(super) async fn node_sizes(cluster: &Cluster) -> BTreeMap<String, u64> {
                     "recent clock entries",
                     range_state.coverage.clock.recent().len(),
                 );
-                record("watermarks", range_state.coverage.watermark.len());
+                record("watermarks", range_state.coverage.watermark.iter().count());
             }
         }
         if let Some(bytes) = cluster.network.heartbeat_bytes(*address) {
