@@ -106,7 +106,7 @@ mod tests {
         let flags = [("socket-address", "10.0.0.1:1")].iter().chain(flags);
         let given =
             flags.map(|(flag, text)| RawSetting::new(flag, SettingSource::Flag(flag), text));
-        Settings::validated(&Vec::from_iter(given)).map_err(|error| error.to_string())
+        Settings::validated(&given.collect::<Vec<_>>()).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -153,7 +153,7 @@ mod tests {
         let source = FileSource::new("--tokens-file", &directory.path().join("tokens"));
         fs::write(source.path(), "\u{feff}a \r\n\r\n# b\r\n\u{feff}c\r\n\r\n").unwrap();
         let file = source.read().unwrap();
-        assert_eq!(Vec::from_iter(file.lines()), [(1, "a"), (4, "c")]);
+        assert_eq!(file.lines().collect::<Vec<_>>(), [(1, "a"), (4, "c")]);
         let message = file.error_at(4, "wrong").to_string();
         assert!(message.starts_with("--tokens-file /") && message.ends_with("s, line 4: wrong"));
     }

@@ -148,7 +148,7 @@ impl Watermark {
     fn to_map(&self) -> Cow<'_, TimestampMap<Member>> {
         match &self.0 {
             Entries::Uniform(..) => {
-                let map = TimestampMap::try_from(Vec::from_iter(self.iter()));
+                let map = TimestampMap::try_from(self.iter().collect::<Vec<_>>());
                 Cow::Owned(map.expect("the members are sorted, and the timestamp is not zero"))
             }
             Entries::Mixed(map) => Cow::Borrowed(map),

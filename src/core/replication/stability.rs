@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn the_sharing_peers_follow_the_reports_the_own_slots_and_the_membership() {
         let mut tracker = StabilityTracker::default();
-        let sharing = |tracker: &StabilityTracker| Vec::from_iter(tracker.sharing_peers());
+        let sharing = |tracker: &StabilityTracker| tracker.sharing_peers().collect::<Vec<_>>();
         tracker.record_heartbeat(heartbeat(2, 100, 0), 0, true);
         assert_eq!(sharing(&tracker), []);
         tracker.set_held_slots(SlotSet::between(0, 9));
