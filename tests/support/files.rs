@@ -30,3 +30,11 @@ pub(crate) fn read_files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
     };
     paths.map(read).collect()
 }
+
+/// Replaces a file in one step, so that a reader sees either the old or the new contents.
+#[track_caller]
+pub(crate) fn replace(path: &str, contents: impl AsRef<[u8]>) {
+    let next = format!("{path}.next");
+    fs::write(&next, contents).expect("a writable directory");
+    fs::rename(next, path).expect("a replaceable file");
+}

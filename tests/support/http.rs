@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::endpoint::{Endpoint, Stream};
 use super::metadata::Metadata;
 use super::waiting::{TIMEOUT, eventually, sleep};
 
@@ -20,22 +21,23 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends one request on a new connection.
-pub(crate) fn request(to: SocketAddr, request: &Request) -> io::Result<Response> {
+pub(crate) fn request(to: impl Into<Endpoint>, request: &Request) -> io::Result<Response> {
     Connection::open(to)?.request(request)
 }
 
 /// Returns the status of a GET, or `None` if no response arrives.
-pub(crate) fn status(to: SocketAddr, target: &str) -> Option<u16> {
+pub(crate) fn status(to: impl Into<Endpoint>, target: &str) -> Option<u16> {
     let response = request(to, &Request::new("GET", target));
     response.ok().map(|response| response.status)
 }
 
 /// Repeats a GET until it returns `status`.
 #[track_caller]
-pub(crate) fn await_status(to: SocketAddr, target: &str, status: u16) {
-    let what = format!("{to}{target} returns {status}");
+pub(crate) fn await_status(to: impl Into<Endpoint>, target: &str, status: u16) {
+    let to = to.into();
+    let what = format!("{}{target} returns {status}", to.url());
     eventually(TIMEOUT, &what, || {
-        match request(to, &Request::new("GET", target)) {
+        match request(&to, &Request::new("GET", target)) {
             Ok(response) if response.status == status => Ok(()),
             other => Err(other),
         }
@@ -86,7 +88,7 @@ impl Request {
         self.header("Transfer-Encoding", "chunked")
     }
 
-    /// Returns the request as it is sent.
+    /// Returns the request as it is sent without a token.
     pub(crate) fn bytes(&self) -> Vec<u8> {
         [self.head.as_bytes(), b"\r\n", &self.body].concat()
     }
@@ -105,26 +107,70 @@ fn truncated(bytes: &[u8]) -> String {
 
 /// A connection that can carry many requests.
 #[derive(Debug)]
-pub(crate) struct Connection(BufReader<TcpStream>);
+pub(crate) struct Connection {
+    stream: BufReader<Stream>,
+    token: Option<String>,
+}
 
 impl Connection {
-    pub(crate) fn open(to: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)?;
+    pub(crate) fn open(to: impl Into<Endpoint>) -> io::Result<Self> {
+        let to = to.into();
+        let stream = TcpStream::connect_timeout(&to.address, CONNECT_TIMEOUT)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
-        Ok(Self(BufReader::new(stream)))
+        Ok(Self {
+            stream: BufReader::new(Stream::over(stream, to.tls)?),
+            token: to.token,
+        })
     }
 
-    /// Sends raw bytes.
+    /// Returns the certificate that the server presented, in DER form. Panics without TLS.
+    pub(crate) fn certificate(&self) -> Vec<u8> {
+        let tls = self.stream.get_ref().tls.as_ref();
+        let chain = tls.and_then(|it| it.peer_certificates());
+        chain.expect("a TLS connection")[0].to_vec()
+    }
+
+    /// Returns the start of a request with this connection's token, if any, as its first header.
+    fn with_token(&self, start: &[u8]) -> Vec<u8> {
+        let line = |token| format!("Authorization: Bearer {token}\r\n");
+        let line = self.token.as_ref().map(line).unwrap_or_default();
+        let newline = start.iter().position(|&byte| byte == b'\n');
+        let (request_line, rest) = start.split_at(newline.expect("a request line") + 1);
+        [request_line, line.as_bytes(), rest].concat()
+    }
+
+    /// Returns `request` as this connection sends it: with its token, unless the request has an
+    /// `Authorization` header.
+    pub(crate) fn encode(&self, request: &Request) -> Vec<u8> {
+        let head = request.head.to_ascii_lowercase();
+        if head.contains("\nauthorization:") {
+            request.bytes()
+        } else {
+            self.with_token(&request.bytes())
+        }
+    }
+
+    /// Sends a request without reading its response.
+    pub(crate) fn send_request(&mut self, request: &Request) -> io::Result<()> {
+        self.send(&self.encode(request))
+    }
+
+    /// Sends raw bytes that begin with a request line, and adds this connection's token.
+    pub(crate) fn send_start(&mut self, start: &[u8]) -> io::Result<()> {
+        self.send(&self.with_token(start))
+    }
+
+    /// Sends raw bytes, and adds no token.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.0.get_mut().write_all(bytes)
+        self.stream.get_mut().write_all(bytes)
     }
 
     /// Sends a request and reads its response. A failed send is ignored if a response arrives,
     /// because a server may respond and close before it has read the whole request.
     pub(crate) fn request(&mut self, request: &Request) -> io::Result<Response> {
-        let sent = self.send(&request.bytes());
+        let sent = self.send_request(request);
         let response = self.read_response();
         response.map_err(|error| sent.err().unwrap_or(error))
     }
@@ -143,31 +189,32 @@ impl Connection {
     }
 
     pub(crate) fn read_response(&mut self) -> io::Result<Response> {
-        Response::read(&mut self.0)
+        Response::read(&mut self.stream)
     }
 
     /// Reads the response to a HEAD request. Such a response has no body, even if its headers
     /// announce one.
     pub(crate) fn read_head(&mut self) -> io::Result<Response> {
-        read_head(&mut self.0)
+        read_head(&mut self.stream)
     }
 
     /// True if the server has sent data or closed the connection. Does not block.
     pub(crate) fn has_input(&mut self) -> bool {
-        if !self.0.buffer().is_empty() {
-            return true;
-        }
-        let stream = self.0.get_ref();
-        stream.set_nonblocking(true).expect("an open socket");
-        let peeked = stream.peek(&mut [0]);
-        stream.set_nonblocking(false).expect("an open socket");
-        !matches!(peeked, Err(error) if error.kind() == io::ErrorKind::WouldBlock)
+        self.set_nonblocking(true);
+        let input = self.stream.fill_buf().map(drop);
+        self.set_nonblocking(false);
+        !matches!(input, Err(error) if error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    fn set_nonblocking(&self, is_on: bool) {
+        let socket = &self.stream.get_ref().socket;
+        socket.set_nonblocking(is_on).expect("an open socket");
     }
 
     /// Waits until the server sends data or closes the connection. Returns true if it closed the
     /// connection.
     pub(crate) fn gets_closed(&mut self) -> bool {
-        match self.0.fill_buf() {
+        match self.stream.fill_buf() {
             Ok(bytes) => bytes.is_empty(),
             Err(error) => error.kind() == io::ErrorKind::ConnectionReset,
         }

@@ -9,6 +9,8 @@
 
 pub(crate) mod cluster;
 pub(crate) mod contents;
+pub(crate) mod credentials;
+pub(crate) mod endpoint;
 pub(crate) mod fake_clock;
 pub(crate) mod faulty_disk;
 pub(crate) mod files;
@@ -33,6 +35,8 @@ pub(crate) mod waiting;
 pub(crate) mod wan;
 
 pub(crate) use cluster::Cluster;
+pub(crate) use credentials::Credentials;
+pub(crate) use endpoint::Endpoint;
 pub(crate) use http::{Connection, Request, Response};
 pub(crate) use metadata::Metadata;
 pub(crate) use process::{Finished, Process, Signal, causet, run};

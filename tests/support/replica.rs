@@ -1,12 +1,15 @@
 //! Starts, queries and stops replica processes.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
+use std::{fs, io};
 
 use serde_json::Value;
 
+use super::credentials::{CA_FILE, TOKEN_FILE};
+use super::endpoint::Endpoint;
 use super::http::{self, Connection, Request, Response};
 use super::metadata::Metadata;
 use super::metrics::Metrics;
@@ -108,6 +111,22 @@ impl ReplicaBuilder {
         command.args(&self.flags);
         launched_by(&self.launcher, command)
     }
+
+    /// Returns the path of the file `name` in the directory of the file that `setting` names, if
+    /// the setting is given and that file exists.
+    fn file_beside(&self, setting: &str, name: &str) -> Option<PathBuf> {
+        let prefix = flag(&(setting, ""));
+        let path = self.flags.iter().find_map(|it| it.strip_prefix(&prefix))?;
+        Some(Path::new(path).with_file_name(name)).filter(|it| it.exists())
+    }
+
+    fn ca_file(&self) -> Option<PathBuf> {
+        self.file_beside("tls-cert-file", CA_FILE)
+    }
+
+    fn token_file(&self) -> Option<PathBuf> {
+        self.file_beside("tokens-file", TOKEN_FILE)
+    }
 }
 
 fn flag((name, value): &(&str, &str)) -> String {
@@ -153,9 +172,23 @@ impl Replica {
         SocketAddr::new(self.builder.listen.unwrap_or(address.ip()), address.port())
     }
 
-    /// Returns the client address as `http://IP:PORT`.
+    /// Returns the client address, with the TLS and the token that the replica's flags call for;
+    /// see [`super::credentials`]. All requests of this type go there.
+    pub(crate) fn endpoint(&self) -> Endpoint {
+        let read = |path| fs::read_to_string(path).expect("a readable file");
+        let mut endpoint = Endpoint::from(self.client_address());
+        if let Some(path) = self.builder.ca_file() {
+            endpoint = endpoint.trusting(&read(path));
+        }
+        if let Some(path) = self.builder.token_file() {
+            endpoint = endpoint.with_token(read(path).trim_end());
+        }
+        endpoint
+    }
+
+    /// Returns the client address as `http://IP:PORT` or `https://IP:PORT`.
     pub(crate) fn url(&self) -> String {
-        format!("http://{}", self.client_address())
+        self.endpoint().url()
     }
 
     /// Kills the process with SIGKILL.
@@ -235,30 +268,34 @@ impl Replica {
         self.process().signal(Signal::CONT);
     }
 
-    /// Runs a `causet` command with `CAUSET_NODE` set to this replica.
+    /// Runs [`Replica::cli_command`].
     #[track_caller]
     pub(crate) fn cli(&self, arguments: &[&str]) -> Finished {
+        run(self.cli_command(arguments))
+    }
+
+    /// Returns a `causet` command whose variables name this replica, and its CA and token if any.
+    pub(crate) fn cli_command(&self, arguments: &[&str]) -> Command {
         let mut command = causet(arguments);
         command.env("CAUSET_NODE", self.url());
-        run(command)
+        command.envs(self.builder.ca_file().map(|it| ("CAUSET_CA_FILE", it)));
+        command.envs(self.endpoint().token.map(|it| ("CAUSET_TOKEN", it)));
+        command
     }
 
     pub(crate) fn connect(&self) -> Connection {
-        Connection::open(self.client_address()).expect("the replica accepts connections")
+        self.endpoint().connect()
     }
 
     /// Sends a request on a new connection. Panics if no response arrives.
     #[track_caller]
     pub(crate) fn request(&self, request: &Request) -> Response {
-        match self.try_request(request) {
-            Ok(response) => response,
-            Err(error) => panic!("no response from {}: {error}: {request:?}", self.name()),
-        }
+        self.endpoint().request(request)
     }
 
     /// Sends a request on a new connection.
     pub(crate) fn try_request(&self, request: &Request) -> io::Result<Response> {
-        http::request(self.client_address(), request)
+        http::request(self.endpoint(), request)
     }
 
     /// Sends a GET without a body.
@@ -365,7 +402,7 @@ impl Replica {
     /// Waits until `/ready` returns 200.
     #[track_caller]
     pub(crate) fn await_ready(&self) {
-        http::await_status(self.client_address(), "/ready", 200);
+        http::await_status(self.endpoint(), "/ready", 200);
     }
 }
 
