@@ -63,8 +63,8 @@ fn pipelined_requests_are_answered_in_order() {
         delete("k", &Metadata::none()),
         get("k", &Metadata::none()),
     ];
-    let bytes: Vec<u8> = requests.iter().flat_map(Request::bytes).collect();
     let mut connection = replica.connect();
+    let bytes = requests.map(|request| connection.encode(&request)).concat();
     connection.send(&bytes).unwrap();
     for status in [201, 200, 200, 200, 200, 404] {
         connection.read_response().unwrap().expect_status(status);
@@ -97,7 +97,7 @@ fn a_body_may_come_in_two_parts() {
     let bytes = put("k", "\"in two parts\"", &Metadata::none()).bytes();
     let (first, second) = bytes.split_at(bytes.len() - 20);
     let mut connection = replica.connect();
-    connection.send(first).unwrap();
+    connection.send_start(first).unwrap();
     // Other clients are served in the meantime.
     replica.create("other", "1");
     replica.get("k", &Metadata::none()).expect_status(404);
@@ -120,7 +120,9 @@ fn an_http_1_0_client_is_served() {
     let replica = Replica::start();
     replica.create("k", "1");
     let mut connection = replica.connect();
-    connection.send(b"GET /kvs/k HTTP/1.0\r\n\r\n").unwrap();
+    connection
+        .send_start(b"GET /kvs/k HTTP/1.0\r\n\r\n")
+        .unwrap();
     connection
         .read_response()
         .unwrap()
@@ -141,7 +143,7 @@ fn invalid_http_closes_only_its_own_connection() {
     ];
     for bytes in garbage {
         let mut connection = replica.connect();
-        connection.send(bytes).unwrap();
+        connection.send_start(bytes).unwrap();
         match connection.read_response() {
             Ok(response) => assert!((400..500).contains(&response.status), "{response:?}"),
             Err(_) => assert!(connection.gets_closed()),

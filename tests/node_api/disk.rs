@@ -2,7 +2,6 @@
 //! restart, even if all of them restart at once.
 
 use std::fs::{self, File};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,8 +13,8 @@ use super::shards::{key_count, members, shard_of_node, write_chain};
 use crate::support::files::{TempDir, path_in, read_files, temp_dir};
 use crate::support::requests::put;
 use crate::support::{
-    Cluster, Metadata, Replica, ReplicaBuilder, Request, Response, TIMEOUT, eventually, http,
-    slots, until,
+    Cluster, Endpoint, Metadata, Replica, ReplicaBuilder, Request, Response, TIMEOUT, eventually,
+    http, slots, until,
 };
 
 /// A setting that makes a starting replica drop an unresponsive address from its view sooner.
@@ -99,14 +98,14 @@ fn acknowledged_writes_survive_killing_all_replicas_at_once() {
 /// Creates keys until the replica is killed, and counts them in `total`. Returns the acknowledged
 /// keys and the last metadata.
 fn write_until_killed(
-    address: SocketAddr,
+    endpoint: &Endpoint,
     prefix: &str,
     total: &AtomicUsize,
 ) -> (Vec<String>, Metadata) {
     let (mut keys, mut metadata) = (Vec::new(), Metadata::none());
     loop {
         let key = format!("{prefix}-{}", keys.len());
-        let Ok(response) = http::request(address, &put(&key, "1", &metadata)) else {
+        let Ok(response) = http::request(endpoint, &put(&key, "1", &metadata)) else {
             return (keys, metadata);
         };
         metadata = response.expect_result(201, "created").metadata();
@@ -123,8 +122,8 @@ fn acknowledged_writes_survive_killing_all_replicas_during_concurrent_writes() {
         let mut cluster = cluster_in(&dir, 3, &[("sync", sync)]);
         let total = Arc::new(AtomicUsize::new(0));
         let writers = [0, 1, 2, 3, 4, 5, 6, 7, 8].map(|n| {
-            let (address, total) = (cluster[n % 3].client_address(), Arc::clone(&total));
-            thread::spawn(move || write_until_killed(address, &format!("w{n}"), &total))
+            let (endpoint, total) = (cluster[n % 3].endpoint(), Arc::clone(&total));
+            thread::spawn(move || write_until_killed(&endpoint, &format!("w{n}"), &total))
         });
         until(TIMEOUT, "200 writes are acknowledged", || {
             total.load(Ordering::Relaxed) >= 200

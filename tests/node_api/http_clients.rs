@@ -6,7 +6,8 @@ use std::process::Command;
 use super::shards::{await_parked, remote_future_write};
 use crate::support::requests::{delete, get, put};
 use crate::support::{
-    Metadata, Process, Replica, ReplicaBuilder, Request, Response, TIMEOUT, run, tools, until,
+    Metadata, Process, Replica, ReplicaBuilder, Request, Response, TIMEOUT, run, secured_mode,
+    tools, until,
 };
 
 /// Adds the headers that `curl --http2` and Java's `HttpClient` send with every request.
@@ -29,11 +30,18 @@ fn an_upgrade_offer_is_declined_and_the_response_announces_the_close() {
 
 #[test]
 fn curl_with_http2_gets_a_close_header_on_every_response() {
+    secured_mode::without_client_tls();
     let Some(mut curl) = tools::require_program("curl", &["--http2", "--version"]) else {
         return;
     };
     let replica = Replica::start();
-    let urls = format!("http://{}/kvs/k[1-300]", replica.client_address());
+    let urls = format!("{}/kvs/k[1-300]", replica.url());
+    curl.args(
+        replica
+            .endpoint()
+            .token
+            .map(|it| format!("-HAuthorization: Bearer {it}")),
+    );
     curl.args(["--silent", "--http2", "--request", "PUT"])
         .args(["--data", r#"{"value":1}"#, "--output", "/dev/null"])
         .args(["--write-out", "%{http_code} %header{connection}\n", &urls]);
@@ -44,10 +52,14 @@ fn curl_with_http2_gets_a_close_header_on_every_response() {
 /// A Python script that uses urllib3. By default, urllib3 retries a 503 that has `Retry-After`,
 /// even for a PUT or DELETE.
 const URLLIB3: &str = r#"
-import sys, urllib3
+import os, sys, urllib3
 url, metadata = sys.argv[1:]
 body = '{"value":2,"causal-metadata":%s}' % metadata
-print(urllib3.PoolManager().request("PUT", url, body=body, headers={"Prefer": "wait=20"}).status)"#;
+headers = {"Prefer": "wait=20"}
+if "CAUSET_TOKEN" in os.environ:
+    headers["Authorization"] = "Bearer " + os.environ["CAUSET_TOKEN"]
+pool = urllib3.PoolManager(ca_certs=os.environ.get("CAUSET_CA_FILE"))
+print(pool.request("PUT", url, body=body, headers=headers).status)"#;
 
 #[test]
 fn urllib3_does_not_retry_a_write_that_may_have_been_applied() {
@@ -59,7 +71,8 @@ fn urllib3_does_not_retry_a_write_that_may_have_been_applied() {
         return;
     };
     let (cluster, key, metadata) = remote_future_write(&[]);
-    let url = format!("http://{}/kvs/{key}", cluster[0].client_address());
+    let url = format!("{}/kvs/{key}", cluster[0].url());
+    python.envs(cluster[0].client_variables());
     python.args(["-c", URLLIB3, &url, metadata.text()]);
     let client = Process::spawn(python);
     await_parked(&cluster, &[1, 2, 3]);
@@ -112,7 +125,7 @@ fn head_returns_the_headers_of_get_without_a_body() {
     ] {
         let send = |method| Request::new(method, target).header("Causal-Metadata", metadata);
         let full = replica.request(&send("GET"));
-        connection.send(&send("HEAD").bytes()).unwrap();
+        connection.send_request(&send("HEAD")).unwrap();
         let head = connection.read_head().unwrap();
         assert_eq!(head.status, full.status, "{target}");
         for name in ["content-type", "content-length", "causal-metadata"] {
@@ -120,7 +133,7 @@ fn head_returns_the_headers_of_get_without_a_body() {
         }
     }
     connection
-        .send(&Request::new("HEAD", "/metrics").bytes())
+        .send_request(&Request::new("HEAD", "/metrics"))
         .unwrap();
     connection.read_head().unwrap().expect_status(200);
     // A body after any HEAD response would be misread as this response.
@@ -138,7 +151,7 @@ fn a_body_without_a_content_length_is_refused_and_changes_nothing() {
         let mut bytes = Request::new(method, "/kvs/k").bytes();
         bytes.extend_from_slice(br#"{"causal-metadata":null}"#);
         let mut connection = replica.connect();
-        connection.send(&bytes).unwrap();
+        connection.send_start(&bytes).unwrap();
         let response = connection.read_response().unwrap();
         response.expect_error(400, "Request body has no Content-Length");
         assert!(connection.gets_closed());
@@ -171,7 +184,7 @@ fn a_client_that_keeps_sending_after_a_refusal_is_disconnected() {
         .start();
     let mut connection = replica.connect();
     connection
-        .send(b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nTransfer-Encoding: chunked\r\n\r\n")
+        .send_start(b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nTransfer-Encoding: chunked\r\n\r\n")
         .unwrap();
     let chunk = format!("3fe0\r\n{}\r\n", "x".repeat(0x3fe0));
     let mut sent = 0;
@@ -193,7 +206,7 @@ fn a_client_that_stalls_after_a_refusal_is_disconnected() {
     let head = "PUT /kvs/k HTTP/1.1\r\nHost: r\r\nTransfer-Encoding: chunked\r\n\r\n";
     let chunk = format!("3fe0\r\n{}\r\n", "x".repeat(0x3fe0));
     connection
-        .send(format!("{head}{chunk}").as_bytes())
+        .send_start(format!("{head}{chunk}").as_bytes())
         .unwrap();
     let response = connection.read_response().unwrap();
     response.expect_error(413, "Value is too large");

@@ -8,7 +8,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::support::requests::{get, put};
 use crate::support::waiting::sleep;
-use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, slots, until};
+use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, secured_mode, slots, until};
 
 const TOO_LARGE: &str = "Value is too large";
 
@@ -78,7 +78,7 @@ fn a_body_far_beyond_the_limit_is_refused_before_it_is_complete() {
     for frame in ["Content-Length: 99999999999", "Transfer-Encoding: chunked"] {
         let mut connection = replica.connect();
         let head = format!("PUT /kvs/k HTTP/1.1\r\nHost: r\r\n{frame}\r\n\r\n");
-        connection.send(head.as_bytes()).unwrap();
+        connection.send_start(head.as_bytes()).unwrap();
         // These bytes are valid both as a chunk of 1,022 bytes and as part of a plain body.
         let chunk = format!("3fe\r\n{}\r\n", "x".repeat(0x3fe));
         while !connection.has_input() && connection.send(chunk.as_bytes()).is_ok() {}
@@ -94,7 +94,7 @@ fn a_declared_length_over_the_limit_is_refused_without_the_body() {
         .start();
     let mut connection = replica.connect();
     connection
-        .send(b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nContent-Length: 1001\r\n\r\n{")
+        .send_start(b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nContent-Length: 1001\r\n\r\n{")
         .unwrap();
     connection
         .read_response()
@@ -152,10 +152,10 @@ fn a_request_beyond_the_limit_of_parked_requests_is_refused_at_once() {
     let unsatisfied = Metadata::unsatisfiable();
     let request = get("k", &unsatisfied).header("Prefer", "wait=20");
     let mut first = replica.connect();
-    first.send(&request.bytes()).unwrap();
+    first.send_request(&request).unwrap();
     replica.await_gauge("causet_parked_requests", 1);
     let mut second = replica.connect();
-    second.send(&request.bytes()).unwrap();
+    second.send_request(&request).unwrap();
     let response = second.read_response().unwrap().expect_status(503);
     assert!(response.json()["error"].is_string(), "{response:?}");
     assert!(!first.has_input(), "the first request is still parked");
@@ -174,7 +174,7 @@ fn bodies_of_parked_requests_count_against_the_limit_until_their_clients_disconn
         .header("Causal-Metadata", unsatisfied.text())
         .header("Prefer", "wait=20");
     let mut waiting = replica.connect();
-    waiting.send(&parked.bytes()).unwrap();
+    waiting.send_request(&parked).unwrap();
     // If the next request came first, it could use up the budget that the parked one needs.
     replica.await_gauge("causet_parked_requests", 1);
     replica
@@ -206,7 +206,7 @@ fn a_client_that_does_not_finish_its_body_is_disconnected() {
         .start();
     let bytes = put("k", "1", &Metadata::none()).bytes();
     let mut connection = replica.connect();
-    connection.send(&bytes[..bytes.len() - 5]).unwrap();
+    connection.send_start(&bytes[..bytes.len() - 5]).unwrap();
     if let Ok(response) = connection.read_response() {
         response.expect_status(408);
     }
@@ -221,7 +221,7 @@ fn a_client_that_sends_its_body_too_slowly_is_disconnected() {
         .start();
     let mut connection = replica.connect();
     let head = b"PUT /kvs/k HTTP/1.1\r\nHost: r\r\nContent-Length: 1000000\r\n\r\n";
-    connection.send(head).unwrap();
+    connection.send_start(head).unwrap();
     until(TIMEOUT, "the replica gives up", || {
         connection.send(b" ").is_err() || connection.has_input()
     });
@@ -240,7 +240,7 @@ fn more_connections_than_allowed_wait_and_are_served_later() {
             let mut connection = replica.connect();
             let request =
                 put(&format!("k{i}"), "1", &Metadata::none()).header("Connection", "close");
-            connection.send(&request.bytes()).unwrap();
+            connection.send_request(&request).unwrap();
             connection
         })
         .collect();
@@ -264,7 +264,7 @@ fn peers_link_and_call_while_clients_hold_every_connection_slot() {
         client.request(&health).unwrap().expect_status(200);
     }
     let mut waiting = full.connect();
-    waiting.send(&health.bytes()).unwrap();
+    waiting.send_request(&health).unwrap();
 
     // The newcomer needs a link to join, and a call to copy the key.
     let newcomer = Replica::builder().view(full.name()).start();
@@ -277,6 +277,7 @@ fn peers_link_and_call_while_clients_hold_every_connection_slot() {
 
 #[test]
 fn the_body_of_a_peer_may_arrive_slowly_but_must_not_stall() {
+    secured_mode::without_security();
     let replica = Replica::builder()
         .settings(&[("client-timeout-ms", "2000")])
         .start();
@@ -328,11 +329,12 @@ fn a_client_that_does_not_read_its_response_is_disconnected() {
         .start();
     let large = format!("\"{}\"", "x".repeat(8_000_000));
     replica.create("k", &large);
-    let client = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     // The response does not fit into this buffer, so the replica must hold the rest.
-    client.set_recv_buffer_size(4_096).unwrap();
-    client.connect(&replica.address().into()).unwrap();
-    client.send(&get("k", &Metadata::none()).bytes()).unwrap();
+    socket.set_recv_buffer_size(4_096).unwrap();
+    socket.connect(&replica.address().into()).unwrap();
+    let mut client = Connection::over(socket.into(), replica.endpoint()).unwrap();
+    client.send_request(&get("k", &Metadata::none())).unwrap();
     until(TIMEOUT, "the replica gives up", || {
         client.send(b" ").is_err()
     });
@@ -349,7 +351,7 @@ fn clients_that_read_a_large_value_share_its_memory() {
     let mut readers: Vec<_> = (0..40)
         .map(|_| {
             let mut reader = replica.connect();
-            reader.send(&get("k", &Metadata::none()).bytes()).unwrap();
+            reader.send_request(&get("k", &Metadata::none())).unwrap();
             reader
         })
         .collect();

@@ -10,9 +10,9 @@ use causet::core::wire::link::{CONFIRMATION, Hello, LINK_FIRST_BYTE, VersionRang
 
 use crate::support::cluster::Cluster;
 use crate::support::metadata::Metadata;
-use crate::support::ports;
 use crate::support::replica::Replica;
 use crate::support::waiting::{TIMEOUT, always, now, until};
+use crate::support::{ports, secured_mode};
 
 /// Starts a server that answers the first bytes of each connection, and returns its address.
 /// `respond` gets that address and those bytes.
@@ -65,6 +65,7 @@ fn later_release(own: &str, _: &[u8]) -> Vec<u8> {
 /// Otherwise a rolling upgrade would replace one replica after another by an empty one.
 #[test]
 fn an_empty_node_that_meets_only_another_protocol_version_stays_not_ready_and_says_why() {
+    secured_mode::without_security();
     let peers = [mock_peer(earlier_release), mock_peer(later_release)];
     let replicas = peers
         .each_ref()
@@ -112,6 +113,7 @@ fn send_until_closed(replica: &Replica, bytes: &[u8]) {
 
 #[test]
 fn bad_bytes_close_their_connection_and_change_nothing() {
+    secured_mode::without_security();
     let cluster = Cluster::start(2);
     let replica = &cluster[0];
     replica.create("k", "1");

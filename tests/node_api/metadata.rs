@@ -224,7 +224,7 @@ fn a_malformed_header_is_refused() {
     }
     let bytes = b"GET /kvs/k HTTP/1.1\r\nHost: r\r\nCausal-Metadata: \xff\xfe\r\n\r\n";
     let mut connection = replica.connect();
-    connection.send(bytes).unwrap();
+    connection.send_start(bytes).unwrap();
     connection
         .read_response()
         .unwrap()

@@ -73,7 +73,7 @@ fn a_full_node_forwards_the_requests_of_all_its_clients() {
     for round in 0..4 {
         for (number, client) in clients.iter_mut().enumerate() {
             let request = get(&format!("{round}-{number}"), &Metadata::none());
-            client.send(&request.bytes()).unwrap();
+            client.send_request(&request).unwrap();
         }
         for client in &mut clients {
             client.read_response().unwrap().expect_status(404);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::requests::{delete, get, put};
 use crate::support::waiting::{now, sleep};
-use crate::support::{Cluster, Connection, Metadata, Replica, Request, Response};
+use crate::support::{Cluster, Connection, Metadata, Replica, Request, Response, secured_mode};
 
 const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 
@@ -16,7 +16,7 @@ const UNSATISFIED: &str = "Causal dependencies not satisfied; try again later";
 fn park(replica: &Replica, request: Request, wait: &str) -> Connection {
     let mut connection = replica.connect();
     let request = request.header("Prefer", wait);
-    connection.send(&request.bytes()).unwrap();
+    connection.send_request(&request).unwrap();
     connection
 }
 
@@ -211,12 +211,13 @@ fn satisfied_requests_do_not_wait() {
 
 #[test]
 fn a_write_is_refused_if_the_replica_was_frozen_for_longer_than_the_client_waits() {
+    secured_mode::without_client_tls();
     let replica = Replica::start();
     replica.freeze();
     let write = |key: &str, wait: &str| {
         let mut connection = replica.connect();
         let put = put(key, "1", &Metadata::none()).header("Prefer", wait);
-        connection.send(&put.bytes()).unwrap();
+        connection.send_request(&put).unwrap();
         connection
     };
     let [mut short, mut long] = [write("short", "wait=1"), write("long", "wait=15")];

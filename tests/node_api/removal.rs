@@ -163,7 +163,7 @@ fn a_parked_request_of_a_removed_replica_is_answered() {
         .header("Prefer", "wait=20")
         .body(body);
     let mut parked = cluster[1].connect();
-    parked.send(&request.bytes()).unwrap();
+    parked.send_request(&request).unwrap();
     cluster[1].await_gauge("causet_parked_requests", 1);
     let name = cluster[1].name();
     cluster[0]

@@ -111,7 +111,7 @@ fn a_pending_reshard_request_is_answered_before_a_stop() {
     let reshard = Request::new("PUT", "/shard/reshard").body(body);
     let request = reshard.header("Expect", "100-continue").bytes();
     let (head, body) = request.split_at(request.len() - body.len());
-    client.send(head).unwrap();
+    client.send_start(head).unwrap();
     client.read_head().unwrap().expect_status(100);
     client.send(body).unwrap();
     cluster[0].terminate();

@@ -15,7 +15,9 @@ use serde_json::{Value, json};
 
 use crate::support::requests::{get, put};
 use crate::support::waiting::sleep;
-use crate::support::{Cluster, Connection, Metadata, Replica, Request, Response, TIMEOUT, slots};
+use crate::support::{
+    Cluster, Connection, Endpoint, Metadata, Replica, Request, Response, TIMEOUT, slots,
+};
 
 const KEYS: u64 = 5;
 const CLIENTS: usize = 4;
@@ -38,7 +40,7 @@ impl Rng {
 /// against them.
 struct Client<'a> {
     name: String,
-    addresses: &'a [std::net::SocketAddr],
+    endpoints: &'a [Endpoint],
     rng: Rng,
     writes: u64,
     metadata: Metadata,
@@ -48,10 +50,10 @@ struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    fn new(number: usize, addresses: &'a [std::net::SocketAddr]) -> Self {
+    fn new(number: usize, endpoints: &'a [Endpoint]) -> Self {
         Self {
             name: format!("c{number}"),
-            addresses,
+            endpoints,
             rng: Rng(u64::try_from(number).unwrap() + 1),
             writes: 0,
             metadata: Metadata::none(),
@@ -79,9 +81,9 @@ impl<'a> Client<'a> {
     /// Sends the request to a random replica. Returns `None` if that replica is unreachable or
     /// returns 503.
     fn request(&mut self, request: Request) -> Option<Response> {
-        let replicas = u64::try_from(self.addresses.len()).unwrap();
+        let replicas = u64::try_from(self.endpoints.len()).unwrap();
         let chosen = usize::try_from(self.rng.below(replicas)).unwrap();
-        let mut connection = Connection::open(self.addresses[chosen]).ok()?;
+        let mut connection = Connection::open(&self.endpoints[chosen]).ok()?;
         let response = connection
             .request(&request.header("Prefer", "wait=1"))
             .ok()?;
@@ -155,13 +157,13 @@ impl<'a> Client<'a> {
 
 /// Runs the clients until `disturb` returns. Returns the number of reads that were checked.
 fn roam(cluster: &mut Cluster, disturb: impl FnOnce(&mut Cluster)) -> u64 {
-    let addresses: Vec<_> = cluster.iter().map(Replica::client_address).collect();
+    let endpoints: Vec<_> = cluster.iter().map(Replica::endpoint).collect();
     let stop = AtomicBool::new(false);
-    let (addresses, stop) = (&addresses[..], &stop);
+    let (endpoints, stop) = (&endpoints[..], &stop);
     thread::scope(|scope| {
         let run = |number| {
             move || {
-                let mut client = Client::new(number, addresses);
+                let mut client = Client::new(number, endpoints);
                 while !stop.load(Ordering::SeqCst) {
                     client.step();
                 }

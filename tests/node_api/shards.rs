@@ -297,7 +297,7 @@ fn park_remotely(request: impl Fn(&str, &Metadata) -> Request) -> (Cluster, Conn
     let (cluster, key, metadata) = remote_future_write(&[]);
     let mut client = cluster[0].connect();
     let waiting = request(&key, &metadata).header("Prefer", "wait=20");
-    client.send(&waiting.bytes()).unwrap();
+    client.send_request(&waiting).unwrap();
     let parking_node = await_parked(&cluster, &[1, 2, 3]);
     (cluster, client, parking_node)
 }

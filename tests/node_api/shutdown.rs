@@ -53,7 +53,7 @@ fn a_parked_request_is_answered_before_the_stop() {
     let unsatisfied = Metadata::unsatisfiable();
     let mut parked = replica.connect();
     parked
-        .send(&get("k", &unsatisfied).header("Prefer", "wait=20").bytes())
+        .send_request(&get("k", &unsatisfied).header("Prefer", "wait=20"))
         .unwrap();
     replica.await_gauge("causet_parked_requests", 1);
     replica.terminate();

@@ -79,7 +79,8 @@ fn a_replica_listens_on_all_interfaces_at_the_port_of_its_address() {
     let port = builder.address().port();
     let replica = builder.start();
     for interface in ["127.0.0.1", "127.0.0.5", "127.0.0.77"] {
-        let to = format!("{interface}:{port}").parse().unwrap();
+        let mut to = replica.endpoint();
+        to.address = format!("{interface}:{port}").parse().unwrap();
         let mut connection = Connection::open(to).unwrap();
         let response = connection.request(&Request::new("GET", "/view")).unwrap();
         assert_eq!(

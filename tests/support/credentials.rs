@@ -183,10 +183,12 @@ impl Authority {
         self.0.pem()
     }
 
-    /// Issues a certificate with a new key for `localhost`, `::1` and 127.0.0.1 to 127.0.0.16.
+    /// Issues a certificate with a new key for `localhost`, `::1`, 127.0.0.1 to 127.0.0.16, and the
+    /// regions of the simulated wide-area network.
     pub(crate) fn issue(&self) -> Certificate {
         let mut names = vec!["localhost".to_owned(), "::1".to_owned()];
         names.extend((1..=16).map(|host| format!("127.0.0.{host}")));
+        names.extend((1..=3).map(|host| format!("192.0.2.{host}")));
         self.issue_with(CertificateParams::new(names).unwrap())
     }
 

@@ -18,7 +18,7 @@ pub(crate) struct Endpoint {
     /// `None` for plain HTTP.
     pub(super) tls: Option<Arc<ClientConfig>>,
     /// The token for every request that has no `Authorization` header of its own.
-    pub(super) token: Option<String>,
+    pub(crate) token: Option<String>,
 }
 
 impl From<SocketAddr> for Endpoint {

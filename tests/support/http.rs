@@ -116,6 +116,11 @@ impl Connection {
     pub(crate) fn open(to: impl Into<Endpoint>) -> io::Result<Self> {
         let to = to.into();
         let stream = TcpStream::connect_timeout(&to.address, CONNECT_TIMEOUT)?;
+        Self::over(stream, to)
+    }
+
+    /// Uses a socket that is already connected to `to`.
+    pub(crate) fn over(stream: TcpStream, to: Endpoint) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;

@@ -26,6 +26,7 @@ pub(crate) mod proxy;
 pub(crate) mod python;
 pub(crate) mod replica;
 pub(crate) mod requests;
+pub(crate) mod secured_mode;
 pub(crate) mod slots;
 mod sockets;
 pub(crate) mod tools;

@@ -1,5 +1,6 @@
 //! Starts, queries and stops replica processes.
 
+use std::ffi::OsString;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -14,6 +15,7 @@ use super::http::{self, Connection, Request, Response};
 use super::metadata::Metadata;
 use super::metrics::Metrics;
 use super::process::{Finished, Process, Signal, causet, launched_by, run};
+use super::secured_mode::Secured;
 use super::waiting::{TIMEOUT, eventually};
 use super::{ports, requests};
 
@@ -27,18 +29,23 @@ pub(crate) struct ReplicaBuilder {
     flags: Vec<String>,
     variables: Vec<(String, String)>,
     launcher: Vec<String>,
+    /// Keeps the files that `flags` name in [secured mode](super::secured_mode).
+    _secured: Option<Secured>,
 }
 
 impl ReplicaBuilder {
     /// Uses a fixed address, whose port the caller must have reserved with [`ports`].
     pub(crate) fn fixed(address: SocketAddr) -> Self {
+        let secured = Secured::for_this_test();
+        let settings = secured.as_ref().map(Secured::settings).unwrap_or_default();
         Self {
             address,
             listen: Some(address.ip()),
             view: None,
-            flags: Vec::new(),
+            flags: settings.iter().map(flag).collect(),
             variables: Vec::new(),
             launcher: Vec::new(),
+            _secured: secured,
         }
     }
 
@@ -278,9 +285,15 @@ impl Replica {
     pub(crate) fn cli_command(&self, arguments: &[&str]) -> Command {
         let mut command = causet(arguments);
         command.env("CAUSET_NODE", self.url());
-        command.envs(self.builder.ca_file().map(|it| ("CAUSET_CA_FILE", it)));
-        command.envs(self.endpoint().token.map(|it| ("CAUSET_TOKEN", it)));
+        command.envs(self.client_variables());
         command
+    }
+
+    /// Returns `CAUSET_CA_FILE` and `CAUSET_TOKEN`, as far as a client of this replica needs them.
+    pub(crate) fn client_variables(&self) -> impl Iterator<Item = (&'static str, OsString)> {
+        let ca = (self.builder.ca_file()).map(|it| ("CAUSET_CA_FILE", it.into()));
+        let token = self.endpoint().token.map(|it| ("CAUSET_TOKEN", it.into()));
+        ca.into_iter().chain(token)
     }
 
     pub(crate) fn connect(&self) -> Connection {

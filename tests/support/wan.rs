@@ -77,7 +77,12 @@ impl Wan {
 
     /// Returns a `causet` command that runs in `region`.
     pub(crate) fn causet(&self, region: usize, arguments: &[&str]) -> Command {
-        launched_by(&self.regions[region].launcher(), causet(arguments))
+        self.launch(region, causet(arguments))
+    }
+
+    /// Makes a `causet` command run in `region`.
+    pub(crate) fn launch(&self, region: usize, command: Command) -> Command {
+        launched_by(&self.regions[region].launcher(), command)
     }
 
     /// Runs `client` in `region` and returns its result. Sockets that it opens stay in the region.

@@ -6,7 +6,7 @@ use crate::support::process::run_with_input;
 use crate::support::waiting::now;
 use crate::support::wan::{Path, Wan};
 use crate::support::{
-    Cluster, Connection, Metadata, Replica, Request, causet, eventually, http, requests, run, until,
+    Cluster, Connection, Metadata, Replica, Request, eventually, http, requests, until,
 };
 
 /// The deadline for events that take many round trips or a long transfer.
@@ -43,7 +43,7 @@ pub(super) fn filled_replica(wan: &Wan, keys: usize) -> Replica {
     let value = text_of(BOOTSTRAP_BYTES / keys - 10);
     let line = |number| format!("{{\"key\":\"{number:010}\",\"value\":{value}}}\n");
     let lines: Vec<String> = (0..keys).map(line).collect();
-    let import = wan.causet(0, &["import", "--node", &replica.url()]);
+    let import = wan.launch(0, replica.cli_command(&["import"]));
     run_with_input(import, &lines.concat()).expect_code(0);
     replica
 }
@@ -140,7 +140,7 @@ impl Regions {
             wan.replica(region).settings(&[("zone", &zone)])
         });
         let cluster = await_formed(Cluster::spawn(builders.into()));
-        run(causet(&["reshard", "2", "--node", &cluster[0].url()])).expect_code(0);
+        cluster[0].cli(&["reshard", "2"]).expect_code(0);
         Some(Self { cluster, wan })
     }
 
