@@ -5,8 +5,10 @@
 //! back data, closes and resets, as a kernel would. It delivers them when the partition heals, and
 //! replicas must tolerate the delay. A reset discards the data that is held for its connection.
 //!
-//! [`Proxy::partition`] separates all replicas, and [`Proxy::isolate`] only one.
+//! [`Proxy::partition`] separates all replicas, and [`Proxy::isolate`] only one. [`Proxy::record`]
+//! captures the traffic.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -27,11 +29,16 @@ const DROPPED: u8 = 2;
 /// How often a relay thread checks whether the proxy has been dropped.
 const READ_TIMEOUT: Duration = Duration::from_millis(20);
 
+/// The bytes of each direction of each connection, by the dialer's address and that of the
+/// proxy's receiving socket. `None` unless a test has started the recording.
+type Recording = Option<BTreeMap<(SocketAddr, SocketAddr), Vec<u8>>>;
+
 /// The relays of one cluster. Their threads end when the proxy is dropped.
 #[derive(Debug)]
 pub(crate) struct Proxy {
     state: Arc<AtomicU8>,
     isolated: Arc<Mutex<Option<Endpoint>>>,
+    recording: Arc<Mutex<Recording>>,
 }
 
 /// Identifies the traffic of one replica. The proxy recognizes its incoming connections by `port`,
@@ -66,6 +73,7 @@ impl Proxy {
     pub(crate) fn between(outer: IpAddr, inner: IpAddr, ports: impl Iterator<Item = u16>) -> Self {
         let state = Arc::new(AtomicU8::new(CONNECTED));
         let isolated = Arc::new(Mutex::new(None));
+        let recording = Arc::new(Mutex::new(None));
         for port in ports {
             let (from, to) = (SocketAddr::new(outer, port), SocketAddr::new(inner, port));
             let listener = TcpListener::bind(from).expect("the proxy's TCP port");
@@ -73,10 +81,27 @@ impl Proxy {
                 to,
                 state: state.clone(),
                 isolated: isolated.clone(),
+                recording: recording.clone(),
             };
             thread::spawn(move || relay.accept(&listener));
         }
-        Self { state, isolated }
+        Self {
+            state,
+            isolated,
+            recording,
+        }
+    }
+
+    /// Starts to keep a copy of every byte that the proxy relays.
+    pub(crate) fn record(&self) {
+        *self.recording.lock().expect("no relay panics") = Some(BTreeMap::new());
+    }
+
+    /// Returns the bytes of each direction of each connection, since the last call.
+    pub(crate) fn take_recording(&self) -> Vec<Vec<u8>> {
+        let mut recording = self.recording.lock().expect("no relay panics");
+        let streams = recording.as_mut().expect("the recording was started");
+        std::mem::take(streams).into_values().collect()
     }
 
     /// Blocks all traffic between the replicas.
@@ -109,6 +134,7 @@ struct Relay {
     to: SocketAddr,
     state: Arc<AtomicU8>,
     isolated: Arc<Mutex<Option<Endpoint>>>,
+    recording: Arc<Mutex<Recording>>,
 }
 
 impl Relay {
@@ -194,6 +220,7 @@ impl Relay {
                 return Err(ErrorKind::ConnectionReset.into());
             }
             let count = read?;
+            self.record((dialer.from, from.local_addr()?), &buffer[..count]);
             // After a failed write, the other direction reports how the receiver has ended.
             if count == 0 || to.write_all(&buffer[..count]).is_err() {
                 let _ = to.shutdown(Shutdown::Write);
@@ -201,6 +228,12 @@ impl Relay {
             }
         }
         Ok(())
+    }
+
+    fn record(&self, stream: (SocketAddr, SocketAddr), bytes: &[u8]) {
+        if let Some(streams) = &mut *self.recording.lock().expect("no relay panics") {
+            streams.entry(stream).or_default().extend_from_slice(bytes);
+        }
     }
 
     /// Waits while all traffic is blocked, or either end of the connection is isolated. Returns
