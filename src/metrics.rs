@@ -87,6 +87,10 @@ families! {
     connections: IntGaugeVec("causet_connections", &["kind"]);
     /// Connections that were closed unserved because all slots and the waiting room were taken.
     connections_refused: IntCounter("causet_connections_refused_total");
+    /// Unix time of the earliest expiry in the certificate chain for clients; absent without one.
+    certificate_expiry: IntGaugeVec("causet_certificate_expiry_timestamp_seconds", &[]);
+    /// 1 while a file of credentials is invalid, so that its last good version is in use, by kind.
+    credentials_outdated: IntGaugeVec("causet_credentials_outdated", &["kind"]);
     /// HTTP responses sent, by route, method and status.
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
     /// Seconds from a request's head to its response, including time spent parked, by route.

@@ -24,6 +24,7 @@ use self::reload::{Reloaded, Reloader};
 use self::secret::SecretList;
 use self::tokens::Tokens;
 use crate::config::{PlainHttp, SecuritySettings};
+use crate::time::{SystemClock, WallClock};
 
 /// The current credentials of one node. Clones follow the same files.
 #[derive(Debug, Clone)]
@@ -82,6 +83,22 @@ impl Security {
             certificate: certificate.transpose()?,
             tokens: tokens.transpose()?,
         };
+        if let Some(certificate) = &security.certificate {
+            reloader.on_poll(log_new_warnings(certificate.clone()));
+        }
         Ok((security, reloader))
+    }
+}
+
+/// Returns a task that logs each warning about the certificate once. A warning can arise without a
+/// change of the files, because the certificate expires.
+fn log_new_warnings(certificate: Reloaded<Certificate>) -> impl FnMut() + Send {
+    let mut logged = Vec::new();
+    move || {
+        let warnings = certificate.current().warnings(SystemClock.now_ms() / 1000);
+        for warning in warnings.iter().filter(|it| !logged.contains(*it)) {
+            log::warn!("{warning}");
+        }
+        logged = warnings;
     }
 }

@@ -22,6 +22,7 @@ mod body;
 mod budget;
 mod connection;
 mod cors;
+mod credential_metrics;
 mod endpoint;
 mod error;
 mod handlers;

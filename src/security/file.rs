@@ -7,6 +7,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Mode, OFlags};
+
 use crate::encoding;
 
 /// A larger file is refused. The limit leaves room for about 30,000 tokens.
@@ -57,8 +59,26 @@ impl FileSource {
     /// # Errors
     /// [`FileError`] if the file is unreadable, too large, or not text.
     pub fn read(&self) -> Result<TextFile, FileError> {
+        self.read_from(File::open(&self.path))
+    }
+
+    /// Reads the file like [`Self::read`], but never waits for the writer of a pipe.
+    ///
+    /// # Errors
+    /// As for [`Self::read`], and if the path names a pipe or a device.
+    pub fn read_regular(&self) -> Result<TextFile, FileError> {
+        if (self.path.metadata()).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
+            return Err(self.error("this is not a regular file"));
+        }
+        // The path can still become a pipe after the check.
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let opened = rustix::fs::open(&self.path, flags, Mode::empty());
+        self.read_from(opened.map(File::from).map_err(io::Error::from))
+    }
+
+    fn read_from(&self, opened: io::Result<File>) -> Result<TextFile, FileError> {
         let mut bytes = Vec::new();
-        File::open(&self.path)
+        opened
             .and_then(|file| file.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes))
             .map_err(|error| self.error(read_failure(&error)))?;
         if bytes.len() as u64 > FILE_MAX_BYTES {
@@ -67,7 +87,7 @@ impl FileSource {
         }
         // The decoder's own message would quote a byte of the file.
         let text = encoding::decode(&bytes);
-        let text = text.map_err(|_| self.error("the file is not text in UTF-8 or UTF-16"))?;
+        let text = text.map_err(|_| self.error(why_not_text(&bytes)))?;
         Ok(self.with_text(text))
     }
 
@@ -84,6 +104,21 @@ impl FileSource {
             line: None,
             cause: cause.into(),
         }
+    }
+}
+
+/// Recognizes the binary forms of certificates and keys by the start of their ASN.1 sequence.
+fn why_not_text(bytes: &[u8]) -> &'static str {
+    match bytes {
+        [0x30, 0x82, _, _, 2, 1, 3, ..] | [0x30, 0x80, 2, 1, 3, ..] => {
+            "the file is not text but a PKCS#12 archive; convert it to PEM with \
+             `openssl pkcs12 -in FILE -nodes -out both.pem`"
+        }
+        [0x30, 0x82, _, _, 2 | 0x30, ..] | [0x30, 0x81, _, 2 | 0x30, ..] | [0x30, _, 2, 1, ..] => {
+            "the file is not text but DER; convert it to PEM with \
+             `openssl x509 -inform der -in FILE` or `openssl pkey -inform der -in FILE`"
+        }
+        _ => "the file is not text in UTF-8 or UTF-16",
     }
 }
 

@@ -90,15 +90,16 @@ impl Reloader {
         sources: [FileSource; N],
         parse: impl Fn(&[TextFile; N]) -> Result<T, FileError> + Send + 'static,
     ) -> Result<Reloaded<T>, FileError> {
-        let first = read_all(&sources)?;
+        let first = read_all(&sources, FileSource::read)?;
         let (sender, reloaded) = Reloaded::replaceable(parse(&first)?);
         if !sources.iter().all(|source| source.path().is_file()) {
             return Ok(reloaded);
         }
         let is_outdated = reloaded.is_outdated.clone();
         let mut changes = Changes::starting_at(Ok(first));
-        self.polls.push(Box::new(move || {
-            let Some(contents) = changes.settled(read_all(&sources)) else {
+        self.on_poll(move || {
+            let Some(contents) = changes.settled(read_all(&sources, FileSource::read_regular))
+            else {
                 return;
             };
             let parsed = contents.and_then(|files| parse(&files));
@@ -110,8 +111,13 @@ impl Reloader {
                 }
                 Err(error) => log::warn!("{error}; the last good version stays in use"),
             }
-        }));
+        });
         Ok(reloaded)
+    }
+
+    /// Runs `task` at each poll, after the files that are already followed.
+    pub fn on_poll(&mut self, task: impl FnMut() + Send + 'static) {
+        self.polls.push(Box::new(task));
     }
 
     fn poll(&mut self) {
@@ -129,6 +135,7 @@ impl Reloader {
         if !self.polls.is_empty() {
             let thread = thread::Builder::new().name("reload".to_owned());
             thread.spawn(move || {
+                self.poll();
                 while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     self.poll();
                 }
@@ -144,8 +151,11 @@ impl fmt::Debug for Reloader {
     }
 }
 
-fn read_all<const N: usize>(sources: &[FileSource; N]) -> Result<[TextFile; N], FileError> {
-    let files: Result<Vec<_>, _> = sources.iter().map(FileSource::read).collect();
+fn read_all<const N: usize>(
+    sources: &[FileSource; N],
+    read: fn(&FileSource) -> Result<TextFile, FileError>,
+) -> Result<[TextFile; N], FileError> {
+    let files: Result<Vec<_>, _> = sources.iter().map(read).collect();
     Ok(files?.try_into().expect("each source gives one file"))
 }
 
@@ -225,6 +235,19 @@ mod tests {
         assert_eq!(state_after(fs::write(&path, "1")), (1, false));
         assert_eq!(state_after(fs::remove_file(&path)), (1, true));
         assert_eq!(state_after(fs::write(&path, "2")), (2, false));
+    }
+
+    #[test]
+    fn a_pipe_in_place_of_a_file_does_not_block_the_polling() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("number");
+        fs::write(&path, "1").unwrap();
+        let (mut reloader, number) = follow_number(&path);
+        fs::remove_file(&path).unwrap();
+        let created = std::process::Command::new("mkfifo").arg(&path).status();
+        assert!(created.unwrap().success());
+        poll_twice(&mut reloader);
+        assert_eq!((*number.current(), number.is_outdated()), (1, true));
     }
 
     #[test]

@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("config", "core"),
     ("time", "core"),
     ("encoding", ""),
-    ("security", "config core encoding"),
+    ("security", "config core encoding time"),
     ("transport", "core security"),
     ("disk", "core"),
     ("messages", "core transport"),

@@ -56,6 +56,7 @@ pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse
 pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let (metrics, shared) = (request.handle().metrics(), request.shared());
     metrics.measure_process();
+    crate::http::credential_metrics::report(&shared.security, metrics);
     if let Some(acceptor) = &shared.acceptor {
         acceptor.report(metrics);
     }

@@ -1,0 +1,24 @@
+//! The gauges that describe a node's credentials.
+
+use crate::metrics::{Metrics, as_gauge};
+use crate::security::Security;
+use crate::security::reload::Reloaded;
+
+/// Sets the gauges from the credentials that are in use.
+pub(super) fn report(security: &Security, metrics: &Metrics) {
+    let (certificate, tokens) = (security.certificate.as_ref(), security.tokens.as_ref());
+    for (kind, is_outdated) in [
+        ("secret", Some(security.secrets.is_outdated())),
+        ("certificate", certificate.map(Reloaded::is_outdated)),
+        ("tokens", tokens.map(Reloaded::is_outdated)),
+    ] {
+        if let Some(is_outdated) = is_outdated {
+            let gauge = metrics.credentials_outdated.with_label_values(&[kind]);
+            gauge.set(is_outdated.into());
+        }
+    }
+    if let Some(certificate) = certificate {
+        let gauge = metrics.certificate_expiry.with_label_values(&[] as &[&str]);
+        gauge.set(as_gauge(certificate.current().expiry()));
+    }
+}
