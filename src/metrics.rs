@@ -91,6 +91,8 @@ families! {
     certificate_expiry: IntGaugeVec("causet_certificate_expiry_timestamp_seconds", &[]);
     /// 1 while a file of credentials is invalid, so that its last good version is in use, by kind.
     credentials_outdated: IntGaugeVec("causet_credentials_outdated", &["kind"]);
+    /// Inbound connections that were refused because of their TLS handshake or secret, by reason.
+    handshakes_failed: IntCounterVec("causet_handshakes_failed_total", &["reason"]);
     /// HTTP responses sent, by route, method and status.
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
     /// Seconds from a request's head to its response, including time spent parked, by route.
@@ -138,10 +140,14 @@ families! {
     pushes: IntCounterVec("causet_pushes_total", &["peer", "result"]);
     /// State of the link to a peer: 0 broken, 1 settling, 2 steady.
     link_state: IntGaugeVec("causet_link_state", &["peer"]);
+    /// 1 while the link to a peer has a connection that is encrypted with a cluster secret.
+    link_encrypted: IntGaugeVec("causet_link_encrypted", &["peer"]);
     /// Times that the connection of the link to a peer has ended.
     link_breaks: IntCounterVec("causet_link_breaks_total", &["peer"]);
     /// 1 for a peer that shares no protocol version with this node.
     peer_incompatible: IntGaugeVec("causet_peer_incompatible", &["peer"]);
+    /// 1 for a peer that has no link because it does not share this node's cluster secret.
+    peer_secret_mismatch: IntGaugeVec("causet_peer_secret_mismatch", &["peer"]);
     /// Median round trip of the link to a peer, in seconds.
     link_round_trip: GaugeVec("causet_link_round_trip_seconds", &["peer"]);
     /// Seconds for which a peer has lacked a write that this replica accepted; 0 if it has all.
@@ -326,7 +332,9 @@ impl Metrics {
         drop_series(&self.outbox_overflows, peer);
         drop_series(&self.pushes, peer);
         drop_series(&self.link_state, peer);
+        drop_series(&self.link_encrypted, peer);
         drop_series(&self.link_breaks, peer);
+        drop_series(&self.peer_secret_mismatch, peer);
         drop_series(&self.peer_incompatible, peer);
         drop_series(&self.link_round_trip, peer);
         drop_series(&self.replication_lag, peer);
@@ -404,7 +412,7 @@ mod tests {
 
     #[test]
     fn every_counter_starts_at_zero_unless_the_links_or_the_http_server_create_it() {
-        let elsewhere = "http_requests pushes link_breaks outbox_overflows";
+        let elsewhere = "http_requests handshakes_failed pushes link_breaks outbox_overflows";
         let text = Metrics::new().to_text();
         for (_, name, _) in FAMILIES.iter().filter(|it| it.0.contains("Counter")) {
             let is_zero = |line: &str| line.starts_with(name) && line.ends_with(" 0");

@@ -14,6 +14,7 @@
 pub mod certificate;
 pub mod crypto;
 pub mod file;
+pub mod peer_key;
 pub mod reload;
 pub mod secret;
 pub mod tokens;

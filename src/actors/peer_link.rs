@@ -13,6 +13,7 @@
 //! [`Link`] judges outages, and [`LinkSession`] is the protocol on one connection.
 
 mod calls;
+mod carrier;
 mod connection;
 mod connector;
 mod reporting;
@@ -26,6 +27,7 @@ use std::time::Duration;
 
 use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler, SpawnHandle};
 
+use self::carrier::Carrier;
 use self::connection::{Connection, Ending};
 use self::connector::{ConnectFailure, Connector};
 use self::reporting::Reporter;
@@ -151,17 +153,18 @@ impl PeerLink {
                 Err(ending) => self.disconnect(&ending),
             }
         }
-        let session = self.connection.as_ref().map(|it| &it.session);
-        if session.is_none_or(|session| session.output().is_empty()) {
+        let connection = self.connection.as_ref();
+        if self.goodbye.is_some() && connection.is_none_or(Connection::is_written) {
             self.goodbye = None;
         }
-        let backlog = session.map_or(0, |session| session.outbox.len());
+        let backlog = connection.map_or(0, |it| it.session.outbox.len());
         self.reporter.set_backlog(backlog);
         self.reporter.report_status(self.link.status(self.now()));
     }
 
     fn dial(&mut self) {
-        if self.connection.is_none() && !self.has_left {
+        let connection = self.connection.as_ref();
+        if connection.is_none_or(|it| it.carrier.is_outdated()) && !self.has_left {
             self.connector.dial(self.now());
         }
     }
@@ -176,9 +179,26 @@ impl PeerLink {
         }
     }
 
-    /// Makes `established` the link's connection, in place of the current one.
+    /// Makes `established` the link's connection. A node dials beside its current connection only
+    /// to move the session.
     fn adopt(&mut self, established: Established) {
+        let is_move = established.has_dialled || established.is_continuation;
+        match self.connection.as_mut().map(|it| &mut it.carrier) {
+            Some(carrier) if is_move && carrier.can_move(established.has_dialled) => {
+                self.reporter.report_move(established.stream.is_encrypted());
+                carrier.move_to(established.stream);
+            }
+            // The session that the peer continues has ended here. The peer then dials again.
+            _ if established.is_continuation => established.stream.reset(),
+            _ => self.begin_session(established),
+        }
+    }
+
+    /// Begins a session on `established`, in place of the current one.
+    fn begin_session(&mut self, established: Established) {
         self.drop_connection();
+        self.reporter
+            .set_encrypted(established.stream.is_encrypted());
         let round_trip_us = u64::try_from(established.round_trip.as_micros()).unwrap_or(u64::MAX);
         let (generation, now) = (established.generation, self.now());
         let change = self.link.record_connection(generation, round_trip_us, now);
@@ -189,11 +209,15 @@ impl PeerLink {
         let (peer, limits) = (Member::new(self.peer), self.parts.config.outbox);
         let mut session = LinkSession::new(peer, limits, established.has_dialled);
         session.send_heartbeat(&self.announcement, self.parts.uptime.now_us());
-        self.connection = Some(Connection::new(session, established.stream));
+        let carrier = Carrier::new(established.stream, established.has_dialled);
+        self.connection = Some(Connection::new(session, carrier));
     }
 
     fn record_failure(&mut self, failure: &ConnectFailure) {
         self.reporter.report_failure(failure);
+        if failure.contact() == Contact::OtherSecret {
+            self.connector.pause(self.now());
+        }
         if let Some(rejection) = failure.rejection() {
             self.parts.sender.note_returned(rejection);
             // The peer's name may have to be looked up again.
@@ -201,12 +225,7 @@ impl PeerLink {
         }
         // The loser of a race fails too, while the winner is still in progress.
         if self.connection.is_none() && !self.connector.is_shaking_hands() {
-            let reason = if failure.is_incompatibility() {
-                Contact::Incompatible
-            } else {
-                Contact::Absent
-            };
-            self.link.record_absence(reason, self.now());
+            self.link.record_absence(failure.contact(), self.now());
         }
     }
 
@@ -233,6 +252,7 @@ impl PeerLink {
             self.reporter.count_pushes("failed", lost);
         }
         connection.reset();
+        self.reporter.set_encrypted(false);
         let (peer, arriving) = (self.peer, None);
         self.parts
             .edges
@@ -248,16 +268,19 @@ impl PeerLink {
         self.connection.as_mut().map(|it| &mut it.session)
     }
 
-    /// Sends the latest heartbeat. Without a connection, dials a member or gives up a guest.
+    /// Sends the latest heartbeat, and dials if the connection's secret is outdated. Without a
+    /// connection, dials a member or gives up a guest.
     fn tick(&mut self) {
         self.count_call_progress();
         let now_us = self.parts.uptime.now_us();
         match (&mut self.connection, self.role) {
-            (Some(connection), _) => connection
-                .session
-                .send_heartbeat(&self.announcement, now_us),
+            (Some(connection), _) => {
+                let session = &mut connection.session;
+                session.send_heartbeat(&self.announcement, now_us);
+                self.dial();
+            }
             (None, LinkRole::Member | LinkRole::Removed) => self.dial(),
-            (None, LinkRole::Guest) if self.connector.is_idle() => {
+            (None, LinkRole::Guest) if self.connector.is_idle(now_us / 1_000) => {
                 self.parts
                     .edges
                     .link_idle

@@ -6,17 +6,33 @@
 //!
 //! The server has to keep accepting while it is full, because a peer may be next in the kernel's
 //! queue. It therefore refuses a client that finds the waiting room full.
+//!
+//! Each kind may come in TLS, where the ALPN protocol tells them apart. A handshake runs in the
+//! waiting room, within a deadline. If the node requires a secret, a connection gets a reserved
+//! slot only after it has proved that it has one.
 
+mod refusals;
+#[cfg(test)]
+mod tests;
+
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::connection::{Connection, Timeouts};
+use self::refusals::Refusals;
+use super::connection::{Channel, Connection, Timeouts};
 use crate::metrics::{Metrics, as_gauge};
+use crate::security::Security;
+use crate::security::peer_key::Purpose;
+use crate::transport::handshake::{SECRET_REQUIRED_RESPONSE, STEP_TIMEOUT};
+use crate::transport::stream::Stream;
+use crate::transport::tls::{OfferedTls, Refusal, TLS_FIRST_BYTE};
 use crate::transport::{LINK_FIRST_BYTE, POOL_IDLE_TIMEOUT, tcp};
 
 /// A client's idle connection is closed after this time.
@@ -43,12 +59,18 @@ const OVERLOADED_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     content-type: application/json\r\ncontent-length: 39\r\nretry-after: 1\r\n\
     connection: close\r\n\r\n{\"error\":\"Overloaded; try again later\"}";
 
-/// The protocol of a connection, as far as its first bytes show it.
+/// The traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    Link,
-    Calls,
+    Peer(Purpose),
     Client,
+}
+
+/// The protocol of a connection, as far as its first bytes show it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Plain(Kind),
+    Tls,
 }
 
 /// The place that a connection holds until its kind is known.
@@ -109,17 +131,20 @@ pub struct Acceptor {
     client_slots: Arc<Semaphore>,
     peer_slots: Arc<Semaphore>,
     waiting_room: Arc<Semaphore>,
-    links: mpsc::Sender<std::net::TcpStream>,
+    links: mpsc::Sender<Stream>,
     request_timeout: Duration,
+    security: Security,
+    refusals: Arc<Refusals>,
 }
 
 impl Acceptor {
-    /// Returns an acceptor that sends the connections of links to `links`, with no byte read. It
+    /// Returns an acceptor that sends the connections of links to `links`, before their hello. It
     /// closes such a connection if the channel is full.
     pub fn new(
         limits: ConnectionLimits,
         request_timeout: Duration,
-        links: mpsc::Sender<std::net::TcpStream>,
+        links: mpsc::Sender<Stream>,
+        security: Security,
     ) -> Self {
         Self {
             limits,
@@ -129,6 +154,8 @@ impl Acceptor {
             waiting_room: Arc::new(Semaphore::new(limits.waiting)),
             links,
             request_timeout,
+            security,
+            refusals: Arc::new(Refusals::new()),
         }
     }
 
@@ -148,28 +175,109 @@ impl Acceptor {
         }
         let refused = self.refused.swap(0, Ordering::Relaxed);
         metrics.connections_refused.inc_by(refused);
+        self.refusals.report(metrics);
     }
 
-    /// Waits until `stream` may be served as HTTP. Returns `None` if it was a link, or was closed.
-    pub(super) async fn admit(&self, stream: TcpStream) -> Option<Connection<TcpStream>> {
-        let place = self.take_place();
-        let patience = match place {
-            Place::ClientSlot(_) | Place::WaitingRoom(_) => CLIENT_IDLE_TIMEOUT,
-            Place::Overflow => self.limits.overflow_timeout(),
-        };
-        let Ok(kind) = timeout(patience, peek_kind(&stream)).await else {
+    /// Waits until `socket` may be served as HTTP. Returns `None` if it was a link, or was closed.
+    pub(super) async fn admit(
+        &self,
+        socket: TcpStream,
+        sender: IpAddr,
+    ) -> Option<Connection<Stream>> {
+        let mut place = self.take_place();
+        let patience = self.patience(&place, CLIENT_IDLE_TIMEOUT);
+        let Ok(start) = timeout(patience, peek_start(&socket)).await else {
             if matches!(place, Place::Overflow) {
                 self.refused.fetch_add(1, Ordering::Relaxed);
             }
             return None;
         };
-        let (reserved_slot, idle) = match kind? {
-            Kind::Link => {
+        let opened = match start? {
+            Start::Plain(kind) => self.open_plain(socket, kind, sender).await,
+            // The box keeps the state of a handshake out of the future of every connection.
+            Start::Tls => Box::pin(self.open_tls(socket, &mut place)).await,
+        };
+        let opened = opened.inspect_err(|refusal| self.refusals.record(*refusal, sender));
+        let (stream, kind) = opened.ok()?;
+        self.seat(stream, kind, place).await
+    }
+
+    fn take_place(&self) -> Place {
+        let take = |places: &Arc<Semaphore>| places.clone().try_acquire_owned();
+        take(&self.client_slots)
+            .map(Place::ClientSlot)
+            .or_else(|_| take(&self.waiting_room).map(Place::WaitingRoom))
+            .unwrap_or(Place::Overflow)
+    }
+
+    /// Returns the time that a connection in `place` gets for a step that may normally take `usual`.
+    fn patience(&self, place: &Place, usual: Duration) -> Duration {
+        match place {
+            Place::ClientSlot(_) | Place::WaitingRoom(_) => usual,
+            Place::Overflow => self.limits.overflow_timeout(),
+        }
+    }
+
+    async fn open_plain(
+        &self,
+        socket: TcpStream,
+        kind: Kind,
+        sender: IpAddr,
+    ) -> Result<(Stream, Kind), Refusal> {
+        let (stream, secrets) = (Stream::plain(socket), &self.security.secrets);
+        match kind {
+            Kind::Client => Ok((stream, kind)),
+            Kind::Peer(_) if secrets.current().accepts_plain() => {
+                Ok((stream.depending_on(secrets, None), kind))
+            }
+            Kind::Peer(Purpose::Link) => {
+                self.refuse(stream, SECRET_REQUIRED_RESPONSE).await;
+                Err(Refusal::SecretRequired)
+            }
+            // The route refuses the call. Until then, it counts against the clients' limits.
+            Kind::Peer(Purpose::Calls) => {
+                self.refusals.record(Refusal::SecretRequired, sender);
+                Ok((stream, Kind::Client))
+            }
+        }
+    }
+
+    async fn open_tls(
+        &self,
+        socket: TcpStream,
+        place: &mut Place,
+    ) -> Result<(Stream, Kind), Refusal> {
+        if matches!(place, Place::ClientSlot(_))
+            && let Ok(seat) = self.waiting_room.clone().try_acquire_owned()
+        {
+            *place = Place::WaitingRoom(seat);
+        }
+        // A handshake is several small writes, of which none must wait for an acknowledgement.
+        socket.set_nodelay(true).map_err(|_| Refusal::Abandoned)?;
+        let certificate = self.security.certificate.as_ref();
+        // Without a certificate, only a peer can succeed, and its `ClientHello` is one segment.
+        let usual = certificate.map_or(OVERFLOW_TIMEOUT, |_| self.request_timeout);
+        let deadline = Instant::now() + self.patience(place, usual);
+        let offered = before(deadline, OfferedTls::read(socket)).await?;
+        let Some((purpose, key)) = offered.peer_claim() else {
+            let stream = before(deadline, offered.accept_client(certificate)).await?;
+            return Ok((stream, Kind::Client));
+        };
+        // A distant peer needs this time even at a full server. An unknown key fails at once.
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        let stream = before(deadline, offered.accept_peer(&self.security.secrets, key)).await?;
+        Ok((stream, Kind::Peer(purpose)))
+    }
+
+    /// Hands a link over, or exchanges the `place` of any other connection for a slot.
+    async fn seat(&self, stream: Stream, kind: Kind, place: Place) -> Option<Connection<Stream>> {
+        let (reserved_slot, idle) = match kind {
+            Kind::Peer(Purpose::Link) => {
                 self.hand_over_link(stream);
                 return None;
             }
-            Kind::Calls => {
-                tcp::configure(&stream, Some(PEER_IDLE_TIMEOUT)).ok()?;
+            Kind::Peer(Purpose::Calls) => {
+                tcp::configure(stream.socket(), Some(PEER_IDLE_TIMEOUT)).ok()?;
                 let slot = self.peer_slots.clone().try_acquire_owned();
                 (slot.ok(), PEER_IDLE_TIMEOUT)
             }
@@ -182,144 +290,56 @@ impl Acceptor {
             }
             (None, Place::Overflow) => {
                 self.refused.fetch_add(1, Ordering::Relaxed);
-                refuse(&stream).await;
+                self.refuse(stream, OVERLOADED_RESPONSE).await;
                 return None;
             }
         };
+        let channel = match kind {
+            _ if !stream.is_tls() => Channel::Plain,
+            Kind::Client => Channel::Tls,
+            Kind::Peer(_) => Channel::Peer,
+        };
         let request = self.request_timeout;
-        Some(Connection::new(stream, Timeouts { request, idle }).holding(slot))
+        Some(Connection::new(stream, channel, Timeouts { request, idle }).holding(slot))
     }
 
-    fn take_place(&self) -> Place {
-        let take = |places: &Arc<Semaphore>| places.clone().try_acquire_owned();
-        take(&self.client_slots)
-            .map(Place::ClientSlot)
-            .or_else(|_| take(&self.waiting_room).map(Place::WaitingRoom))
-            .unwrap_or(Place::Overflow)
-    }
-
-    fn hand_over_link(&self, stream: TcpStream) {
+    fn hand_over_link(&self, stream: Stream) {
         // A link has its own deadlines, which follow the round trip.
-        let stream = tcp::configure(&stream, None).and_then(|()| stream.into_std());
-        if !stream.is_ok_and(|stream| self.links.try_send(stream).is_ok()) {
+        let configured = tcp::configure(stream.socket(), None);
+        if configured.is_err() || self.links.try_send(stream).is_err() {
             log::debug!("closed a new link: the node is overloaded or stopping");
         }
+    }
+
+    /// Answers the first bytes of `stream` with `response`, and closes it.
+    async fn refuse(&self, mut stream: Stream, response: &[u8]) {
+        let exchange = async {
+            // Closing a socket with unread bytes resets it, which can discard the response.
+            stream.read_buf(&mut Vec::with_capacity(16 << 10)).await?;
+            stream.write_all(response).await?;
+            stream.shutdown().await
+        };
+        let _ = timeout(self.limits.overflow_timeout(), exchange).await;
     }
 }
 
 /// Waits for the first bytes, and leaves them unread. Returns `None` if the connection ends first.
-async fn peek_kind(stream: &TcpStream) -> Option<Kind> {
+async fn peek_start(socket: &TcpStream) -> Option<Start> {
     let mut start = [0; CALL_PREFIX.len()];
-    let length = stream.peek(&mut start).await.ok()?;
-    match &start[..length] {
-        [] => None,
-        [LINK_FIRST_BYTE, ..] => Some(Kind::Link),
-        CALL_PREFIX => Some(Kind::Calls),
-        _ => Some(Kind::Client),
-    }
+    let length = socket.peek(&mut start).await.ok()?;
+    Some(match &start[..length] {
+        [] => return None,
+        [TLS_FIRST_BYTE, ..] => Start::Tls,
+        [LINK_FIRST_BYTE, ..] => Start::Plain(Kind::Peer(Purpose::Link)),
+        CALL_PREFIX => Start::Plain(Kind::Peer(Purpose::Calls)),
+        _ => Start::Plain(Kind::Client),
+    })
 }
 
-async fn refuse(stream: &TcpStream) {
-    // Closing a socket with unread bytes resets the connection, which can discard the response.
-    let _ = stream.try_read_buf(&mut Vec::with_capacity(16 << 10));
-    if stream.writable().await.is_ok() {
-        let _ = stream.try_write(OVERLOADED_RESPONSE);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Read;
-    use std::pin::pin;
-
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    const REQUEST: &[u8] = b"GET /health HTTP/1.1\r\n\r\n";
-    const CALL: &[u8] = b"POST /internal/v1/join HTTP/1.1\r\n\r\n";
-
-    /// Returns an acceptor with one place of each kind.
-    fn smallest() -> (Acceptor, mpsc::Receiver<std::net::TcpStream>) {
-        let (links, accepted) = mpsc::channel(1);
-        let limits = ConnectionLimits {
-            peers: 1,
-            waiting: 1,
-            ..ConnectionLimits::new(1, 1)
-        };
-        let acceptor = Acceptor::new(limits, Duration::from_secs(10), links);
-        (acceptor, accepted)
-    }
-
-    /// Returns the remote and the accepted end of a connection that starts with `bytes`.
-    async fn connection(bytes: &[u8]) -> (TcpStream, TcpStream) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let remote = TcpStream::connect(listener.local_addr().unwrap());
-        let mut remote = remote.await.unwrap();
-        remote.write_all(bytes).await.unwrap();
-        (remote, listener.accept().await.unwrap().0)
-    }
-
-    #[tokio::test]
-    async fn a_full_server_admits_peers_and_refuses_further_clients() {
-        let (acceptor, mut links) = smallest();
-        let _clients = (acceptor.take_place(), acceptor.take_place());
-
-        let (_remote, call) = connection(CALL).await;
-        assert!(acceptor.admit(call).await.is_some());
-
-        let (_remote, link) = connection(&[LINK_FIRST_BYTE, 7]).await;
-        assert!(acceptor.admit(link).await.is_none());
-        let mut start = [0; 2];
-        links.try_recv().unwrap().read_exact(&mut start).unwrap();
-        assert_eq!(start, [LINK_FIRST_BYTE, 7]);
-
-        let (mut remote, client) = connection(REQUEST).await;
-        assert!(acceptor.admit(client).await.is_none());
-        let mut response = String::new();
-        remote.read_to_string(&mut response).await.unwrap();
-        let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        assert!(head.starts_with("HTTP/1.1 503"));
-        assert!(head.contains(&format!("content-length: {}\r\n", body.len())));
-    }
-
-    #[tokio::test]
-    async fn a_waiting_client_gets_the_slot_of_a_closed_connection() {
-        let (acceptor, _links) = smallest();
-        let (_remote, first) = connection(REQUEST).await;
-        let first = acceptor.admit(first).await.unwrap();
-        let (_remote, second) = connection(REQUEST).await;
-        let mut second = pin!(acceptor.admit(second));
-        let early = timeout(Duration::from_millis(20), &mut second).await;
-        assert!(early.is_err());
-        drop(first);
-        assert!(second.await.is_some());
-        assert_eq!(acceptor.waiting_room.available_permits(), 1);
-    }
-
-    #[tokio::test]
-    async fn calls_use_client_slots_only_when_the_reserved_ones_are_taken() {
-        let (acceptor, _links) = smallest();
-        let mut open = Vec::new();
-        for free_client_slots in [1, 0] {
-            let (remote, call) = connection(CALL).await;
-            open.push((remote, acceptor.admit(call).await.unwrap()));
-            assert_eq!(acceptor.client_slots.available_permits(), free_client_slots);
-        }
-    }
-
-    #[tokio::test]
-    async fn a_silent_connection_is_closed_sooner_if_the_server_is_full() {
-        let (acceptor, _links) = smallest();
-        let ((_a, first), (_b, second)) = (connection(b"").await, connection(b"").await);
-        tokio::time::pause();
-        let start = tokio::time::Instant::now();
-        assert!(acceptor.admit(first).await.is_none());
-        assert_eq!(start.elapsed().as_secs(), CLIENT_IDLE_TIMEOUT.as_secs());
-        let _clients = (acceptor.take_place(), acceptor.take_place());
-        let start = tokio::time::Instant::now();
-        assert!(acceptor.admit(second).await.is_none());
-        assert_eq!(start.elapsed().as_secs(), OVERFLOW_TIMEOUT.as_secs());
-    }
+async fn before<T>(
+    deadline: Instant,
+    step: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
+    let result = timeout_at(deadline, step).await;
+    result.unwrap_or(Err(Refusal::TimedOut))
 }

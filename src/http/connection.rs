@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
+
+use crate::transport::stream::Stream;
 
 /// The 408 response for a request whose headers do not arrive in time. It is written directly to
 /// the socket, because actix-web has no complete request to answer.
@@ -82,9 +83,9 @@ enum Phase {
 }
 
 impl ConnectionState {
-    fn new() -> Self {
+    fn new(channel: Channel) -> Self {
         Self(Rc::new(Shared {
-            channel: Channel::Plain,
+            channel,
             phase: Cell::new((Phase::Idle, Instant::now())),
             pause_permit: OnceCell::new(),
         }))
@@ -190,9 +191,9 @@ pub(super) trait Socket {
     fn allow_pauses(&self) -> io::Result<()>;
 }
 
-impl Socket for TcpStream {
+impl Socket for Stream {
     fn allow_pauses(&self) -> io::Result<()> {
-        let socket = SockRef::from(self);
+        let socket = SockRef::from(self.socket());
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
         #[cfg(target_os = "linux")]
         socket.set_tcp_user_timeout(None)?;
@@ -209,7 +210,7 @@ pub(super) struct Connection<S> {
     /// Wakes the reading task at least once per [`Timeouts::request`] to check the deadline. Some
     /// of these checks are needless, but they cost less than resetting the timer for each request.
     timer: Pin<Box<Sleep>>,
-    /// True if the last write was incomplete, so the client is still receiving a response.
+    /// True if the last write or flush was incomplete, so the client is still receiving a response.
     is_write_blocked: bool,
     /// True once [`Socket::allow_pauses`] has been called.
     socket_allows_pauses: bool,
@@ -218,10 +219,10 @@ pub(super) struct Connection<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    pub(super) fn new(stream: S, timeouts: Timeouts) -> Self {
+    pub(super) fn new(stream: S, channel: Channel, timeouts: Timeouts) -> Self {
         Self {
             stream,
-            state: ConnectionState::new(),
+            state: ConnectionState::new(channel),
             timeouts,
             timer: Box::pin(sleep(timeouts.request)),
             is_write_blocked: false,
@@ -324,7 +325,13 @@ impl<S: AsyncWrite + Socket + Unpin> AsyncWrite for Connection<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        // TLS reports a write as complete once it has buffered the bytes.
+        let flushed = Pin::new(&mut self.stream).poll_flush(context);
+        if self.is_write_blocked != flushed.is_pending() {
+            self.is_write_blocked = flushed.is_pending();
+            self.state.record_write();
+        }
+        flushed
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -351,7 +358,7 @@ mod tests {
 
     fn connected() -> (DuplexStream, Connection<DuplexStream>) {
         let (client, server) = duplex(1_000);
-        (client, Connection::new(server, TIMEOUTS))
+        (client, Connection::new(server, Channel::Plain, TIMEOUTS))
     }
 
     /// Reads until end of file, and returns the time that took.

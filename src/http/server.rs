@@ -22,6 +22,7 @@ use super::routes;
 use super::state::{SharedState, Worker};
 use crate::config::Settings;
 use crate::service::Router;
+use crate::transport::stream::Stream;
 
 /// Serves HTTP on `listener`. Each worker thread calls `new_router` until it has a router. Without
 /// one, it answers `/health` and refuses all other requests because the replica is starting.
@@ -76,7 +77,7 @@ pub fn serve(
             .client_disconnect_timeout(Duration::from_millis(limits.client_timeout_ms))
             // Cancel the request of a client that has disconnected, even if it is parked.
             .h1_allow_half_closed(false)
-            .on_connect_ext(|connection: &Connection<TcpStream>, data| {
+            .on_connect_ext(|connection: &Connection<Stream>, data| {
                 data.insert(connection.state());
             })
             .h1(app);
@@ -88,7 +89,7 @@ pub fn serve(
                 peer.set_ip(peer.ip().to_canonical());
                 tokio::select! {
                     biased;
-                    admitted = acceptor.admit(stream) => Ok((admitted.ok_or(())?, Some(peer))),
+                    admitted = acceptor.admit(stream, peer.ip()) => Ok((admitted.ok_or(())?, Some(peer))),
                     () = stopped => Err(()),
                 }
             }

@@ -6,7 +6,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
@@ -33,6 +33,7 @@ use crate::transport::call_slots::CallSlots;
 use crate::transport::dial::Dialer;
 use crate::transport::handshake::STEP_TIMEOUT;
 use crate::transport::http::HttpTransport;
+use crate::transport::stream::Stream;
 
 /// How long a shutdown waits for the HTTP server to finish sending its responses.
 const LAST_RESPONSES: Duration = Duration::from_millis(300);
@@ -92,7 +93,8 @@ pub async fn serve(
 ) -> Result<(), ServeError> {
     let budget = FileBudget::of_process(&settings)?;
     settings.limits.connections_max = budget.inbound.clients;
-    let (dialer, handle) = (Dialer::default(), Arc::new(OnceLock::new()));
+    let dialer = Dialer::new(security.secrets.clone());
+    let handle = Arc::new(OnceLock::new());
     let (listener, address) = listen(&settings, &dialer).await?;
     let new_router = router_source(&settings, &budget, dialer.clone(), handle.clone());
     let started = start_http(listener, (&settings, security), &budget, new_router);
@@ -161,12 +163,12 @@ fn start_http(
     (settings, security): (&Settings, Security),
     budget: &FileBudget,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
-) -> io::Result<(Server, mpsc::Receiver<TcpStream>)> {
-    let shared =
-        SharedState::new(settings.limits, peer_message_max(settings)).with_security(security);
+) -> io::Result<(Server, mpsc::Receiver<Stream>)> {
+    let shared = SharedState::new(settings.limits, peer_message_max(settings))
+        .with_security(security.clone());
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
-    let acceptor = Acceptor::new(budget.inbound, request_timeout, links);
+    let acceptor = Acceptor::new(budget.inbound, request_timeout, links, security);
     let server = http::server::serve(listener, settings, acceptor, shared, new_router)?;
     Ok((server, new_links))
 }
@@ -236,8 +238,8 @@ fn connect_timeout(handle: NodeHandle, base_ms: u64) -> impl Fn(Address) -> Dura
 /// Closing a link at once would tell its peer that no node is here. An empty peer would then start
 /// without this node's data, although loading usually ends within the time that the peer waits.
 async fn hold_links(
-    new_links: &mut mpsc::Receiver<TcpStream>,
-    held: &mut Vec<(Instant, TcpStream)>,
+    new_links: &mut mpsc::Receiver<Stream>,
+    held: &mut Vec<(Instant, Stream)>,
 ) -> Infallible {
     loop {
         let now = Instant::now();
@@ -255,16 +257,16 @@ async fn hold_links(
     }
 }
 
-async fn accept_links(mut new_links: mpsc::Receiver<TcpStream>, node: Rc<Node>) {
+async fn accept_links(mut new_links: mpsc::Receiver<Stream>, node: Rc<Node>) {
     while let Some(stream) = new_links.recv().await {
         accept_link(stream, &node);
     }
 }
 
 /// Registers the connection of a link with this thread's runtime, and passes it to the node.
-fn accept_link(stream: TcpStream, node: &Node) {
-    match tokio::net::TcpStream::from_std(stream) {
-        Ok(stream) => node.accept_link(Box::new(stream)),
+fn accept_link(mut stream: Stream, node: &Node) {
+    match stream.move_to_this_thread() {
+        Ok(()) => node.accept_link(Box::new(stream)),
         Err(error) => log::debug!("cannot accept a link: {error}"),
     }
 }

@@ -4,7 +4,11 @@
 use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use aws_lc_rs::signature::Ed25519KeyPair;
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::sign::any_eddsa_type;
+use rustls::sign::SigningKey;
 
 /// Returns the provider for every rustls configuration.
 pub fn provider() -> Arc<CryptoProvider> {
@@ -18,6 +22,19 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
     let mut hash = [0; 32];
     hash.copy_from_slice(digest(&SHA256, bytes).as_ref());
     hash
+}
+
+/// Returns the Ed25519 key whose seed is the output of HKDF-SHA256 (RFC 5869) for these inputs.
+pub(super) fn derive_ed25519(secret: &[u8], salt: &[u8], info: &[u8]) -> Arc<dyn SigningKey> {
+    let derive = || {
+        let (extracted, mut seed) = (Salt::new(HKDF_SHA256, salt).extract(secret), [0; 32]);
+        let info = [info];
+        let expanded = extracted.expand(&info, HKDF_SHA256).ok()?;
+        expanded.fill(&mut seed).ok()?;
+        let pair = Ed25519KeyPair::from_seed_unchecked(&seed).ok()?;
+        any_eddsa_type(&pair.to_pkcs8v1().ok()?.as_ref().into()).ok()
+    };
+    derive().expect("any 32 bytes are an Ed25519 seed")
 }
 
 /// Returns 32 bytes from a cryptographically secure generator.

@@ -64,7 +64,7 @@ impl IdentityCheck {
             Err(HandshakeError::Refused(HelloError::Rejected(rejection))) => {
                 self.report(&rejection, Direction::Inbound);
             }
-            Err(HandshakeError::Refused(error)) => {
+            Err(error) => {
                 let malformed = &self.metrics.peer_messages_malformed;
                 malformed.with_label_values(&["link"]).inc();
                 if self.refused_link_log.allows(None) {

@@ -13,11 +13,16 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::handshake::{HandshakeError, within_deadline};
 use super::lookup::Resolver;
-use super::tcp;
+use super::stream::Stream;
+use super::{tcp, tls};
 use crate::core::id::Address;
+use crate::security::peer_key::Purpose;
+use crate::security::reload::Reloaded;
+use crate::security::secret::SecretList;
 
 /// The head start of one address over the next. An attempt that fails ends its head start early.
 const STAGGER: Duration = Duration::from_millis(100);
@@ -25,9 +30,16 @@ const STAGGER: Duration = Duration::from_millis(100);
 /// Beyond this many peers, the dialer drops the state of those that no transport is using.
 const PEERS_MAX: usize = 4_096;
 
+/// After a peer has refused the secret, calls to it fail for this long without a new connection.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+
+/// The shortest time between two warnings about the refused calls to one peer.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
 /// Opens connections to peers. A process has one dialer; its clones share all state.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Dialer {
+    secrets: Reloaded<SecretList>,
     resolver: Resolver,
     peers: Arc<Mutex<BTreeMap<Address, SharedPeer>>>,
 }
@@ -46,6 +58,9 @@ pub(super) struct PeerState {
     pub(super) pool_epoch: u64,
     /// The time at which bytes of a successful response last arrived.
     pub(super) last_response_bytes: Option<Instant>,
+    /// The time at which a connection for calls was last refused because of the secret.
+    refused_at: Option<Instant>,
+    refusal_logged_at: Option<Instant>,
 }
 
 impl SharedPeer {
@@ -61,6 +76,16 @@ impl PeerState {
         self.is_suspect = true;
     }
 
+    /// Records a refusal of the secret. Returns true if it is time for another warning.
+    fn record_refusal(&mut self) -> bool {
+        self.refused_at = Some(Instant::now());
+        let is_due = (self.refusal_logged_at).is_none_or(|at| at.elapsed() >= REFUSAL_LOG_INTERVAL);
+        if is_due {
+            self.refusal_logged_at = self.refused_at;
+        }
+        is_due
+    }
+
     /// Puts `sockets` into the order in which a dial tries them.
     fn order(&self, sockets: &mut [SocketAddr]) {
         let Some(last) = self.last_connected else {
@@ -74,7 +99,27 @@ impl PeerState {
     }
 }
 
+impl Default for Dialer {
+    /// Returns the dialer of a node without a secret.
+    fn default() -> Self {
+        Self::new(Reloaded::fixed(SecretList::plain()))
+    }
+}
+
 impl Dialer {
+    /// Returns a dialer whose connections use the first entry of `secrets`.
+    pub fn new(secrets: Reloaded<SecretList>) -> Self {
+        Self {
+            secrets,
+            resolver: Resolver::default(),
+            peers: Arc::default(),
+        }
+    }
+
+    pub(super) fn secrets(&self) -> &Reloaded<SecretList> {
+        &self.secrets
+    }
+
     /// Returns the socket addresses of `address`. Waits only if its name has never resolved.
     ///
     /// # Errors
@@ -83,7 +128,7 @@ impl Dialer {
         self.resolver.resolve(address).await
     }
 
-    /// Connects to `to`. The future has no deadline.
+    /// Opens a TCP connection to `to`. The future has no deadline.
     ///
     /// # Errors
     /// If the name has no address, or if the attempts at all of its addresses fail.
@@ -96,6 +141,30 @@ impl Dialer {
         let mut state = peer.lock();
         (state.last_connected, state.is_suspect) = (Some(socket), false);
         Ok(stream)
+    }
+
+    /// Opens a connection for calls to `to`, with the first entry of the secret list.
+    ///
+    /// `tcp_timeout` does not cover the TLS handshake. The peer's kernel accepts a connection at
+    /// once, but the handshake waits for its busy threads, as a request does.
+    pub(super) async fn open_for_calls(
+        &self,
+        to: Address,
+        tcp_timeout: Duration,
+    ) -> io::Result<Stream> {
+        let peer = self.peer(to);
+        let refused_at = peer.lock().refused_at;
+        if refused_at.is_some_and(|at| at.elapsed() < REFUSAL_PAUSE) {
+            return Err(io::Error::other("it has just refused this node's secret"));
+        }
+        let socket = timeout(tcp_timeout, self.dial(to)).await??;
+        let secured = within_deadline(tls::connect(socket, &self.secrets, Purpose::Calls)).await;
+        secured.map_err(|error| {
+            if matches!(error, HandshakeError::Secret(_)) && peer.lock().record_refusal() {
+                log::warn!("cannot call {to}: {error}");
+            }
+            io::Error::other(error)
+        })
     }
 
     pub(super) fn peer(&self, address: Address) -> SharedPeer {

@@ -15,10 +15,42 @@ use crate::core::id::Address;
 use crate::core::id::writer::Generation;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::EnvelopeIdentity;
-use crate::core::wire::link::{CONFIRMATION, Hello, HelloError};
+use crate::core::wire::link::{CONFIRMATION, CONTINUATION, Hello, HelloError};
 
 /// The time for each step of a handshake: a round trip of 600 ms and two retransmissions.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The response to a link in plaintext at a node that requires a secret. It is HTTP, so that a
+/// release without secrets takes the node for incompatible, and does not start empty beside it.
+pub const SECRET_REQUIRED_RESPONSE: &[u8] =
+    b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+
+/// The reason why a dialled node and this one have no secret in common. No data was exchanged.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SecretMismatch {
+    /// It has refused plaintext.
+    #[error("it requires a secret, and this node connects without one (--cluster-secret-file)")]
+    Required,
+    /// It has no secret.
+    #[error("this node connects with a secret, and it has none (--cluster-secret-file)")]
+    Missing,
+    /// It has other secrets.
+    #[error("this node's first secret is not in its --cluster-secret-file")]
+    Unknown,
+    /// It has answered the TLS handshake in another protocol.
+    #[error("it does not answer in TLS, like a release without --cluster-secret-file")]
+    NoTls,
+    /// Its TLS handshake was invalid.
+    #[error("it cannot prove that it has this node's secret: {0}")]
+    Unproven(String),
+}
+
+impl SecretMismatch {
+    /// True if only a causet node gives this answer.
+    pub fn identifies_node(&self) -> bool {
+        matches!(self, Self::Missing | Self::Unknown)
+    }
+}
 
 /// The reason why a handshake failed. Its connection is closed, and nothing else was changed.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +61,9 @@ pub enum HandshakeError {
     /// One of the two nodes has refused the other.
     #[error(transparent)]
     Refused(#[from] HelloError),
+    /// The two ends have no secret in common.
+    #[error(transparent)]
+    Secret(#[from] SecretMismatch),
 }
 
 /// A connection whose hello this node has read and accepted, but not answered yet.
@@ -51,6 +86,8 @@ pub struct Established {
     pub round_trip: Duration,
     /// True if this node has dialled. It must then send the confirmation as its first byte.
     pub has_dialled: bool,
+    /// True if the peer has dialled, and continues the session of its current connection.
+    pub is_continuation: bool,
 }
 
 /// Sends `hello` on a connection that this node has opened, and checks the answer.
@@ -63,7 +100,7 @@ pub async fn introduce(
 ) -> Result<Established, HandshakeError> {
     let started = Instant::now();
     let exchange = async {
-        stream.write_all(&hello.encode()).await?;
+        send(&mut stream, &hello).await?;
         read_hello(&mut stream).await
     };
     let answer = within_deadline(exchange).await?;
@@ -73,6 +110,7 @@ pub async fn introduce(
         generation: answer.generation,
         round_trip: started.elapsed(),
         has_dialled: true,
+        is_continuation: false,
     })
 }
 
@@ -94,9 +132,8 @@ impl OfferedLink {
                 stream,
             }),
             Err(error) => {
-                let refusal = hello.refusal(own).encode();
                 // The reason matters more than a failure to report it.
-                let _ = timeout(STEP_TIMEOUT, stream.write_all(&refusal)).await;
+                let _ = timeout(STEP_TIMEOUT, send(&mut stream, &hello.refusal(own))).await;
                 Err(error.into())
             }
         }
@@ -109,10 +146,11 @@ impl OfferedLink {
     pub async fn answer(mut self, hello: Hello) -> Result<Established, HandshakeError> {
         let started = Instant::now();
         let exchange = async {
-            self.stream.write_all(&hello.encode()).await?;
+            send(&mut self.stream, &hello).await?;
             Ok(self.stream.read_u8().await?)
         };
-        if within_deadline(exchange).await? != CONFIRMATION {
+        let confirmation = within_deadline(exchange).await?;
+        if ![CONFIRMATION, CONTINUATION].contains(&confirmation) {
             return Err(HelloError::from(WireError::Inconsistent("no confirmation")).into());
         }
         Ok(Established {
@@ -120,19 +158,35 @@ impl OfferedLink {
             generation: self.generation,
             round_trip: started.elapsed(),
             has_dialled: false,
+            is_continuation: confirmation == CONTINUATION,
         })
     }
+}
+
+async fn send(stream: &mut Box<dyn LinkStream>, hello: &Hello) -> io::Result<()> {
+    stream.write_all(&hello.encode()).await?;
+    stream.flush().await
 }
 
 async fn read_hello(stream: &mut Box<dyn LinkStream>) -> Result<Hello, HandshakeError> {
     let mut head = [0; Hello::HEAD_BYTES];
     stream.read_exact(&mut head).await?;
+    if SECRET_REQUIRED_RESPONSE.starts_with(&head) {
+        let mut status = [0; 3];
+        if stream.read_exact(&mut status).await.is_ok() && status == *b"403" {
+            return Err(SecretMismatch::Required.into());
+        }
+    }
     let mut fields = vec![0; Hello::fields_length(&head)?];
     stream.read_exact(&mut fields).await?;
     Ok(Hello::decode(&fields).map_err(HelloError::from)?)
 }
 
-async fn within_deadline<T>(
+/// Runs one step of a handshake.
+///
+/// # Errors
+/// The error of `step`, or [`HandshakeError::Io`] after [`STEP_TIMEOUT`].
+pub async fn within_deadline<T>(
     step: impl Future<Output = Result<T, HandshakeError>>,
 ) -> Result<T, HandshakeError> {
     timeout(STEP_TIMEOUT, step).await.map_err(io::Error::from)?

@@ -3,10 +3,13 @@
 //!
 //! Each thread has its own transport, with a pool of connections for each peer. The threads share
 //! one [`Dialer`], and through it the lookups and the signal to discard a pool.
+//!
+//! When the first entry of the secret list changes, each thread discards its pools. The calls in
+//! progress end on their old connections, so the old entry is soon unused and can be removed.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -17,14 +20,20 @@ use awc::http::{StatusCode, Uri};
 use bytes::{Bytes, BytesMut};
 use futures::future::{LocalBoxFuture, OptionFuture};
 use futures::{FutureExt, StreamExt};
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::call_slots::{CallSlots, PoolSlots};
 use super::dial::{Dialer, SharedPeer};
+use super::handshake::HandshakeError;
 use super::progress::Progress;
-use super::{Call, CallError, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport};
+use super::stream::Stream;
+use super::{Call, CallError, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport, tls};
 use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
+use crate::security::peer_key::{KeyId, PeerKey, Purpose};
+use crate::security::reload::Reloaded;
+use crate::security::secret::SecretList;
 
 /// A connection is not reused after this time. A pool uses its connections in turn, so it would
 /// otherwise never shrink after a burst.
@@ -46,11 +55,15 @@ pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 /// The transport of one thread.
 pub struct HttpTransport {
     dialer: Dialer,
-    pools: RefCell<BTreeMap<Address, Pool>>,
+    pools: Rc<Pools>,
+    /// The task that discards the pools when the first secret changes. The first pool starts it.
+    retirement: OnceCell<JoinHandle<()>>,
     slots: CallSlots,
     response_max_bytes: usize,
     connect_timeout: Rc<dyn Fn(Address) -> Duration>,
 }
+
+type Pools = RefCell<BTreeMap<Address, Pool>>;
 
 /// This thread's connections for calls to one peer.
 #[derive(Clone)]
@@ -68,12 +81,21 @@ impl fmt::Debug for HttpTransport {
     }
 }
 
+impl Drop for HttpTransport {
+    fn drop(&mut self) {
+        if let Some(task) = self.retirement.get() {
+            task.abort();
+        }
+    }
+}
+
 impl HttpTransport {
     /// Returns a transport whose calls fail if a response exceeds `response_max_bytes`.
     pub fn new(dialer: Dialer, response_max_bytes: usize) -> Self {
         Self {
             dialer,
-            pools: RefCell::default(),
+            pools: Rc::default(),
+            retirement: OnceCell::new(),
             slots: CallSlots::new(usize::MAX),
             response_max_bytes,
             connect_timeout: Rc::new(|_| CONNECT_TIMEOUT),
@@ -102,6 +124,10 @@ impl HttpTransport {
             return pool.clone();
         }
         pools.retain(|_, pool| pool.is_valid());
+        self.retirement.get_or_init(|| {
+            let secrets = self.dialer.secrets().clone();
+            actix_rt::spawn(retire_pools(Rc::downgrade(&self.pools), secrets))
+        });
         let (client, peer) = (self.new_client(to), self.dialer.peer(to));
         let epoch = peer.lock().pool_epoch;
         let pool = Pool {
@@ -116,30 +142,50 @@ impl HttpTransport {
 
     fn new_client(&self, to: Address) -> awc::Client {
         let (dialer, connect_timeout) = (self.dialer.clone(), self.connect_timeout.clone());
-        let dial = fn_service(move |info: ConnectInfo<Uri>| {
-            let (dialer, timeout) = (dialer.clone(), connect_timeout(to));
-            async move {
-                let stream = tokio::time::timeout(timeout, dialer.dial(to)).await;
-                let stream = stream.unwrap_or_else(|elapsed| Err(elapsed.into()));
-                let stream = stream.map_err(connect::ConnectError::Io)?;
-                Ok(connect::Connection::new(info.request().clone(), stream))
+        client_over(async move || dialer.open_for_calls(to, connect_timeout(to)).await)
+    }
+}
+
+/// Returns a client that gets its connections from `open`.
+fn client_over(open: impl AsyncFn() -> io::Result<Stream> + 'static) -> awc::Client {
+    let open = Rc::new(open);
+    let dial = fn_service(move |info: ConnectInfo<Uri>| {
+        let open = open.clone();
+        async move {
+            let stream = open().await.map_err(connect::ConnectError::Io)?;
+            Ok(connect::Connection::new(info.request().clone(), stream))
+        }
+    });
+    let connector = awc::Connector::new()
+        .connector(dial)
+        // `open` enforces the timeout, which changes with the round trip.
+        .timeout(Duration::MAX)
+        .conn_keep_alive(POOL_IDLE_TIMEOUT)
+        .conn_lifetime(CONNECTION_LIFETIME)
+        // A call that had to wait for a free connection would take the peer for silent.
+        .limit(0);
+    awc::Client::builder()
+        .connector(connector)
+        // `Progress` enforces the timeout of a call.
+        .disable_timeout()
+        .disable_redirects()
+        .no_default_headers()
+        .finish()
+}
+
+/// Returns a future that empties `pools` whenever the first entry of `secrets` changes from now on.
+fn retire_pools(pools: Weak<Pools>, mut secrets: Reloaded<SecretList>) -> impl Future<Output = ()> {
+    let first_of = |list: &SecretList| -> Option<KeyId> { list.presented().map(PeerKey::id) };
+    let mut first = first_of(&secrets.current());
+    async move {
+        loop {
+            let latest = first_of(&*secrets.changed().await);
+            if std::mem::replace(&mut first, latest) != latest
+                && let Some(pools) = pools.upgrade()
+            {
+                pools.take();
             }
-        });
-        let connector = awc::Connector::new()
-            .connector(dial)
-            // `dial` enforces the timeout, which changes with the round trip.
-            .timeout(Duration::MAX)
-            .conn_keep_alive(POOL_IDLE_TIMEOUT)
-            .conn_lifetime(CONNECTION_LIFETIME)
-            // A call that had to wait for a free connection would take the peer for silent.
-            .limit(0);
-        awc::Client::builder()
-            .connector(connector)
-            // `Progress` enforces the timeout of a call.
-            .disable_timeout()
-            .disable_redirects()
-            .no_default_headers()
-            .finish()
+        }
     }
 }
 
@@ -235,14 +281,26 @@ impl PeerTransport for HttpTransport {
         Box::pin(async move { Ok(Box::new(dialer.dial(to).await?) as Box<dyn LinkStream>) })
     }
 
+    fn secure(
+        &self,
+        stream: Box<dyn LinkStream>,
+    ) -> LocalBoxFuture<'static, Result<Box<dyn LinkStream>, HandshakeError>> {
+        let secrets = self.dialer.secrets().clone();
+        Box::pin(async move {
+            let stream = tls::connect(stream, &secrets, Purpose::Link).await?;
+            Ok(Box::new(stream) as Box<dyn LinkStream>)
+        })
+    }
+
     fn last_response_bytes(&self, from: Address) -> Option<Instant> {
         self.dialer.peer(from).lock().last_response_bytes
     }
 
     fn is_causet_node(&self, address: Address) -> LocalBoxFuture<'static, bool> {
-        let request = self
-            .new_client(address)
-            .get(format!("http://{address}/health"));
+        // Every node answers this route in plaintext, whichever secrets it has.
+        let dialer = self.dialer.clone();
+        let client = client_over(async move || Ok(Stream::plain(dialer.dial(address).await?)));
+        let request = client.get(format!("http://{address}/health"));
         let exchange = async move {
             let mut response = request.force_close().send().await.ok()?;
             response.body().limit(HEALTH_BODY.len()).await.ok()

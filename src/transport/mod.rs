@@ -1,7 +1,8 @@
 //! How peers are reached: a call for each request, and a link for small, frequent messages.
 //!
 //! [`PeerTransport`] is the only gate to the network, so that whole clusters of the real actors can
-//! run over a simulated one. The node's own implementation is HTTP for calls and TCP for links.
+//! run over a simulated one. The node's own implementation is HTTP for calls and TCP for links,
+//! both inside TLS if the node has a cluster secret.
 
 pub mod call_slots;
 pub mod dial;
@@ -10,7 +11,9 @@ pub mod http;
 mod lookup;
 mod progress;
 pub mod sealed;
+pub mod stream;
 pub mod tcp;
+pub mod tls;
 
 use std::fmt;
 use std::time::Duration;
@@ -20,6 +23,7 @@ use futures::future::LocalBoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
+use self::handshake::HandshakeError;
 use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
 pub use crate::core::wire::link::LINK_FIRST_BYTE;
@@ -90,11 +94,35 @@ impl CallError {
 pub const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The connection that carries a link: an ordered, reliable stream of bytes in each direction.
-/// Dropping it closes the connection after the written bytes.
+/// Dropping it closes the connection after the flushed bytes.
 pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
     /// Closes the connection and discards the bytes that have not been delivered. A plain close
     /// would deliver them once a partition heals.
     fn reset(self: Box<Self>);
+
+    /// True if the connection is authenticated and encrypted with a cluster secret.
+    fn is_encrypted(&self) -> bool {
+        false
+    }
+
+    /// True if this node would now open a connection with another entry of its secret list.
+    fn is_outdated(&self) -> bool {
+        false
+    }
+}
+
+impl LinkStream for Box<dyn LinkStream> {
+    fn reset(self: Box<Self>) {
+        <dyn LinkStream>::reset(*self);
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.as_ref().is_encrypted()
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.as_ref().is_outdated()
+    }
 }
 
 /// The gate to the network, used in one thread (so it need not be `Send`).
@@ -112,6 +140,15 @@ pub trait PeerTransport: fmt::Debug {
     /// Opens a connection for a link to `to`. The future has no deadline; drop it to give up.
     fn connect(&self, to: Address)
     -> LocalBoxFuture<'static, std::io::Result<Box<dyn LinkStream>>>;
+
+    /// Applies this node's first secret, if it has one, to a connection from [`Self::connect`]. The
+    /// future has no deadline.
+    fn secure(
+        &self,
+        stream: Box<dyn LinkStream>,
+    ) -> LocalBoxFuture<'static, Result<Box<dyn LinkStream>, HandshakeError>> {
+        Box::pin(std::future::ready(Ok(stream)))
+    }
 
     /// Returns when bytes of a large response from `from` last arrived on any call. Small responses
     /// do not count, so they cannot hide that the link's own connection is dead.

@@ -10,6 +10,7 @@ use futures::{FutureExt, TryFutureExt};
 
 use tokio::time::Instant;
 
+use super::handshake::HandshakeError;
 use super::{Call, CallError, LinkStream, PeerTransport};
 use crate::core::id::Address;
 use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
@@ -63,6 +64,13 @@ impl PeerTransport for SealedTransport {
 
     fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>> {
         self.inner.connect(to)
+    }
+
+    fn secure(
+        &self,
+        stream: Box<dyn LinkStream>,
+    ) -> LocalBoxFuture<'static, Result<Box<dyn LinkStream>, HandshakeError>> {
+        self.inner.secure(stream)
     }
 
     fn last_response_bytes(&self, from: Address) -> Option<Instant> {

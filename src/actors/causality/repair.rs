@@ -6,6 +6,7 @@ use actix::{Context, Handler};
 use super::Causality;
 use crate::core::causality::write::Write;
 use crate::core::id::writer::Member;
+use crate::core::membership::liveness::Contact;
 use crate::core::replication::replica::{RepairOutcome, RepairPlan};
 use crate::core::store::StoreSummary;
 use crate::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairResponse};
@@ -37,8 +38,12 @@ impl Causality {
     fn log_bootstrap_blockers(&mut self) {
         let blockers = self.replica.bootstrap_blockers();
         for peer in blockers.difference(&self.reported.bootstrap_blockers) {
+            let cause = match self.replica.link(*peer).contact {
+                Contact::OtherSecret => "does not share this node's cluster secret",
+                _ => "runs an incompatible protocol version",
+            };
             log::warn!(
-                "waiting for the data of {peer}, which runs an incompatible protocol version; \
+                "waiting for the data of {peer}, which {cause}; \
                  this node stays not ready rather than start empty"
             );
         }

@@ -11,17 +11,17 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::ReadBuf;
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
+use super::carrier::Carrier;
 use crate::core::causality::write::Write;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::replication::link::Link;
 use crate::core::replication::session::{LinkSession, Reception};
 use crate::core::wire::{PushRefusal, PushResponse, WireError};
 use crate::messages::mailbox::Reply;
-use crate::transport::LinkStream;
 
 /// The most bytes that a link reads before the other actors get their turn.
 const READ_BYTES: usize = 64 << 10;
@@ -50,7 +50,7 @@ pub(super) enum Ending {
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) session: LinkSession,
-    stream: Box<dyn LinkStream>,
+    pub(super) carrier: Carrier,
     /// The responses to the peer's pushes that are still awaited, oldest first.
     responses: VecDeque<(Writer, oneshot::Receiver<PushResponse>)>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, (WriteId, Option<Write>)>>,
@@ -59,10 +59,10 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(session: LinkSession, stream: Box<dyn LinkStream>) -> Self {
+    pub(super) fn new(session: LinkSession, carrier: Carrier) -> Self {
         Self {
             session,
-            stream,
+            carrier,
             responses: VecDeque::new(),
             fetches: FuturesUnordered::new(),
             hold: None,
@@ -97,10 +97,7 @@ impl Connection {
             let mut total = 0;
             while total < READ_BYTES {
                 let mut read = ReadBuf::new(buffer);
-                if Pin::new(&mut self.stream)
-                    .poll_read(context, &mut read)?
-                    .is_pending()
-                {
+                if self.carrier.poll_read(context, &mut read)?.is_pending() {
                     return Ok(());
                 }
                 if read.filled().is_empty() {
@@ -144,14 +141,19 @@ impl Connection {
             self.session.send_pushes();
             let output = self.session.output();
             if output.is_empty() {
-                return Ok(());
+                break;
             }
-            match Pin::new(&mut self.stream).poll_write(context, output)? {
-                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+            match self.carrier.poll_write(context, output)? {
                 Poll::Ready(count) => self.session.consume_output(count),
-                Poll::Pending => return Ok(()),
+                Poll::Pending => break,
             }
         }
+        self.carrier.flush(context)
+    }
+
+    /// True if the socket has accepted all of the session's output.
+    pub(super) fn is_written(&self) -> bool {
+        self.session.output().is_empty() && self.carrier.is_flushed()
     }
 
     /// Releases held writes at the next tick of the runtime's timer, which ticks every millisecond.
@@ -174,6 +176,6 @@ impl Connection {
 
     /// Closes the connection, and discards the bytes that it has not delivered.
     pub(super) fn reset(self) {
-        self.stream.reset();
+        self.carrier.reset();
     }
 }

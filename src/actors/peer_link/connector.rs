@@ -8,6 +8,8 @@
 //! TCP repeats an unanswered connection request only after a second or more. The connector
 //! therefore keeps two attempts: a patient one that is long enough for any distance, and a quick
 //! one that each new dial replaces. The quick one notices at once that a partition has healed.
+//! The TLS handshake runs only on the attempt that has connected first, and before the hello. It
+//! therefore has a deadline of its own, and does not count towards the measured round trip.
 
 use std::io;
 use std::rc::Rc;
@@ -20,14 +22,21 @@ use tokio::time::timeout;
 use crate::core::Millis;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
+use crate::core::membership::liveness::Contact;
 use crate::core::wire::envelope::Rejection;
 use crate::core::wire::link::{Hello, HelloError};
-use crate::transport::handshake::{self, Established, HandshakeError, OfferedLink, STEP_TIMEOUT};
+use crate::transport::handshake::{
+    self, Established, HandshakeError, OfferedLink, STEP_TIMEOUT, SecretMismatch,
+};
 use crate::transport::sealed::Sender;
 use crate::transport::{LinkStream, PeerTransport};
 
 /// The shortest time between two dials. It is just below the default heartbeat interval.
 const DIAL_GAP_MS: Millis = 200;
+
+/// The pause after a refusal of the secret. It doubles with each further one, up to the maximum.
+const PAUSE_MIN_MS: Millis = 1_000;
+const PAUSE_MAX_MS: Millis = 4_000;
 
 type Attempt = LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>>;
 type Handshake = LocalBoxFuture<'static, Result<Established, ConnectFailure>>;
@@ -37,18 +46,39 @@ type Handshake = LocalBoxFuture<'static, Result<Established, ConnectFailure>>;
 pub(super) enum ConnectFailure {
     #[error("it runs an older release, with another protocol version")]
     OlderRelease,
+    /// The peer is known to be a causet node.
+    #[error(transparent)]
+    OtherSecret(SecretMismatch),
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
 }
 
 impl ConnectFailure {
-    /// True if the peer is a causet node, but shares no protocol version with this one.
-    pub(super) fn is_incompatibility(&self) -> bool {
-        matches!(
-            self,
+    /// Returns the state in which this failure leaves a link that has no connection.
+    pub(super) fn contact(&self) -> Contact {
+        match self {
+            Self::OtherSecret(_) => Contact::OtherSecret,
             Self::OlderRelease
-                | Self::Handshake(HandshakeError::Refused(HelloError::Incompatible(_)))
-        )
+            | Self::Handshake(HandshakeError::Refused(HelloError::Incompatible(_))) => {
+                Contact::Incompatible
+            }
+            Self::Handshake(_) => Contact::Absent,
+        }
+    }
+
+    /// Explains `error`. Some answers could also come from an unrelated server, so `is_node` may
+    /// have to ask it.
+    async fn diagnose(error: HandshakeError, is_node: impl AsyncFn() -> bool) -> Self {
+        match error {
+            HandshakeError::Secret(it) if it.identifies_node() || is_node().await => {
+                Self::OtherSecret(it)
+            }
+            HandshakeError::Secret(SecretMismatch::Required) => {
+                Self::Handshake(HelloError::Http.into())
+            }
+            HandshakeError::Refused(HelloError::Http) if is_node().await => Self::OlderRelease,
+            other => other.into(),
+        }
     }
 
     /// Returns the rejection if the connection has reached another node or cluster.
@@ -70,6 +100,8 @@ pub(super) struct Connector {
     outbound: Option<Handshake>,
     inbound: Option<Handshake>,
     next_dial_at: Millis,
+    /// The latest pause; 0 unless the peer has refused the secret since the last handshake.
+    pause_ms: Millis,
 }
 
 impl Connector {
@@ -87,6 +119,7 @@ impl Connector {
             outbound: None,
             inbound: None,
             next_dial_at: 0,
+            pause_ms: 0,
         }
     }
 
@@ -104,6 +137,12 @@ impl Connector {
         }
     }
 
+    /// Delays the next dial, because the peer has refused the secret.
+    pub(super) fn pause(&mut self, now: Millis) {
+        self.pause_ms = (2 * self.pause_ms).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS);
+        self.next_dial_at = now + self.pause_ms;
+    }
+
     /// Answers the peer's hello. `own` is this node's address and generation.
     pub(super) fn answer(&mut self, offered: OfferedLink, own: (Address, Generation)) {
         if self.peer < own.0 {
@@ -119,9 +158,10 @@ impl Connector {
         (self.outbound, self.inbound) = (None, None);
     }
 
-    /// True if no attempt is in progress.
-    pub(super) fn is_idle(&self) -> bool {
-        self.patient.is_none() && self.quick.is_none() && !self.is_shaking_hands()
+    /// True if no attempt and no pause is in progress.
+    pub(super) fn is_idle(&self, now: Millis) -> bool {
+        let is_paused = self.pause_ms > 0 && now < self.next_dial_at;
+        !is_paused && self.patient.is_none() && self.quick.is_none() && !self.is_shaking_hands()
     }
 
     /// True if a connection is open and its handshake is in progress.
@@ -149,21 +189,27 @@ impl Connector {
         let result = result.or_else(|| take_ready(&mut self.outbound, context))?;
         if result.is_ok() {
             self.cancel();
+            if std::mem::take(&mut self.pause_ms) > 0 {
+                self.next_dial_at = 0;
+            }
         }
         Some(result)
     }
 
     fn introduce(&self, stream: Box<dyn LinkStream>, generation: Generation) -> Handshake {
         let (peer, transport) = (self.peer, self.transport.clone());
-        let handshake = handshake::introduce(stream, self.hello(generation));
+        let hello = self.hello(generation);
         Box::pin(async move {
-            let result = handshake.await;
-            if matches!(result, Err(HandshakeError::Refused(HelloError::Http)))
-                && timeout(STEP_TIMEOUT, transport.is_causet_node(peer)).await == Ok(true)
-            {
-                return Err(ConnectFailure::OlderRelease);
+            let handshake = async {
+                let stream = handshake::within_deadline(transport.secure(stream)).await?;
+                handshake::introduce(stream, hello).await
+            };
+            let is_node =
+                async || timeout(STEP_TIMEOUT, transport.is_causet_node(peer)).await == Ok(true);
+            match handshake.await {
+                Ok(established) => Ok(established),
+                Err(error) => Err(ConnectFailure::diagnose(error, is_node).await),
             }
-            Ok(result?)
         })
     }
 

@@ -24,6 +24,7 @@ const MALFORMED_KIND: &str = "link";
 #[derive(Debug)]
 struct LinkSeries {
     state: IntGauge,
+    encrypted: IntGauge,
     round_trip: Gauge,
     outbox_writes: IntGauge,
     breaks: IntCounter,
@@ -39,6 +40,7 @@ impl LinkSeries {
         }
         Self {
             state: metrics.link_state.with_label_values(&[peer]),
+            encrypted: metrics.link_encrypted.with_label_values(&[peer]),
             round_trip: metrics.link_round_trip.with_label_values(&[peer]),
             outbox_writes: metrics.outbox_writes.with_label_values(&[peer]),
             breaks: metrics.link_breaks.with_label_values(&[peer]),
@@ -58,6 +60,7 @@ pub(super) struct Reporter {
     series: Option<LinkSeries>,
     /// The status that the other actors were last told.
     reported: LinkStatus,
+    is_encrypted: bool,
     /// The last failure that was logged as an error. Its repetitions are not logged.
     logged_failure: Option<String>,
 }
@@ -70,6 +73,7 @@ impl Reporter {
             metrics: parts.metrics.clone(),
             series: None,
             reported: LinkStatus::default(),
+            is_encrypted: false,
             logged_failure: None,
         }
     }
@@ -78,6 +82,7 @@ impl Reporter {
     pub(super) fn export_series(&mut self) {
         self.series = Some(LinkSeries::new(&self.metrics, &self.peer.to_string()));
         self.export_contact();
+        self.set_encrypted(self.is_encrypted);
     }
 
     fn export_contact(&self) {
@@ -87,13 +92,22 @@ impl Reporter {
         series.state.set(match self.reported.contact {
             Contact::Steady => 2,
             Contact::Settling => 1,
-            Contact::Pending | Contact::Absent | Contact::Incompatible | Contact::Left => 0,
+            Contact::Pending
+            | Contact::Absent
+            | Contact::Incompatible
+            | Contact::OtherSecret
+            | Contact::Left => 0,
         });
-        let (incompatible, label) = (&self.metrics.peer_incompatible, [self.peer.to_string()]);
-        if self.reported.contact == Contact::Incompatible {
-            incompatible.with_label_values(&label).set(1);
-        } else {
-            let _ = incompatible.remove_label_values(&label);
+        let label = [self.peer.to_string()];
+        for (contact, gauge) in [
+            (Contact::Incompatible, &self.metrics.peer_incompatible),
+            (Contact::OtherSecret, &self.metrics.peer_secret_mismatch),
+        ] {
+            if self.reported.contact == contact {
+                gauge.with_label_values(&label).set(1);
+            } else {
+                let _ = gauge.remove_label_values(&label);
+            }
         }
     }
 
@@ -129,6 +143,13 @@ impl Reporter {
         }
     }
 
+    pub(super) fn set_encrypted(&mut self, is_encrypted: bool) {
+        self.is_encrypted = is_encrypted;
+        if let Some(series) = &self.series {
+            series.encrypted.set(is_encrypted.into());
+        }
+    }
+
     pub(super) fn set_backlog(&self, writes: usize) {
         if let Some(series) = &self.series {
             series.outbox_writes.set(as_gauge(writes));
@@ -161,6 +182,18 @@ impl Reporter {
         }
     }
 
+    /// Reports that the session continues on a connection with another entry of the secret list.
+    pub(super) fn report_move(&mut self, is_encrypted: bool) {
+        self.logged_failure = None;
+        self.set_encrypted(is_encrypted);
+        let entry = if is_encrypted {
+            "a new secret"
+        } else {
+            "plaintext"
+        };
+        log::info!("link to {} has moved to {entry}", self.peer);
+    }
+
     pub(super) fn report_ending(&self, ending: &Ending) {
         if let Some(series) = &self.series {
             series.breaks.inc();
@@ -181,7 +214,12 @@ impl Reporter {
             ConnectFailure::Handshake(
                 HandshakeError::Io(_) | HandshakeError::Refused(HelloError::Rejected(_)),
             ) => return log::debug!("cannot connect to {peer}: {failure}"),
-            _ if failure.is_incompatibility() => format!("{peer} is incompatible: {failure}"),
+            ConnectFailure::OtherSecret(_) => {
+                format!("{peer} does not share this node's cluster secret: {failure}")
+            }
+            _ if failure.contact() == Contact::Incompatible => {
+                format!("{peer} is incompatible: {failure}")
+            }
             _ => format!("{peer} is not a causet node, or has this node's address: {failure}"),
         };
         if self.series.is_none() {

@@ -19,6 +19,8 @@ pub enum Contact {
     Absent,
     /// A node answers at the peer's address, but shares no protocol version with this node.
     Incompatible,
+    /// A node answers at the peer's address, but does not share this node's cluster secret.
+    OtherSecret,
     /// The peer has announced that it is shutting down.
     Left,
     /// The peer is heard again after an outage, but the link carries no writes yet.
@@ -28,6 +30,11 @@ pub enum Contact {
 }
 
 impl Contact {
+    /// True if the peer runs, but no link is possible until an operator intervenes.
+    pub fn is_mismatch(self) -> bool {
+        matches!(self, Self::Incompatible | Self::OtherSecret)
+    }
+
     /// True if bytes from the peer arrive in time.
     pub fn is_heard(self) -> bool {
         matches!(self, Self::Settling | Self::Steady)

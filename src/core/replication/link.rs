@@ -188,7 +188,7 @@ impl Link {
         match (self.state(now), self.absence) {
             (LinkState::Steady, _) => Contact::Steady,
             (LinkState::Settling, _) => Contact::Settling,
-            (_, Some((Contact::Incompatible, _))) => Contact::Incompatible,
+            (_, Some((reason, _))) if reason.is_mismatch() => reason,
             (_, Some((reason, since))) if now - since < TRANSITION_MAX_MS => reason,
             (LinkState::Broken, _) => Contact::Absent,
         }

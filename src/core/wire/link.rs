@@ -24,6 +24,9 @@ use crate::core::membership::liveness::LivenessReport;
 /// The byte with which the dialling node accepts the other node's hello.
 pub const CONFIRMATION: u8 = 1;
 
+/// Replaces [`CONFIRMATION`] if the connection continues the session of the link's current one.
+pub const CONTINUATION: u8 = 2;
+
 /// The maximum length of a frame. It leaves room for the cluster state of thousands of members.
 pub const FRAME_MAX_BYTES: usize = 1 << 20;
 

@@ -29,8 +29,8 @@ impl Replica {
         if has_source || missing.is_empty() && !is_alone {
             return;
         }
-        let is_incompatible = |peer: &Member| self.link(*peer).contact == Contact::Incompatible;
-        self.bootstrap_blockers = self.other_members().filter(is_incompatible).collect();
+        let is_mismatch = |peer: &Member| self.link(*peer).contact.is_mismatch();
+        self.bootstrap_blockers = self.other_members().filter(is_mismatch).collect();
         let has_waited = now - self.bootstrap_started_at >= self.config.bootstrap_ms;
         let may_report = self.other_members().any(|peer| self.may_report(peer, now));
         if has_waited && !may_report && self.bootstrap_blockers.is_empty() {
@@ -44,13 +44,13 @@ impl Replica {
         let is_expected = match self.link(peer).contact {
             Contact::Pending => now - self.bootstrap_started_at < self.config.pending_max_ms,
             Contact::Settling | Contact::Steady => true,
-            Contact::Absent | Contact::Incompatible | Contact::Left => false,
+            Contact::Absent | Contact::Incompatible | Contact::OtherSecret | Contact::Left => false,
         };
         is_expected && self.reachable_peer(peer, now).is_none()
     }
 
     /// Returns the members that keep this replica from starting. They may have its data, but share
-    /// no protocol version with it, and no other peer can supply the data.
+    /// no protocol version or no secret with it, and no other peer can supply the data.
     pub fn bootstrap_blockers(&self) -> &BTreeSet<Member> {
         &self.bootstrap_blockers
     }

@@ -21,8 +21,10 @@ pub struct MemberProgress {
     pub map: Option<MapId>,
     /// True once the member has copied all slots that its newest shard map assigns to it.
     pub ready: bool,
-    /// True if this node cannot start because the member shares no protocol version with it.
+    /// True if this node cannot start because it cannot get a link to the member.
     pub blocks_bootstrap: bool,
+    /// True if the member does not share this node's cluster secret.
+    pub has_other_secret: bool,
 }
 
 impl Replica {
@@ -94,6 +96,7 @@ impl Replica {
                 map,
                 ready,
                 blocks_bootstrap: self.bootstrap_blockers.contains(&member),
+                has_other_secret: self.link(member).contact == Contact::OtherSecret,
             }
         };
         let is_listed = |member: &Member| *member == self.own || self.cluster.is_member(*member);

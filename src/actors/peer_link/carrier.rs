@@ -1,0 +1,228 @@
+//! Carries the bytes of one session, and moves them to a new connection without losing any.
+//!
+//! A session moves when the dialling node's first secret changes. Each end then writes only to the
+//! new connection, and begins it with the number of bytes that it wrote to the old one. Each end
+//! reads the old connection up to the other's number, and continues with the new one. The session
+//! does not notice the move, so no push is lost and the link stays steady.
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::core::wire::link::CONTINUATION;
+use crate::transport::LinkStream;
+
+/// The connection of a session, and during a move also the previous one.
+#[derive(Debug)]
+pub(super) struct Carrier {
+    current: CountedStream,
+    handover: Option<Box<Handover>>,
+    has_dialled: bool,
+}
+
+/// A connection, with the numbers of the session's bytes that it has carried.
+#[derive(Debug)]
+struct CountedStream {
+    stream: Box<dyn LinkStream>,
+    read: u64,
+    written: u64,
+    is_flushed: bool,
+}
+
+/// A move in progress.
+#[derive(Debug)]
+struct Handover {
+    old: CountedStream,
+    /// The bytes that must precede the session's on the new connection.
+    unsent: Vec<u8>,
+    /// The number of bytes that the peer wrote to the old connection, big-endian.
+    peer_total: [u8; 8],
+    /// The part of `peer_total` that has arrived.
+    peer_total_length: usize,
+}
+
+impl Carrier {
+    /// Begins with the connection of a new session. `has_dialled` is true if this node opened it.
+    pub(super) fn new(stream: Box<dyn LinkStream>, has_dialled: bool) -> Self {
+        let mut current = CountedStream::new(stream);
+        // The dialling node's session writes the confirmation, but the handshake has read it.
+        current.read = u64::from(!has_dialled);
+        Self {
+            current,
+            handover: None,
+            has_dialled,
+        }
+    }
+
+    /// True if this node should open a new connection for the session.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.can_move(true) && self.current.stream.is_outdated()
+    }
+
+    /// True if the session can move to a connection that this node has, or has not, dialled.
+    pub(super) fn can_move(&self, has_dialled: bool) -> bool {
+        self.has_dialled == has_dialled && self.handover.is_none()
+    }
+
+    /// Moves the session to `stream`.
+    pub(super) fn move_to(&mut self, stream: Box<dyn LinkStream>) {
+        debug_assert!(self.handover.is_none(), "moves do not overlap");
+        let old = std::mem::replace(&mut self.current, CountedStream::new(stream));
+        let confirmation = self.has_dialled.then_some(CONTINUATION).into_iter();
+        self.handover = Some(Box::new(Handover {
+            unsent: confirmation.chain(old.written.to_be_bytes()).collect(),
+            old,
+            peer_total: [0; 8],
+            peer_total_length: 0,
+        }));
+    }
+
+    /// Reads the next bytes of the session into the empty `buffer`. No bytes mean the end.
+    pub(super) fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if let Some(handover) = &mut self.handover {
+            handover.read_peer_total(&mut self.current.stream, context)?;
+            if !handover.is_drained() {
+                return handover.poll_read_old(context, buffer);
+            }
+        }
+        self.current.poll_read(context, buffer)
+    }
+
+    /// Writes bytes of the session. They may stay in a buffer until [`Carrier::flush`].
+    pub(super) fn poll_write(
+        &mut self,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_unsent(context))?;
+        let count = ready!(self.current.poll_write(context, bytes))?;
+        self.current.written += count as u64;
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_unsent(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while let Some(handover) = self.handover.as_mut().filter(|it| !it.unsent.is_empty()) {
+            let count = ready!(self.current.poll_write(context, &handover.unsent))?;
+            handover.unsent.drain(..count);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Passes buffered bytes to the sockets, and closes the old connection once it has no more use.
+    /// Arranges a wake-up if bytes remain.
+    pub(super) fn flush(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let is_sent = self.poll_unsent(context)?.is_ready();
+        if let Some(handover) = &mut self.handover {
+            handover.old.flush(context)?;
+            if is_sent && handover.old.is_flushed && handover.is_drained() {
+                self.handover = None;
+            }
+        }
+        self.current.flush(context)
+    }
+
+    /// True if the socket has accepted all written bytes.
+    pub(super) fn is_flushed(&self) -> bool {
+        self.current.is_flushed
+    }
+
+    /// Closes the connections, and discards the bytes that they have not delivered.
+    pub(super) fn reset(self) {
+        self.current.stream.reset();
+        if let Some(handover) = self.handover {
+            handover.old.stream.reset();
+        }
+    }
+}
+
+impl CountedStream {
+    fn new(stream: Box<dyn LinkStream>) -> Self {
+        Self {
+            stream,
+            read: 0,
+            written: 0,
+            is_flushed: true,
+        }
+    }
+
+    fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        self.read += buffer.filled().len() as u64;
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_write(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.is_flushed = false;
+        match ready!(Pin::new(&mut self.stream).poll_write(context, bytes))? {
+            0 => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+            count => Poll::Ready(Ok(count)),
+        }
+    }
+
+    fn flush(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        if !self.is_flushed {
+            self.is_flushed = Pin::new(&mut self.stream).poll_flush(context)?.is_ready();
+        }
+        Ok(())
+    }
+}
+
+impl Handover {
+    fn peer_total(&self) -> Option<u64> {
+        let has_arrived = self.peer_total_length == self.peer_total.len();
+        has_arrived.then_some(u64::from_be_bytes(self.peer_total))
+    }
+
+    fn is_drained(&self) -> bool {
+        self.peer_total() == Some(self.old.read)
+    }
+
+    /// Reads as much of the peer's number as has arrived on the `new` connection.
+    fn read_peer_total(
+        &mut self,
+        new: &mut Box<dyn LinkStream>,
+        context: &mut Context<'_>,
+    ) -> io::Result<()> {
+        while self.peer_total().is_none() {
+            let mut rest = ReadBuf::new(&mut self.peer_total[self.peer_total_length..]);
+            match Pin::new(&mut *new).poll_read(context, &mut rest)? {
+                Poll::Pending => return Ok(()),
+                Poll::Ready(()) if rest.filled().is_empty() => {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+                Poll::Ready(()) => self.peer_total_length += rest.filled().len(),
+            }
+        }
+        if self.peer_total() < Some(self.old.read) {
+            let cause = "the new connection continues another session";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+        }
+        Ok(())
+    }
+
+    fn poll_read_old(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let result = ready!(self.old.poll_read(context, buffer));
+        // The end of the old connection can overtake the number that shows it to be complete.
+        if buffer.filled().is_empty() && self.peer_total().is_none() {
+            return Poll::Pending;
+        }
+        Poll::Ready(result)
+    }
+}

@@ -1,0 +1,53 @@
+//! Counts and logs the connections that were refused because of their handshake.
+//!
+//! Any stranger can cause a refusal. Only those that point to a wrong setting are warnings, and each
+//! of them appears once a minute for each sender.
+
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::metrics::Metrics;
+use crate::service::LogLimiter;
+use crate::time::Uptime;
+use crate::transport::tls::Refusal;
+
+/// Each counted refusal, its `reason` label, and whether it deserves a warning.
+const REASONS: [(Refusal, &str, bool); 7] = [
+    (Refusal::SecretRequired, "secret_required", true),
+    (Refusal::NoSecret, "no_secret", true),
+    (Refusal::UnknownSecret, "unknown_secret", true),
+    (Refusal::Unproven, "unproven", true),
+    (Refusal::NoCertificate, "no_certificate", true),
+    (Refusal::Invalid, "invalid", false),
+    (Refusal::TimedOut, "timeout", false),
+];
+
+/// For each of the [`REASONS`], the refusals since the last report, and the limit on warnings.
+#[derive(Debug)]
+pub(super) struct Refusals([(AtomicU64, LogLimiter); REASONS.len()]);
+
+impl Refusals {
+    pub(super) fn new() -> Self {
+        let uptime = Uptime::starting();
+        Self(REASONS.map(|_| (AtomicU64::new(0), LogLimiter::new(uptime))))
+    }
+
+    pub(super) fn record(&self, refusal: Refusal, sender: IpAddr) {
+        let mut level = log::Level::Debug;
+        let reason = REASONS.iter().zip(&self.0).find(|(it, _)| it.0 == refusal);
+        if let Some(((_, _, is_warning), (count, limiter))) = reason {
+            count.fetch_add(1, Ordering::Relaxed);
+            if *is_warning && limiter.allows(Some(sender)) {
+                level = log::Level::Warn;
+            }
+        }
+        log::log!(level, "refused a connection from {sender}: {refusal}");
+    }
+
+    pub(super) fn report(&self, metrics: &Metrics) {
+        for ((_, label, _), (count, _)) in REASONS.iter().zip(&self.0) {
+            let counter = metrics.handshakes_failed.with_label_values(&[label]);
+            counter.inc_by(count.swap(0, Ordering::Relaxed));
+        }
+    }
+}

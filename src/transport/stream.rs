@@ -1,0 +1,200 @@
+//! A connection in plaintext or in TLS.
+//!
+//! A connection between two nodes depends on one entry of the secret list. Once that entry is
+//! removed, every read and write fails, and a waiting reader is woken.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use actix_rt::net::{ActixStream, Ready};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+
+use super::LinkStream;
+use crate::security::peer_key::{KeyId, PeerKey};
+use crate::security::reload::Reloaded;
+use crate::security::secret::SecretList;
+
+/// A connection over the socket `S`. Written bytes may stay in a buffer until it is flushed.
+#[derive(Debug)]
+pub struct Stream<S = TcpStream> {
+    io: Io<S>,
+    /// `None` for a client's connection, and if the secret list cannot change.
+    entry: Option<UsedEntry>,
+}
+
+#[derive(Debug)]
+enum Io<S> {
+    Plain(S),
+    Tls(Box<TlsStream<S>>),
+}
+
+/// The entry of the secret list that a connection depends on.
+#[derive(Debug)]
+struct UsedEntry {
+    secrets: Reloaded<SecretList>,
+    /// `None` is the entry `none`.
+    id: Option<KeyId>,
+    /// One future, which ends when the entry is removed. The set polls it only after a wake-up, so
+    /// that reads and writes take no lock.
+    removal: FuturesUnordered<BoxFuture<'static, ()>>,
+}
+
+impl<S> Stream<S> {
+    /// Returns a connection in plaintext.
+    pub fn plain(socket: S) -> Self {
+        let (io, entry) = (Io::Plain(socket), None);
+        Self { io, entry }
+    }
+
+    pub(super) fn tls(stream: impl Into<TlsStream<S>>) -> Self {
+        let (io, entry) = (Io::Tls(Box::new(stream.into())), None);
+        Self { io, entry }
+    }
+
+    /// Makes the connection fail once `secrets` lacks the key `id`, or `none` if `id` is `None`.
+    #[must_use]
+    pub fn depending_on(mut self, secrets: &Reloaded<SecretList>, id: Option<KeyId>) -> Self {
+        if secrets.current().is_from_file() {
+            let mut followed = secrets.clone();
+            let removal = async move {
+                while followed.current().accepts(id) {
+                    followed.changed().await;
+                }
+            };
+            self.entry = Some(UsedEntry {
+                secrets: secrets.clone(),
+                id,
+                removal: [removal.boxed()].into_iter().collect(),
+            });
+        }
+        self
+    }
+
+    /// True if the connection uses TLS.
+    pub fn is_tls(&self) -> bool {
+        matches!(self.io, Io::Tls(_))
+    }
+
+    /// Returns the socket.
+    pub fn socket(&self) -> &S {
+        match &self.io {
+            Io::Plain(socket) => socket,
+            Io::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
+    fn check_entry(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        if let Some(entry) = &mut self.entry
+            && entry.removal.poll_next_unpin(context).is_ready()
+        {
+            let cause = "its entry was removed from the secret file";
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, cause));
+        }
+        Ok(())
+    }
+}
+
+impl Stream {
+    /// Makes the current thread's runtime poll the socket, in place of the one that accepted it.
+    ///
+    /// # Errors
+    /// If the process has no free file descriptor.
+    pub fn move_to_this_thread(&mut self) -> io::Result<()> {
+        let socket = match &mut self.io {
+            Io::Plain(socket) => socket,
+            Io::Tls(stream) => stream.get_mut().0,
+        };
+        // A TLS stream cannot be taken apart and assembled again, but its socket can be replaced.
+        let duplicate = SockRef::from(&*socket).try_clone()?;
+        *socket = TcpStream::from_std(duplicate.into())?;
+        Ok(())
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Stream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.check_entry(context)?;
+        match &mut self.io {
+            Io::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
+            // Many programs close without TLS's notification. HTTP and the frames of a link state
+            // their lengths, so they detect a truncation by themselves.
+            Io::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
+                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                    Poll::Ready(Ok(()))
+                }
+                read => read,
+            },
+        }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stream<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.check_entry(context)?;
+        match &mut self.io {
+            Io::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
+            Io::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.io {
+            Io::Plain(socket) => Pin::new(socket).poll_flush(context),
+            Io::Tls(stream) => Pin::new(stream).poll_flush(context),
+        }
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.io {
+            Io::Plain(socket) => Pin::new(socket).poll_shutdown(context),
+            Io::Tls(stream) => Pin::new(stream).poll_shutdown(context),
+        }
+    }
+}
+
+impl ActixStream for Stream {
+    fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<Ready>> {
+        ActixStream::poll_read_ready(self.socket(), context)
+    }
+
+    fn poll_write_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<Ready>> {
+        ActixStream::poll_write_ready(self.socket(), context)
+    }
+}
+
+impl<S: LinkStream> LinkStream for Stream<S> {
+    fn reset(self: Box<Self>) {
+        let socket = match self.io {
+            Io::Plain(socket) => socket,
+            Io::Tls(stream) => match *stream {
+                TlsStream::Client(stream) => stream.into_inner().0,
+                TlsStream::Server(stream) => stream.into_inner().0,
+            },
+        };
+        Box::new(socket).reset();
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.is_tls()
+    }
+
+    fn is_outdated(&self) -> bool {
+        let entry = self.entry.as_ref();
+        entry.is_some_and(|it| it.secrets.current().presented().map(PeerKey::id) != it.id)
+    }
+}

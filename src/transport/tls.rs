@@ -1,0 +1,176 @@
+//! TLS handshakes: with a peer at either end, and with a client.
+//!
+//! The functions here have no deadlines; their callers set them. A refusal tells the other end its
+//! cause, in a form that this end can read. These notices are not authenticated, so they only
+//! select a log message and a pause, and never make a node use plaintext.
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+
+use rustls::{AlertDescription, Error, InvalidMessage};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio_rustls::{LazyConfigAcceptor, StartHandshake, TlsConnector};
+
+use super::handshake::{HandshakeError, SecretMismatch};
+use super::stream::Stream;
+use crate::security::certificate::Certificate;
+use crate::security::peer_key::{KeyId, Purpose};
+use crate::security::reload::Reloaded;
+use crate::security::secret::SecretList;
+
+/// The first byte of a TLS connection: the record type of a handshake.
+pub const TLS_FIRST_BYTE: u8 = 0x16;
+
+/// The alert of a node that has no secret. Other servers do not answer a `ClientHello` with it.
+const NO_SECRET: AlertDescription = AlertDescription::AccessDenied;
+
+/// The alert of a node whose secrets do not include the named one.
+const UNKNOWN_SECRET: AlertDescription = AlertDescription::UnknownCA;
+
+/// The response to a TLS client at a node without a certificate. TLS libraries report it as they do
+/// for any server that speaks only HTTP.
+const NO_CERTIFICATE_RESPONSE: &[u8] =
+    b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+
+/// The reason why this node has not accepted a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// A peer has connected in plaintext, and the secret list lacks `none`.
+    #[error("it connects as a peer without a cluster secret, and this node requires one")]
+    SecretRequired,
+    /// A peer has connected with a secret, and this node has none.
+    #[error("it connects with a cluster secret, and this node has none (--cluster-secret-file)")]
+    NoSecret,
+    /// A peer has named a secret that is not in the list.
+    #[error("its first cluster secret is not in this node's --cluster-secret-file")]
+    UnknownSecret,
+    /// A peer has named a secret of the list, but its handshake was invalid.
+    #[error("it names a cluster secret of this node, but cannot prove that it has it")]
+    Unproven,
+    /// A client has begun TLS, and this node has no certificate.
+    #[error("it is a client that uses HTTPS, and this node has no --tls-cert-file")]
+    NoCertificate,
+    /// A client's handshake was invalid, or the client has rejected the certificate.
+    #[error("its TLS handshake is invalid, or it rejects this node's certificate")]
+    Invalid,
+    /// The handshake has missed its deadline.
+    #[error("its TLS handshake did not end in time")]
+    TimedOut,
+    /// The other end has closed the connection, as the loser of two simultaneous dials does.
+    #[error("it has closed the connection during the TLS handshake")]
+    Abandoned,
+}
+
+/// Secures a connection that this node has opened to a peer, with the first entry of `secrets`.
+///
+/// # Errors
+/// [`HandshakeError::Secret`] if either end refuses the other; no data was sent.
+pub(super) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+    socket: S,
+    secrets: &Reloaded<SecretList>,
+    purpose: Purpose,
+) -> Result<Stream<S>, HandshakeError> {
+    let list = secrets.current();
+    let Some(key) = list.presented() else {
+        return Ok(Stream::plain(socket).depending_on(secrets, None));
+    };
+    // rustls requires a name, which is neither sent nor checked.
+    let name = IpAddr::from(Ipv4Addr::UNSPECIFIED).into();
+    let connector = TlsConnector::from(key.client_config(purpose));
+    let stream = connector.connect(name, socket).await.map_err(diagnose)?;
+    Ok(Stream::tls(stream).depending_on(secrets, Some(key.id())))
+}
+
+fn diagnose(error: io::Error) -> HandshakeError {
+    HandshakeError::Secret(match tls_error(&error) {
+        None => return error.into(),
+        Some(Error::AlertReceived(NO_SECRET)) => SecretMismatch::Missing,
+        Some(Error::AlertReceived(UNKNOWN_SECRET)) => SecretMismatch::Unknown,
+        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => SecretMismatch::NoTls,
+        Some(other) => SecretMismatch::Unproven(other.to_string()),
+    })
+}
+
+fn tls_error(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// Returns `violation` if `error` comes from TLS, and not from the socket.
+fn refusal_for(error: &io::Error, violation: Refusal) -> Refusal {
+    tls_error(error).map_or(Refusal::Abandoned, |_| violation)
+}
+
+/// A connection whose `ClientHello` this node has read, but not answered yet.
+#[derive(Debug)]
+pub struct OfferedTls<S>(StartHandshake<S>);
+
+impl<S: AsyncRead + AsyncWrite + Unpin> OfferedTls<S> {
+    /// Reads the `ClientHello`.
+    ///
+    /// # Errors
+    /// [`Refusal`] if it is invalid or incomplete.
+    pub async fn read(socket: S) -> Result<Self, Refusal> {
+        let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await;
+        let start = start.map_err(|error| refusal_for(&error, Refusal::Invalid))?;
+        Ok(Self(start))
+    }
+
+    /// Returns the purpose and the key that a peer names, or `None` for a client.
+    pub fn peer_claim(&self) -> Option<(Purpose, KeyId)> {
+        self.0.client_hello().alpn()?.find_map(Purpose::of_protocol)
+    }
+
+    /// Completes the handshake of a peer that has named the key `id`.
+    ///
+    /// # Errors
+    /// [`Refusal`] unless the peer proves that it has this key, and the key is in `secrets`.
+    pub async fn accept_peer(
+        self,
+        secrets: &Reloaded<SecretList>,
+        id: KeyId,
+    ) -> Result<Stream<S>, Refusal> {
+        let list = secrets.current();
+        let Some(key) = list.find(id) else {
+            let (alert, refusal) = if list.has_shared_secret() {
+                (UNKNOWN_SECRET, Refusal::UnknownSecret)
+            } else {
+                (NO_SECRET, Refusal::NoSecret)
+            };
+            self.answer(&fatal_alert(alert)).await;
+            return Err(refusal);
+        };
+        let stream = self.0.into_stream(key.server_config()).await;
+        let stream = stream.map_err(|error| refusal_for(&error, Refusal::Unproven))?;
+        Ok(Stream::tls(stream).depending_on(secrets, Some(id)))
+    }
+
+    /// Completes the handshake of a client with the current `certificate`.
+    ///
+    /// # Errors
+    /// [`Refusal`] if there is no certificate, or the handshake fails.
+    pub async fn accept_client(
+        self,
+        certificate: Option<&Reloaded<Certificate>>,
+    ) -> Result<Stream<S>, Refusal> {
+        let Some(config) = certificate.map(|it| it.current().server_config()) else {
+            self.answer(NO_CERTIFICATE_RESPONSE).await;
+            return Err(Refusal::NoCertificate);
+        };
+        let stream = self.0.into_stream(config).await;
+        let stream = stream.map_err(|error| refusal_for(&error, Refusal::Invalid))?;
+        Ok(Stream::tls(stream))
+    }
+
+    async fn answer(mut self, bytes: &[u8]) {
+        // The refusal matters more than a failure to report it.
+        let _ = self.0.io.write_all(bytes).await;
+    }
+}
+
+/// Returns the record of a fatal alert that precedes the `ServerHello` (RFC 8446 §5.1 and §6).
+fn fatal_alert(description: AlertDescription) -> [u8; 7] {
+    [0x15, 3, 3, 0, 2, 2, description.into()]
+}
