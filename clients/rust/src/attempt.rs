@@ -10,6 +10,8 @@
 //!
 //! A read can be repeated, so it hopes for the echo. A write does so only if the node's last
 //! response had one.
+//!
+//! "Token" in this module means a metadata token. [`Cluster`] adds the access token.
 
 use std::sync::Mutex;
 
@@ -41,27 +43,42 @@ impl Attempt<'_> {
     /// Executes the operation. First merges the needed tokens until they fit into one request.
     pub(crate) async fn run(&mut self, operation: &Operation) -> Result<Reply, Setback> {
         loop {
-            if operation.needs_body() && self.route.drops_body(&operation.method) {
+            if self.loses_body(operation) {
                 return Err(Setback::Undeliverable(self.route.obstacle()));
             }
             let envelope = self.route.pack(&operation.method, self.needed.tokens());
             if envelope.len() < self.needed.tokens().len() {
-                self.merge().await.map_err(Setback::without_effect)?;
+                self.merge(operation)
+                    .await
+                    .map_err(Setback::without_effect)?;
             } else if let Some(reply) = self.exchange(operation, &envelope).await? {
                 return Ok(reply);
             }
         }
     }
 
-    /// Replaces several tokens by one, with a dummy read: the metadata of a response covers every
-    /// token of its request.
-    async fn merge(&mut self) -> Result<(), Setback> {
-        let envelope = self.route.pack(&Method::GET, self.needed.tokens());
-        if envelope.len() < 2 {
+    /// Replaces several tokens by one, with a dry run of the operation: the metadata of a response
+    /// covers every token of its request.
+    async fn merge(&mut self, operation: &Operation) -> Result<(), Setback> {
+        // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+        match self.merge_by(&operation.dry_run(Method::PUT)).await {
+            Err(Setback::Full(_)) if operation.method == Method::DELETE => {
+                self.merge_by(&operation.dry_run(Method::DELETE)).await
+            }
+            result => result,
+        }
+    }
+
+    async fn merge_by(&mut self, dry_run: &Operation) -> Result<(), Setback> {
+        let envelope = self.route.pack(&dry_run.method, self.needed.tokens());
+        if envelope.len() < 2 || self.loses_body(dry_run) {
             return Err(Setback::Undeliverable(self.route.obstacle()));
         }
-        let read = Operation::dummy_read();
-        self.exchange(&read, &envelope).await.map(drop)
+        self.exchange(dry_run, &envelope).await.map(drop)
+    }
+
+    fn loses_body(&self, operation: &Operation) -> bool {
+        operation.needs_body() && self.route.drops_body(&operation.method)
     }
 
     /// Sends the operation with these tokens. Returns `None` if that had no effect, and the caller
@@ -119,7 +136,7 @@ impl Attempt<'_> {
         let is_optional = self.route.prefers_body() && !operation.needs_body();
         match self.arrives(operation, Probe::Body).await {
             // Some proxies reject a body that others would drop.
-            Err(Setback::Refused(_)) if is_optional => Ok(false),
+            Err(Setback::Refused(_) | Setback::Denied(_)) if is_optional => Ok(false),
             result => result,
         }
     }

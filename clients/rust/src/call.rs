@@ -93,7 +93,7 @@ impl Caller {
             };
             match attempt.run(operation).await {
                 Ok(reply) => {
-                    cluster.responded(node);
+                    failures.served_by(node);
                     return Ok(reply);
                 }
                 Err(setback) => failures.record(node, setback, Instant::now() >= deadline)?,

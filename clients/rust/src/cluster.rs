@@ -1,14 +1,19 @@
 //! The nodes of a cluster, with the connection pools and failure records that sessions share.
 
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 
+use hyper::StatusCode;
+use hyper::header::AUTHORIZATION;
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::connection::{Connection, Failure, FailureKind, RawResponse, Request};
+use crate::access_token::TokenSource;
+use crate::connection::{Connection, Endpoint, Failure, FailureKind, RawResponse, Request};
 use crate::dialer::Dialer;
 use crate::nodes::{Address, NodeSelector};
 use crate::patience::Limits;
+use crate::tls::TlsConnector;
 
 /// The most idle connections kept per node; further ones are closed.
 const IDLE_MAX: usize = 32;
@@ -17,33 +22,43 @@ const IDLE_MAX: usize = 32;
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
     selector: Mutex<NodeSelector>,
+    access_token: Option<TokenSource>,
 }
 
 #[derive(Debug)]
 struct Node {
-    address: Address,
-    dialer: Dialer,
+    endpoint: Endpoint,
     idle: Mutex<Vec<Connection>>,
     echoes: Mutex<Option<bool>>,
 }
 
 impl Cluster {
-    pub(crate) fn new<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> Result<Self, Error> {
-        let node = |text: N| {
-            let address: Address = text.as_ref().parse()?;
-            Ok(Node {
+    pub(crate) fn new(
+        addresses: Vec<Address>,
+        access_token: Option<TokenSource>,
+        ca_file: Option<&Path>,
+    ) -> Result<Self, Error> {
+        let uses_tls = addresses.iter().any(|address| address.is_https);
+        let tls = uses_tls.then(|| TlsConnector::new(ca_file)).transpose()?;
+        let node = |address: Address| Node {
+            endpoint: Endpoint {
                 dialer: Dialer::new(address.as_str()),
+                tls: tls.clone().filter(|_| address.is_https),
                 address,
-                idle: Mutex::default(),
-                echoes: Mutex::default(),
-            })
+            },
+            idle: Mutex::default(),
+            echoes: Mutex::default(),
         };
-        let nodes: Vec<Node> = nodes.into_iter().map(node).collect::<Result<_, Error>>()?;
+        let nodes: Vec<Node> = addresses.into_iter().map(node).collect();
         if nodes.is_empty() {
             return Err(Error::Input("no node was given".to_owned()));
         }
         let selector = Mutex::new(NodeSelector::new(nodes.len()));
-        Ok(Self { nodes, selector })
+        Ok(Self {
+            nodes,
+            selector,
+            access_token,
+        })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -51,7 +66,7 @@ impl Cluster {
     }
 
     pub(crate) fn address(&self, node: usize) -> &Address {
-        &self.nodes[node].address
+        &self.nodes[node].endpoint.address
     }
 
     /// Returns the eligible node to try next and the earliest time to try it.
@@ -79,7 +94,8 @@ impl Cluster {
     }
 
     /// Sends a request to a node and waits for the response within `limits`. Reuses an idle
-    /// connection unless `new_connection` is set.
+    /// connection unless `new_connection` is set. After a 401, which has no effect, sends the
+    /// request again if there is another access token to try.
     pub(crate) async fn send(
         &self,
         node: usize,
@@ -87,7 +103,40 @@ impl Cluster {
         new_connection: bool,
         limits: Limits,
     ) -> Result<RawResponse, Failure> {
-        let Node { dialer, idle, .. } = &self.nodes[node];
+        let Some(source) = &self.access_token else {
+            return self.send_once(node, request, new_connection, limits).await;
+        };
+        let (mut bearer, mut rejected) = (source.current(), Vec::new());
+        loop {
+            let mut request = request.clone();
+            let headers = request.headers_mut();
+            headers.insert(AUTHORIZATION, bearer.header_value());
+            let response = self
+                .send_once(node, request, new_connection, limits)
+                .await?;
+            if response.status != StatusCode::UNAUTHORIZED {
+                // Other statuses may come from a proxy, or precede the node's check of the token.
+                if matches!(response.status.as_u16(), 200 | 201 | 404 | 409) {
+                    source.confirm(bearer);
+                }
+                return Ok(response);
+            }
+            rejected.push(bearer);
+            match source.alternative(&rejected) {
+                Some(alternative) => bearer = alternative,
+                None => return Ok(response),
+            }
+        }
+    }
+
+    async fn send_once(
+        &self,
+        node: usize,
+        request: Request,
+        new_connection: bool,
+        limits: Limits,
+    ) -> Result<RawResponse, Failure> {
+        let Node { endpoint, idle, .. } = &self.nodes[node];
         let pooled = if new_connection {
             None
         } else {
@@ -96,12 +145,14 @@ impl Cluster {
         let was_pooled = pooled.is_some();
         let mut connection = match pooled {
             Some(pooled) => pooled,
-            None => Connection::open(dialer, limits).await?,
+            None => Connection::open(endpoint, limits).await?,
         };
         let result = connection.send(request, limits).await;
         let mut idle = lock(idle);
         match result {
-            Ok(_) if idle.len() < IDLE_MAX => idle.push(connection),
+            Ok(RawResponse {
+                will_close: false, ..
+            }) if idle.len() < IDLE_MAX => idle.push(connection),
             Ok(_) => {}
             Err(_) => idle.clear(),
         }

@@ -5,24 +5,28 @@
 
 use std::error::Error;
 use std::future::poll_fn;
-use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
+use std::{fmt, io};
 
 use http_body_util::{BodyExt, Full};
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{AGE, RETRY_AFTER};
+use hyper::header::{AGE, CONNECTION, RETRY_AFTER};
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::Fate;
 use crate::dialer::Dialer;
 use crate::metered::{Metered, Traffic};
+use crate::nodes::Address;
 use crate::patience::{Limits, Patience};
+use crate::tls::TlsConnector;
 
 pub(crate) type Request = hyper::Request<Full<Bytes>>;
 
@@ -40,15 +44,37 @@ pub(crate) struct RawResponse {
     pub(crate) has_echo: bool,
     /// The time that the response has spent in a cache, by its `Age` header; 0 without one.
     pub(crate) age_s: u64,
+    /// True if the node closes the connection after this response.
+    pub(crate) will_close: bool,
     pub(crate) body: Vec<u8>,
 }
 
-/// A connection that carries one request at a time.
+/// A node's address, and the means to connect to it.
 #[derive(Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) address: Address,
+    pub(crate) dialer: Dialer,
+    /// `None` for an `http://` address.
+    pub(crate) tls: Option<TlsConnector>,
+}
+
+/// A TCP stream, with or without TLS.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// A connection that carries one request at a time.
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
-    driver: http1::Connection<TokioIo<Metered>, Full<Bytes>>,
+    driver: http1::Connection<TokioIo<Box<dyn Stream>>, Full<Bytes>>,
     traffic: Arc<Traffic>,
+}
+
+// The buffers of the stream stay out, because they may hold an access token.
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
 }
 
 /// A request that got no complete response.
@@ -70,6 +96,8 @@ pub(crate) enum FailureKind {
     /// A reused idle connection broke. Nodes close idle connections routinely, so the client does
     /// not record this as a failure of the node.
     Idle,
+    /// The TLS handshake failed in a way that another attempt would repeat. Nothing was sent.
+    Tls,
 }
 
 impl Failure {
@@ -96,29 +124,28 @@ impl Failure {
 }
 
 impl Connection {
-    /// Opens a connection. Fails if it is not open within one step.
-    pub(crate) async fn open(dialer: &Dialer, limits: Limits) -> Result<Self, Failure> {
-        let deadline = Patience::new(limits, Instant::now()).expires();
-        let opened = async {
-            let stream = dialer.connect().await?;
-            stream.set_nodelay(true)?;
-            // With zero linger, closing resets the connection, so the kernel does not send the rest
-            // of an abandoned request.
-            stream.set_zero_linger()?;
-            let (stream, traffic) = Metered::new(stream);
-            let opened = http1::handshake(TokioIo::new(stream)).await;
-            let (sender, driver) = opened.map_err(io::Error::other)?;
-            io::Result::Ok(Self {
-                sender,
-                driver,
-                traffic,
-            })
+    /// Opens a connection. Connecting may take one step, and the TLS handshake another.
+    pub(crate) async fn open(endpoint: &Endpoint, limits: Limits) -> Result<Self, Failure> {
+        let stream = within_step(limits, connect(&endpoint.dialer)).await?;
+        // The meter is beneath TLS, so that a part of a record counts as progress.
+        let (stream, traffic) = Metered::new(stream);
+        let stream: Box<dyn Stream> = match &endpoint.tls {
+            Some(tls) => {
+                let handshake = tls.connect(endpoint.address.host(), stream);
+                Box::new(within_step(limits, handshake).await?)
+            }
+            None => Box::new(stream),
         };
-        match timeout_at(deadline, opened).await {
-            Ok(Ok(connection)) => Ok(connection),
-            Ok(Err(error)) => Err(Failure::broken(Fate::DidNotHappen, &error)),
-            Err(_) => Err(Failure::timeout(Fate::DidNotHappen)),
-        }
+        // The bytes of the handshake are no progress of the first request.
+        traffic.take();
+        let opened = http1::handshake(TokioIo::new(stream)).await;
+        let (sender, driver) =
+            opened.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
+        Ok(Self {
+            sender,
+            driver,
+            traffic,
+        })
     }
 
     /// Sends a request and waits for the whole response, for as long as [`Patience`] allows.
@@ -148,6 +175,31 @@ impl Connection {
             timer.as_mut().poll(context).map(timed_out)
         })
         .await
+    }
+}
+
+async fn connect(dialer: &Dialer) -> io::Result<TcpStream> {
+    let stream = dialer.connect().await?;
+    stream.set_nodelay(true)?;
+    // With zero linger, closing resets the connection, so the kernel does not send the rest of an
+    // abandoned request.
+    stream.set_zero_linger()?;
+    Ok(stream)
+}
+
+/// Awaits one stage of opening a connection, for at most one step.
+async fn within_step<T>(
+    limits: Limits,
+    stage: impl Future<Output = io::Result<T>>,
+) -> Result<T, Failure> {
+    match timeout_at(Patience::new(limits, Instant::now()).expires(), stage).await {
+        Ok(Ok(opened)) => Ok(opened),
+        Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => Err(Failure {
+            kind: FailureKind::Tls,
+            ..Failure::broken(Fate::DidNotHappen, &error)
+        }),
+        Ok(Err(error)) => Err(Failure::broken(Fate::DidNotHappen, &error)),
+        Err(_) => Err(Failure::timeout(Fate::DidNotHappen)),
     }
 }
 
@@ -181,11 +233,13 @@ async fn exchange(
     let body = body.collect().await;
     let body = body.map_err(|error| Failure::broken(fate_once_sent(has_succeeded), &error))?;
     let age = head.headers.get(AGE).and_then(|age| age.to_str().ok());
+    let connection = head.headers.get(CONNECTION);
     Ok(RawResponse {
         status: head.status,
         has_retry_after: head.headers.contains_key(RETRY_AFTER),
         has_echo: head.headers.contains_key(CAUSAL_METADATA),
         age_s: age.and_then(|age| age.parse().ok()).unwrap_or(0),
+        will_close: connection.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"close")),
         body: body.to_bytes().into(),
     })
 }

@@ -56,6 +56,32 @@ pub enum Error {
         write: Option<Fate>,
     },
 
+    /// A node rejected the session's access token (401), or does not allow the request with that
+    /// token or without TLS (403). The client tried each other node, and none served the request.
+    #[error("{node} answers {status} {reason}{}", fate_suffix(*write))]
+    Denied {
+        /// The first node that denied the request, as a URL.
+        node: String,
+        /// The HTTP status.
+        status: u16,
+        /// The error text of the node.
+        reason: String,
+        /// Whether another attempt applied the write; `None` for a read.
+        write: Option<Fate>,
+    },
+
+    /// A node's certificate is not trusted, or the node does not speak TLS. The client sent nothing
+    /// to that node. It tried each other node, and none served the request.
+    #[error("no TLS connection to {node}{}: {reason}", fate_suffix(*write))]
+    Tls {
+        /// The first node whose handshake failed, as a URL.
+        node: String,
+        /// The cause, and its remedy.
+        reason: String,
+        /// Whether another attempt applied the write; `None` for a read.
+        write: Option<Fate>,
+    },
+
     /// No node completed the request before the deadline. A conditional write also fails with this
     /// error if its response is lost, because the client cannot safely retry it.
     #[error("{}{}: {}", summary(said), fate_suffix(*write), said.join("; "))]
@@ -111,11 +137,12 @@ fn first_status(said: &[String]) -> Option<u16> {
 }
 
 impl Error {
-    /// Returns the HTTP status behind an [`Error::Refused`] or [`Error::NoAnswer`]. For the latter,
-    /// it is from the last response of the first node that responded, and `None` if no node did.
+    /// Returns the HTTP status behind an [`Error::Refused`], [`Error::Denied`] or
+    /// [`Error::NoAnswer`]. For the last, it is from the last response of the first node that
+    /// responded, and `None` if no node did.
     pub fn status(&self) -> Option<u16> {
         match self {
-            Self::Refused { status, .. } => Some(*status),
+            Self::Refused { status, .. } | Self::Denied { status, .. } => Some(*status),
             Self::NoAnswer { said, .. } => first_status(said),
             _ => None,
         }
@@ -126,6 +153,8 @@ impl Error {
     pub fn write(&self) -> Fate {
         match self {
             Self::Refused { write, .. }
+            | Self::Denied { write, .. }
+            | Self::Tls { write, .. }
             | Self::NoAnswer { write, .. }
             | Self::Undeliverable { write, .. } => write.unwrap_or(Fate::DidNotHappen),
             Self::Input(_) | Self::Changed(_) | Self::OtherType { .. } => Fate::DidNotHappen,
@@ -144,7 +173,8 @@ pub struct Changed {
 }
 
 impl Changed {
-    /// Returns the key's current value, or `None` if the key does not exist.
+    /// Returns the key's current value, or `None` if the key does not exist or the session's access
+    /// token may not read it. [`Changed::version`] is valid in either case.
     ///
     /// # Errors
     /// [`Error::OtherType`] if the value does not deserialize into `T`.

@@ -22,6 +22,8 @@ struct NodeFailures {
     response: Option<String>,
     /// The reason why the latest attempt got no response; `None` if it got one.
     silence: Option<String>,
+    /// True if an attempt got no response, other than on a connection that had been idle.
+    was_unreachable: bool,
     /// The reason why the call does not try this node again.
     exclusion: Option<Exclusion>,
 }
@@ -30,9 +32,35 @@ struct NodeFailures {
 enum Exclusion {
     Full(Refusal),
     Undeliverable(String),
+    Denied(Refusal),
+    Tls(String),
+}
+
+impl Exclusion {
+    /// The exclusion with the lowest rank becomes the error of the call.
+    fn rank(&self) -> u8 {
+        match self {
+            Self::Full(_) => 0,
+            Self::Denied(_) => 1,
+            Self::Tls(_) => 2,
+            Self::Undeliverable(_) => 3,
+        }
+    }
 }
 
 impl NodeFailures {
+    fn rejects_credentials(&self) -> bool {
+        matches!(
+            self.exclusion,
+            Some(Exclusion::Denied(_) | Exclusion::Tls(_))
+        )
+    }
+
+    /// True if the node is excluded, or was tried and has never responded.
+    fn is_unpromising(&self) -> bool {
+        self.exclusion.is_some() || (self.was_unreachable && self.response.is_none())
+    }
+
     fn describe(&self) -> Option<String> {
         match (&self.response, &self.silence) {
             (Some(response), Some(silence)) => Some(format!("{response}, then {silence}")),
@@ -58,7 +86,26 @@ impl<'a> Failures<'a> {
 
     /// False for every node once a conditional write may have been applied.
     pub(crate) fn may_try(&self, node: usize) -> bool {
-        !self.is_in_doubt() && self.nodes[node].exclusion.is_none()
+        let is_left = self.nodes[node].exclusion.is_none();
+        is_left && !self.is_in_doubt() && !self.blames_credentials()
+    }
+
+    /// True if a node has rejected the credentials and no other node has shown that it might accept
+    /// them. The call then ends without waiting for nodes that are down.
+    fn blames_credentials(&self) -> bool {
+        self.nodes.iter().any(NodeFailures::rejects_credentials)
+            && self.nodes.iter().all(NodeFailures::is_unpromising)
+    }
+
+    /// Records that `node` has served the call. Only now does a denial count against another node:
+    /// a request that all nodes deny must not change the order of nodes for other calls.
+    pub(crate) fn served_by(&self, node: usize) {
+        self.cluster.responded(node);
+        for (other, failures) in self.nodes.iter().enumerate() {
+            if matches!(failures.exclusion, Some(Exclusion::Denied(_))) {
+                self.cluster.failed(other);
+            }
+        }
     }
 
     fn is_in_doubt(&self) -> bool {
@@ -86,9 +133,19 @@ impl<'a> Failures<'a> {
                 return Err(Error::Input(format!("cannot build the request: {reason}")));
             }
             Setback::Refused(refusal) => return Err(self.refused(node, &refusal)),
+            Setback::Denied(refusal) => {
+                failures.response = Some(format!("{} {}", refusal.status, refusal.reason));
+                (failures.exclusion, failures.silence) = (Some(Exclusion::Denied(refusal)), None);
+                return Ok(());
+            }
+            Setback::NoResponse(failure) if failure.kind == FailureKind::Tls => {
+                failures.exclusion = Some(Exclusion::Tls(failure.reason.clone()));
+                failure.reason
+            }
             Setback::NoResponse(failure) => {
                 self.timeouts += usize::from(failure.kind == FailureKind::Timeout);
                 if failure.kind != FailureKind::Idle {
+                    failures.was_unreachable = true;
                     self.cluster.failed(node);
                 }
                 // An attempt that the deadline cut short says nothing new about the node.
@@ -116,19 +173,30 @@ impl<'a> Failures<'a> {
     /// Returns the error of a call that no node has served.
     pub(crate) fn into_error(self) -> Error {
         let nodes = self.nodes.iter().enumerate();
-        let mut exclusions = nodes.filter_map(|(node, it)| Some((node, it.exclusion.as_ref()?)));
+        let exclusions = nodes.filter_map(|(node, it)| Some((node, it.exclusion.as_ref()?)));
         let is_hopeless = exclusions.clone().count() == self.nodes.len();
-        let full = exclusions
-            .clone()
-            .find(|(_, it)| matches!(it, Exclusion::Full(_)));
-        match full.or_else(|| exclusions.next()) {
-            Some((node, Exclusion::Full(refusal))) if !self.is_in_doubt() => {
-                self.refused(node, refusal)
-            }
-            Some((node, Exclusion::Undeliverable(reason))) if is_hopeless => Error::Undeliverable {
-                node: self.cluster.address(node).to_string(),
+        let decisive = exclusions.min_by_key(|(_, exclusion)| exclusion.rank());
+        let Some((index, exclusion)) = decisive.filter(|_| !self.is_in_doubt()) else {
+            return self.no_answer();
+        };
+        let (node, write) = (self.cluster.address(index).to_string(), self.fate());
+        match exclusion {
+            Exclusion::Full(refusal) => self.refused(index, refusal),
+            Exclusion::Denied(refusal) if self.blames_credentials() => Error::Denied {
+                node,
+                status: refusal.status,
+                reason: refusal.reason.clone(),
+                write,
+            },
+            Exclusion::Tls(reason) if self.blames_credentials() => Error::Tls {
+                node,
                 reason: reason.clone(),
-                write: self.fate(),
+                write,
+            },
+            Exclusion::Undeliverable(reason) if is_hopeless => Error::Undeliverable {
+                node,
+                reason: reason.clone(),
+                write,
             },
             _ => self.no_answer(),
         }

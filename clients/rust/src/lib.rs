@@ -46,6 +46,11 @@
 //! [`Session::save`] with the message. After [`Session::restore`], the receiver sees everything
 //! that the sender has seen.
 //!
+//! # Secured clusters
+//!
+//! [`Session::builder`] takes an access token and a CA file. Nodes with `https://` addresses need
+//! the cargo feature `tls`. Their certificates are always verified.
+//!
 //! # When a call fails
 //!
 //! [`Error::write`] tells whether a failed write may have taken effect. Reads and unconditional
@@ -56,11 +61,14 @@
 //! It looks up host names on short-lived threads, which hold up neither a call's deadline nor the
 //! shutdown of the runtime.
 
+mod access_token;
 mod attempt;
+mod builder;
 mod call;
 mod cluster;
 mod connection;
 mod context;
+mod credential_file;
 mod dialer;
 mod entry;
 mod error;
@@ -73,15 +81,22 @@ mod request;
 mod response;
 mod route;
 mod session;
+#[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
+mod tls;
 mod version;
 mod write;
 
-// Shared with the `causet` command; not part of the supported API.
-#[doc(hidden)]
-pub use dialer::Dialer;
+pub use builder::SessionBuilder;
 pub use entry::Entry;
 pub use error::{Changed, Error, Fate};
 pub use list::{Entries, Keys};
 pub use session::Session;
 pub use version::Version;
 pub use write::{Delete, Put};
+
+// Shared with the `causet` command; not part of the supported API.
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub use tls::{TlsConnector, TlsStream};
+#[doc(hidden)]
+pub use {access_token::TokenSource, dialer::Dialer};

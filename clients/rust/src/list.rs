@@ -64,8 +64,8 @@ impl Keys {
     /// Returns the next key, or `None` after the last one.
     ///
     /// # Errors
-    /// [`Error::NoAnswer`], [`Error::Refused`] or [`Error::Undeliverable`]. Calling again resumes at
-    /// the same position.
+    /// [`Error::NoAnswer`], [`Error::Refused`], [`Error::Denied`], [`Error::Tls`] or
+    /// [`Error::Undeliverable`]. Calling again resumes at the same position.
     pub async fn next(&mut self) -> Result<Option<String>, Error> {
         Ok(self.0.next().await?.map(|(key, _)| key))
     }

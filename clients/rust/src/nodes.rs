@@ -8,25 +8,35 @@ use hyper::http::uri::Authority;
 use tokio::time::Instant;
 
 use crate::Error;
+use crate::credential_file::contains_access_token;
 
 /// After a node fails, the client avoids it for this long, unless all other nodes have failed too.
 const AVOIDED_FOR: Duration = Duration::from_secs(30);
 /// The least time between a node's failure and the next attempt at that node.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The `HOST:PORT` of a node.
+/// The scheme and `HOST:PORT` of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Address(Authority);
+pub(crate) struct Address {
+    authority: Authority,
+    pub(crate) is_https: bool,
+}
 
 impl Address {
+    /// Returns `HOST:PORT`.
     pub(crate) fn as_str(&self) -> &str {
-        self.0.as_str()
+        self.authority.as_str()
+    }
+
+    pub(crate) fn host(&self) -> &str {
+        self.authority.host()
     }
 }
 
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "http://{}", self.0)
+        let scheme = if self.is_https { "https" } else { "http" };
+        write!(f, "{scheme}://{}", self.authority)
     }
 }
 
@@ -34,29 +44,36 @@ impl FromStr for Address {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
+        if text.contains('@') || contains_access_token(text) {
+            let reason = "a node's address has a user name or a token; give the token separately";
+            return Err(Error::Input(reason.to_owned()));
+        }
+        let (scheme, rest) = text
+            .trim()
+            .split_once("://")
+            .unwrap_or(("http", text.trim()));
+        let is_https = scheme.eq_ignore_ascii_case("https");
         let invalid = |reason| {
+            let scheme = if is_https { "https" } else { "http" };
             Error::Input(format!(
-                "node {text:?}: {reason}; expected http://HOST:PORT"
+                "node {text:?}: {reason}; expected {scheme}://HOST:PORT"
             ))
         };
-        let rest = text.trim();
-        let rest = match rest.split_once("://") {
-            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => rest,
-            Some(_) => return Err(invalid("only http is supported")),
-            None => rest,
-        };
+        if !is_https && !scheme.eq_ignore_ascii_case("http") {
+            return Err(invalid("only http and https are supported"));
+        }
         let rest = rest.strip_suffix('/').unwrap_or(rest);
         if rest.contains(['/', '?', '#']) {
             return Err(invalid("it has a path"));
-        }
-        if rest.contains('@') {
-            return Err(invalid("it has a user name"));
         }
         let authority: Authority = rest.parse().map_err(|_| invalid("it is not an address"))?;
         match authority.port_u16() {
             None | Some(0) => Err(invalid("it has no port")),
             Some(_) if authority.host().is_empty() => Err(invalid("it has no host")),
-            Some(_) => Ok(Self(authority)),
+            Some(_) => Ok(Self {
+                authority,
+                is_https,
+            }),
         }
     }
 }
@@ -156,12 +173,29 @@ mod tests {
     }
 
     #[test]
+    fn an_https_address_keeps_its_scheme() {
+        let address: Address = "HTTPS://[::1]:8090/".parse().unwrap();
+        assert_eq!(address.to_string(), "https://[::1]:8090");
+    }
+
+    #[test]
+    fn an_address_with_credentials_is_rejected_without_being_quoted() {
+        for text in [
+            "me:0123@a:1",
+            "ftp://me:0123/@a:1/kvs",
+            "a:1?token=causet_0123456789abcdef",
+        ] {
+            let error = text.parse::<Address>().unwrap_err().to_string();
+            assert!(error.contains("user name") && !error.contains("0123"));
+        }
+    }
+
+    #[test]
     fn an_invalid_address_is_rejected_with_the_reason() {
         for (text, reason) in [
-            ("https://a:1", "only http is supported"),
+            ("ftp://a:1", "only http and https are supported"),
             ("http://a:1/kvs", "it has a path"),
             ("a:1?x", "it has a path"),
-            ("me@a:1", "it has a user name"),
             ("a", "it has no port"),
             ("http://a:0", "it has no port"),
             (":1", "it has no host"),

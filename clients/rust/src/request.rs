@@ -22,6 +22,9 @@ const KEY_MAX_CHARS: usize = 1_024;
 /// JSON that is neither metadata nor a request body.
 const MALFORMED: &str = "0";
 
+/// Metadata that is not the version of any key, present or absent (contract §2).
+const NO_VERSION: &str = r#"{"stamp":1,"clocks":{}}"#;
+
 /// A request that tests whether one channel reaches the node. It changes no key, even if its
 /// malformed content is lost.
 #[derive(Debug, Clone, Copy)]
@@ -88,9 +91,20 @@ impl Operation {
         )
     }
 
-    /// Creates a read whose only purpose is the metadata of its response.
-    pub(crate) fn dummy_read() -> Self {
-        Self::new(OperationKind::Read, Method::GET, "/kvs/-".to_owned())
+    /// Returns an operation that changes nothing, for the metadata of its response. It has the same
+    /// target and needs the same grant as this one. A read is simply made once more. A write
+    /// becomes a write with `method`, under a condition that never holds.
+    pub(crate) fn dry_run(&self, method: Method) -> Self {
+        if self.kind == OperationKind::Read {
+            return self.clone();
+        }
+        let write = Self::new(OperationKind::Write, method, self.target.clone());
+        let write = write.with("if-unchanged", NO_VERSION);
+        if write.method == Method::PUT {
+            write.with("value", "null")
+        } else {
+            write
+        }
     }
 
     fn new(kind: OperationKind, method: Method, target: String) -> Self {
@@ -138,13 +152,17 @@ impl Operation {
     }
 
     /// Builds a probe. Its target starts like that of the operation, so that a proxy applies the
-    /// same rules to both.
+    /// same rules to both, and the grant for the operation covers the probe.
     pub(crate) fn probe(&self, probe: Probe<'_>) -> http::Result<Request> {
         match probe {
             Probe::Header(envelope) => {
                 let header = format!("{},{MALFORMED}", envelope.header.join(","));
-                let request = hyper::Request::get(&self.target);
-                request.header(CAUSAL_METADATA, header).body("".into())
+                // A PUT without a value needs the grant to write, and cannot write.
+                let (request, body) = match self.kind {
+                    OperationKind::Read => (hyper::Request::get(&self.target), ""),
+                    _ => (hyper::Request::put(&self.target), "{}"),
+                };
+                request.header(CAUSAL_METADATA, header).body(body.into())
             }
             Probe::Body if self.method == Method::DELETE => {
                 let no_key = format!("{}{}", self.target, "-".repeat(KEY_MAX_CHARS));

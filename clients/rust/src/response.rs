@@ -67,6 +67,9 @@ pub(crate) enum Setback {
     Transient { write: Fate, reason: String },
     /// This node has no room, but another may have. Nothing was applied.
     Full(Refusal),
+    /// This node does not accept the credentials, but another may have newer files. Nothing was
+    /// applied.
+    Denied(Refusal),
     /// The path to this node cannot carry the request. Nothing was applied.
     Undeliverable(String),
     /// The request itself was rejected, so a retry would not help.
@@ -81,7 +84,9 @@ impl Setback {
         match self {
             Self::NoResponse(Failure { write, .. }) | Self::Transient { write, .. } => *write,
             Self::Refused(refusal) => refusal.write,
-            Self::Full(_) | Self::Undeliverable(_) | Self::Unsendable(_) => Fate::DidNotHappen,
+            Self::Full(_) | Self::Denied(_) | Self::Undeliverable(_) | Self::Unsendable(_) => {
+                Fate::DidNotHappen
+            }
         }
     }
 
@@ -144,6 +149,7 @@ pub(crate) fn classify(received: &RawResponse) -> Result<Reply, Setback> {
             write,
             reason: format!("{} {}", refusal.status, refusal.reason),
         },
+        401 | 403 if refusal.is_from_node => Setback::Denied(refusal),
         507 => Setback::Full(refusal),
         _ => Setback::Refused(refusal),
     })

@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
 use crate::request::{Operation, OperationKind};
-use crate::{Delete, Entry, Error, Keys, Put};
+use crate::{Delete, Entry, Error, Keys, Put, SessionBuilder};
 
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -26,13 +26,23 @@ pub struct Session(Caller);
 impl Session {
     /// Creates a session with an empty causal context, without connecting yet.
     ///
-    /// Nodes are given as `http://HOST:PORT` or `HOST:PORT`. The first one that works is preferred.
+    /// Nodes are given as `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, which means
+    /// `http`. The first one that works is preferred.
     ///
     /// # Errors
     /// [`Error::Input`] if `nodes` is empty or an address is invalid.
     pub fn new<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> Result<Self, Error> {
-        let cluster = Arc::new(Cluster::new(nodes)?);
-        Ok(Self(Caller::new(cluster, DEFAULT_DEADLINE)))
+        Self::builder(nodes).build()
+    }
+
+    /// Prepares a session that has an access token or a CA file. Nodes are given as for
+    /// [`Session::new`].
+    pub fn builder<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> SessionBuilder {
+        SessionBuilder::new(nodes)
+    }
+
+    pub(crate) fn on(cluster: Cluster) -> Self {
+        Self(Caller::new(Arc::new(cluster), DEFAULT_DEADLINE))
     }
 
     /// Sets the time limit of each call, retries included. The default is 10 s.
@@ -101,7 +111,8 @@ impl Session {
         Ok(())
     }
 
-    /// Returns a session with an empty causal context and the same nodes, connections and deadline.
+    /// Returns a session with an empty causal context and the same nodes, credentials, connections
+    /// and deadline.
     #[must_use]
     pub fn another(&self) -> Self {
         Self(self.0.another())

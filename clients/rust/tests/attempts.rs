@@ -260,6 +260,72 @@ async fn a_rejected_request_fails_at_once_with_the_error_text_of_the_node() {
     }
 }
 
+const UNKNOWN_TOKEN: Behavior = Respond(401, r#"{"error":"Token is missing or unknown"}"#);
+
+#[tokio::test]
+async fn a_denied_call_tries_each_node_once_and_keeps_the_order_of_nodes() {
+    let one = MockNode::start(&[UNKNOWN_TOKEN, FOUND]).await;
+    let other = MockNode::start(&[HangsUp]).await;
+    let builder = Session::builder([&one.address, &other.address]).token("s3cret\n");
+    let session = builder.clone().build().unwrap();
+    let error = session.put("a", &7).await.unwrap_err();
+    assert!(
+        matches!(error, Error::Denied { status: 401, .. }),
+        "{error}"
+    );
+    assert_eq!(error.write(), Fate::MayHaveHappened);
+    session.get::<u8>("a").await.unwrap();
+    assert_eq!((one.requests().len(), other.requests().len()), (2, 1));
+    assert!(one.requests()[0].contains("\r\nauthorization: Bearer s3cret\r\n"));
+    let shown = format!("{builder:?} {session:?} {error:?} {}", session.save());
+    assert!(!shown.contains("s3cret"), "{shown}");
+}
+
+#[tokio::test]
+async fn a_node_that_denies_what_another_serves_is_avoided() {
+    let one = MockNode::start(&[UNKNOWN_TOKEN]).await;
+    let other = MockNode::start(&[FOUND]).await;
+    let session = session(&[&one, &other]);
+    for _ in 0..3 {
+        session.get::<u8>("a").await.unwrap();
+    }
+    assert_eq!((one.requests().len(), other.requests().len()), (1, 3));
+}
+
+#[tokio::test]
+async fn a_changed_token_file_is_followed_without_a_denial() {
+    let node = MockNode::start(&[FOUND]).await;
+    let name = format!("token-{}", std::process::id());
+    let file = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
+    std::fs::write(&file, "old").unwrap();
+    let session = Session::builder([&node.address]).token_file(&file);
+    let session = session.build().unwrap();
+    std::fs::write(&file, "new").unwrap();
+    for is_missing in [false, true] {
+        if is_missing {
+            std::fs::remove_file(&file).unwrap();
+        }
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(1)).await;
+        tokio::time::resume();
+        session.get::<u8>("a").await.unwrap();
+        assert!(node.requests().pop().unwrap().contains("Bearer new\r\n"));
+    }
+}
+
+#[test]
+fn an_https_node_needs_the_feature_and_a_usable_ca_file() {
+    let builder = |node| Session::builder([node]).ca_file("Cargo.toml");
+    let error = builder("https://a:1").build().unwrap_err().to_string();
+    let expected = if cfg!(feature = "tls") {
+        "the CA file Cargo.toml has no certificate"
+    } else {
+        "an https:// node needs the cargo feature \"tls\""
+    };
+    assert!(error.starts_with(expected), "{error}");
+    builder("http://a:1").build().unwrap();
+}
+
 #[tokio::test]
 async fn a_closed_idle_connection_does_not_count_against_the_node() {
     let one = MockNode::start(&[FOUND, HangsUp, FOUND]).await;
