@@ -15,7 +15,14 @@ import causet
 
 
 def run(script: dict[str, Any]) -> list[dict[str, Any]]:
-    session = causet.Session(script["nodes"], script["deadline"])
+    files = script["files"]
+    session = causet.Session(
+        script["nodes"],
+        script["deadline"],
+        token=script["access_token"],
+        token_file=files.get("token"),
+        ca_file=files.get("ca"),
+    )
     for token in script["tokens"]:
         other = session.another()
         other.restore(json.dumps(token))
@@ -27,7 +34,12 @@ def outcome(session: causet.Session, call: list[Any]) -> dict[str, Any]:
     try:
         return {"result": execute(session, *call)}
     except causet.Error as error:
-        return {"error": str(error), "write": error.happened.name.lower(), "status": getattr(error, "status", None)}
+        return {
+            "error": str(error),
+            "write": error.happened.name.lower(),
+            "status": getattr(error, "status", None),
+            "kind": {causet.Denied: "denied", causet.TlsError: "tls"}.get(type(error)),
+        }
 
 
 def execute(session: causet.Session, name: str, key: str, value: Any = None) -> Any:
@@ -40,6 +52,16 @@ def execute(session: causet.Session, name: str, key: str, value: Any = None) -> 
         return None
     if name in ("delete", "delete_if_absent"):
         return session.delete(key, if_unchanged=condition)
+    if name == "put_after_conflict":
+        try:
+            session.put(key, value, if_unchanged=None)
+        except causet.KeyChanged as changed:
+            session.put(key, value, if_unchanged=changed.version)
+            return changed.entry and changed.entry.value
+        return "no conflict"
+    if name == "write_file":
+        pathlib.Path(key).write_bytes(value.encode())
+        return None
     assert name == "list", name
     entries = session.list(key, values=True)
     listed: list[Any] = []

@@ -148,11 +148,12 @@ class Addresses(unittest.TestCase):
             "alice:80": "http://alice:80",
             " HTTP://alice:80/ ": "http://alice:80",
             "[::1]:8090": "http://[::1]:8090",
+            "HTTPS://[::1]:8090/": "https://[::1]:8090",
         }.items():
             self.assertEqual(Node(address).name, name)
 
     def test_what_is_no_address_is_named(self) -> None:
-        for address in ["", "alice", "http://alice", "https://a:1", "a:1/kvs", "u:p@a:1", "a:1?x", "a:99999", "::1:80"]:
+        for address in ["", "alice", "http://alice", "ftp://a:1", "a:1/kvs", "a:1?x", "a:99999", "::1:80"]:
             with self.subTest(address), self.assertRaisesRegex(ValueError, "^a node is written http://HOST:PORT"):
                 Node(address)
         with self.assertRaisesRegex(ValueError, "at least one node"):

@@ -8,17 +8,19 @@
 A `Session` is never shown anything older than what it has seen, whichever node answers.
 """
 
-from .errors import Error, Happened, KeyChanged, Refused, Unavailable, Undecodable
+from .errors import Denied, Error, Happened, KeyChanged, Refused, TlsError, Unavailable, Undecodable
 from .session import ANYHOW, Entry, Session
 
 __all__ = [
     "ANYHOW",
+    "Denied",
     "Entry",
     "Error",
     "Happened",
     "KeyChanged",
     "Refused",
     "Session",
+    "TlsError",
     "Unavailable",
     "Undecodable",
 ]

@@ -9,6 +9,8 @@ channel that the request relied on is proven:
   error only if the content arrives.
 
 A read can be repeated, so it hopes for the echo. A write does so only if the node's last response had one.
+
+"Token" in this module means a metadata token. `Node` adds the access token.
 """
 
 from __future__ import annotations
@@ -23,6 +25,7 @@ from .route import Envelope, Route
 
 KEY_MAX_CHARS = 1024  # No node accepts a longer key, whatever its settings.
 MALFORMED = "0"  # JSON that is neither metadata nor a request body.
+NO_VERSION = b'{"stamp":1,"clocks":{}}'  # Metadata that is not the version of any key, present or absent.
 
 
 class Operation(NamedTuple):
@@ -40,8 +43,15 @@ class Operation(NamedTuple):
             body = b'{%s"causal-metadata":%s}' % (self.members, token.encode())
         return Request(self.method, self.path, body, ",".join(envelope.header))
 
+    def dry_run(self, method: str) -> Operation:
+        """Returns an operation that changes nothing, with the same target and the same need of a grant.
 
-DUMMY_READ = Operation("GET", "/kvs/-")
+        A read is simply made once more. A write becomes a write with `method`, under a condition that never holds.
+        """
+        if self.method == "GET":
+            return self
+        value = b'"value":null,' if method == "PUT" else b""
+        return Operation(method, self.path, b'%s"if-unchanged":%s,' % (value, NO_VERSION))
 
 
 class Needed:
@@ -77,22 +87,38 @@ class Attempt:
         self._needed = needed
 
     def run(self, operation: Operation) -> Answer:
-        """Executes the operation, or raises `Failure`, `Rejected` or `Undeliverable`."""
+        """Executes the operation, or raises `Failure`, `Rejected`, `Undeliverable` or `HandshakeFailed`."""
         while True:
-            if operation.members and operation.method in self._route.bodiless:
+            if self._loses_body(operation):
                 raise Undeliverable(self._route.obstacle())
             envelope = self._route.pack(operation.method, self._needed.tokens)
             if len(envelope.tokens) < len(self._needed.tokens):
-                self._merge()
+                self._merge(operation)
             elif answer := self._exchange(operation, envelope):
                 return answer
 
-    def _merge(self) -> None:
+    def _merge(self, operation: Operation) -> None:
         """Replaces several tokens by one: the metadata of a response covers every token of its request."""
-        envelope = self._route.pack("GET", self._needed.tokens)
-        if len(envelope.tokens) < 2:
+        try:
+            # A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+            self._merge_by(operation.dry_run("PUT"))
+        except Rejected as rejected:
+            if rejected.answer.status != 507 or operation.method != "DELETE":
+                raise
+            self._merge_by(operation.dry_run("DELETE"))
+
+    def _merge_by(self, dry_run: Operation) -> None:
+        envelope = self._route.pack(dry_run.method, self._needed.tokens)
+        if len(envelope.tokens) < 2 or self._loses_body(dry_run):
             raise Undeliverable(self._route.obstacle())
-        self._exchange(DUMMY_READ, envelope)
+        try:
+            self._exchange(dry_run, envelope)
+        except Failure as failure:
+            failure.happened = Happened.NO
+            raise
+
+    def _loses_body(self, operation: Operation) -> bool:
+        return bool(operation.members) and operation.method in self._route.bodiless
 
     def _exchange(self, operation: Operation, envelope: Envelope) -> Answer | None:
         """Returns None if nothing was applied, and more is now known about the route."""
@@ -130,7 +156,9 @@ class Attempt:
         return answer
 
     def _header_arrives(self, request: Request) -> bool:
-        probe = Request("GET", request.path, b"", f"{request.metadata},{MALFORMED}")
+        # A PUT without a value needs the grant to write, and cannot write.
+        method, body = ("GET", b"") if request.method == "GET" else ("PUT", b"{}")
+        probe = Request(method, request.path, body, f"{request.metadata},{MALFORMED}")
         return self._arrives(probe, "causal-metadata is malformed")
 
     def _body_arrives(self, operation: Operation) -> bool:
@@ -139,9 +167,6 @@ class Attempt:
         probe = Request(operation.method, path, MALFORMED.encode(), "")
         try:
             return self._arrives(probe, "Request body is not a JSON object")
-        except Failure as failure:
-            failure.happened = Happened.NO
-            raise
         except Rejected:
             # Some proxies reject a body that others would drop.
             if self._route.prefers_body and not operation.members:
@@ -151,6 +176,9 @@ class Attempt:
     def _arrives(self, probe: Request, expected_error: str) -> bool:
         try:
             self._send(probe)
+        except Failure as failure:
+            failure.happened = Happened.NO
+            raise
         except Rejected as rejected:
             if rejected.answer.status != 400 or rejected.answer.is_foreign:
                 raise

@@ -7,10 +7,12 @@ from collections import defaultdict
 from typing import Dict, Iterable, Iterator, List
 
 from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
+from .credentials import Credentials
 from .failures import Failures
 from .node import Answer, Failure, Node
 from .patience import Limits
 from .route import Route
+from .tls import HandshakeFailed
 
 SILENCE = 2.0  # An attempt is abandoned after this many silent seconds; doubled whenever all nodes have timed out.
 RETRY_MARGIN = 0.05  # No retry starts this close to the deadline: it would only leave the outcome of a write unknown.
@@ -22,8 +24,8 @@ PAUSE_MAX = 1.0
 class Cluster:
     """Asks one node after the other until there is an answer."""
 
-    def __init__(self, addresses: Iterable[str]) -> None:
-        self._nodes = [Node(address) for address in addresses]
+    def __init__(self, addresses: Iterable[str], credentials: Credentials) -> None:
+        self._nodes = [Node(address, credentials) for address in addresses]
         if not self._nodes:
             raise ValueError("a session needs at least one node")
 
@@ -40,13 +42,18 @@ class Cluster:
                 answer = Attempt(node, routes[node.name], limits, needed).run(operation)
             except Failure as failure:
                 failures.record(node.name, failure, is_late=time.monotonic() >= ends)
-            except (Rejected, Undeliverable) as reason:
+            except (Rejected, Undeliverable, HandshakeFailed) as reason:
                 node.rests_until = 0.0  # A node that refuses the request itself has not failed.
                 failures.exclude(node.name, reason)
             else:
                 node.rests_until = 0.0
+                # A denial counts only now: a request that all nodes deny must not change their order.
+                for other in self._nodes:
+                    if failures.was_denied_by(other.name):
+                        other.rests_until = time.monotonic() + REST
                 return answer
-            node.rests_until = time.monotonic() + REST
+            if not failures.was_denied_by(node.name):
+                node.rests_until = time.monotonic() + REST
             if failures.is_final:
                 break
         raise failures.error()

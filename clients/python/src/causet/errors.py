@@ -30,10 +30,12 @@ class Error(Exception):
 class KeyChanged(Error):
     """The key is not, or no longer, what `if_unchanged` says. Nothing was done."""
 
-    def __init__(self, key: str, entry: Optional[Entry]) -> None:
+    def __init__(self, key: str, entry: Optional[Entry], version: Optional[str] = None) -> None:
         super().__init__(key, entry)
         self.key = key
         self.entry = entry  # What the key is now: `if_unchanged` of the next attempt. None: there is no such key.
+        # Also for `if_unchanged`. A token that may not read the key gets only this, and `entry` is None.
+        self.version = version
 
     def __str__(self) -> str:
         return f"{self.key!r} has changed"
@@ -54,6 +56,30 @@ class Refused(Error):
         detail = f" ({self.detail})" if self.detail else ""
         earlier = "; an earlier attempt may have been done" if self.happened else ""
         return f"{self.asked} was refused: {self.status} {self.reason}{detail}{earlier}"
+
+
+class Denied(Refused):
+    """A node rejected the access token (401), or does not allow the request with it or without TLS (403).
+
+    Each other node was tried, and none served the request.
+    """
+
+
+class TlsError(Error):
+    """A node's certificate is not trusted, or the node does not speak TLS. Nothing was sent to that node.
+
+    Each other node was tried, and none served the request.
+    """
+
+    def __init__(self, node: str, reason: str, happened: Happened) -> None:
+        super().__init__(node, reason, happened)
+        self.node = node
+        self.reason = reason  # The cause, and its remedy.
+        self.happened = happened  # By another attempt of the same call.
+
+    def __str__(self) -> str:
+        earlier = "; an earlier attempt may have been done" if self.happened else ""
+        return f"no TLS connection to {self.node}: {self.reason}{earlier}"
 
 
 class Unavailable(Error):

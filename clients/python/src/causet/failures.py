@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from .attempt import Operation, Rejected, Undeliverable
-from .errors import Error, Happened, Refused, Unavailable
+from .errors import Denied, Error, Happened, Refused, TlsError, Unavailable
 from .node import Answer, Failure
+from .tls import HandshakeFailed
 
 
 class Failures:
@@ -17,6 +18,8 @@ class Failures:
         self._responses: dict[str, tuple[Answer, str]] = {}  # The latest one of each node, and its description.
         self._excluded: set[str] = set()
         self._full: Answer | None = None
+        self._denials: dict[str, Answer] = {}
+        self._handshakes: dict[str, str] = {}  # The cause of each failed TLS handshake.
         self.timeouts = 0
 
     def may_try(self, node: str) -> bool:
@@ -25,9 +28,21 @@ class Failures:
     def has_untried_besides(self, node: str) -> bool:
         return any(other != node and other not in self._said for other in self._nodes)
 
+    def was_denied_by(self, node: str) -> bool:
+        return node in self._denials
+
     @property
     def is_final(self) -> bool:
-        return self._is_in_doubt or self._excluded == self._nodes
+        return self._is_in_doubt or self._excluded == self._nodes or self._blames_credentials
+
+    @property
+    def _blames_credentials(self) -> bool:
+        """True if a node has rejected the credentials and no other node has shown that it might accept them.
+
+        The call then ends without waiting for nodes that are down.
+        """
+        is_rejected = bool(self._denials or self._handshakes)
+        return is_rejected and self._said.keys() == self._nodes and not self._responses
 
     @property
     def _is_in_doubt(self) -> bool:
@@ -45,21 +60,26 @@ class Failures:
             response = self._responses.get(node)
             self._said[node] = f"{response[1]}, then {failure.said}" if response else failure.said
 
-    def exclude(self, node: str, reason: Rejected | Undeliverable) -> None:
+    def exclude(self, node: str, reason: Rejected | Undeliverable | HandshakeFailed) -> None:
         """Records that the call need not try this node again. Raises `Refused` if no other node could do better."""
         self._excluded.add(node)
         self._responses.pop(node, None)
-        if isinstance(reason, Undeliverable):
+        if isinstance(reason, HandshakeFailed):
+            self._handshakes[node] = str(reason)
+        if not isinstance(reason, Rejected):
             self._said[node] = str(reason)
             return
         answer = reason.answer
         if answer.status < 300 and self._operation.method != "GET":
             # A success without metadata may be the response of a node, damaged on its way.
             self._happened = max(self._happened, Happened.MAYBE)
-        if answer.status != 507:
+        if answer.status in (401, 403) and not answer.is_foreign:
+            self._denials[node] = answer
+        elif answer.status == 507:
+            self._full = self._full or answer
+        else:
             raise self._refused(answer) from None
-        self._said[node] = f"507 {answer.members.get('error')}"
-        self._full = self._full or answer
+        self._said[node] = f"{answer.status} {answer.members.get('error')}"
 
     def error(self) -> Error:
         """Returns the error of a call that no node has served."""
@@ -67,12 +87,17 @@ class Failures:
         refusal = self._full or next((answer for answer in answers if answer.status == 429), None)
         if refusal and not self._is_in_doubt:
             return self._refused(refusal)
+        if self._blames_credentials and not self._is_in_doubt:
+            if self._denials:
+                return self._refused(next(iter(self._denials.values())), Denied)
+            node, cause = next(iter(self._handshakes.items()))
+            return TlsError(node, cause, self._happened)
         error = Unavailable(self._asked, self._said, self._happened)
         error.status = answers[0].status if answers else None
         return error
 
-    def _refused(self, answer: Answer) -> Refused:
+    def _refused(self, answer: Answer, kind: type[Refused] = Refused) -> Refused:
         said = dict(answer.members)
         reason = said.pop("error", "the answer is not that of a causet node")
         detail = said.get("detail") or ", ".join(f"{name}: {value}" for name, value in said.items())
-        return Refused(self._asked, answer.status, reason, detail, self._happened)
+        return kind(self._asked, answer.status, reason, detail, self._happened)

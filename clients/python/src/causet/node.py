@@ -12,6 +12,9 @@ import struct
 import time
 from typing import Any, Dict, List, NamedTuple, Optional, cast
 
+from .access_token import Bearer
+from .credential_file import ACCESS_TOKEN
+from .credentials import Credentials
 from .dialer import Dialer
 from .errors import Happened
 from .patience import Limits, Patience, PatientSocket
@@ -19,7 +22,9 @@ from .values import decode
 
 WAIT_NEEDS = 2.0  # With fewer seconds left, a node is asked not to wait: its reason says more than a timeout.
 
-ADDRESS = re.compile(r"(?:http://)?(?:\[(?P<ipv6>[\da-f:.]+)\]|(?P<host>[^\s/:?#@\[\]]+)):(?P<port>\d{1,5})/?", re.I)
+ADDRESS = re.compile(
+    r"(?:http(?P<tls>s)?://)?(?:\[(?P<ipv6>[\da-f:.]+)\]|(?P<host>[^\s/:?#@\[\]]+)):(?P<port>\d{1,5})/?", re.I
+)
 
 
 class Request(NamedTuple):
@@ -59,15 +64,21 @@ class Failure(Exception):
 class Node:
     """May be asked by several threads at once: each request has a connection to itself."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, credentials: Credentials = Credentials()) -> None:
         self._kept: List[http.client.HTTPConnection] = []
         self._process = os.getpid()
+        if "@" in address or ACCESS_TOKEN.search(address):
+            raise ValueError("a node's address has a user name or a token; give the token separately")
         parts = ADDRESS.fullmatch(address.strip())
         if parts is None or int(parts["port"]) > 65535:
-            raise ValueError(f"a node is written http://HOST:PORT, without path or user, not {address!r}")
+            scheme = "https" if address.strip().lower().startswith("https:") else "http"
+            raise ValueError(f"a node is written {scheme}://HOST:PORT, without path or user, not {address!r}")
         self.host = parts["ipv6"] or parts["host"]
         self.port = int(parts["port"])
-        self.name = f"http://[{self.host}]:{self.port}" if parts["ipv6"] else f"http://{self.host}:{self.port}"
+        authority = f"[{self.host}]:{self.port}" if parts["ipv6"] else f"{self.host}:{self.port}"
+        self.name = f"https://{authority}" if parts["tls"] else f"http://{authority}"
+        self._tls = credentials.tls if parts["tls"] else None
+        self._access_token = credentials.access_token
         self._dialer = Dialer(self.host, self.port)
         self.rests_until = 0.0  # After a failure, by `time.monotonic`.
         self.echoes: Optional[bool] = None  # Whether it echoed the latest `Causal-Metadata` header.
@@ -76,17 +87,34 @@ class Node:
         self._close()
 
     def ask(self, request: Request, limits: Limits) -> Answer:
+        """After a 401, which has no effect, sends the request again if there is another access token to try."""
+        source = self._access_token
+        if source is None:
+            return self._ask_once(request, None, limits)
+        rejected: List[Bearer] = []
+        bearer = source.current()
+        while (answer := self._ask_once(request, bearer, limits)).status == 401:
+            rejected.append(bearer)
+            if (alternative := source.alternative(rejected)) is None:
+                return answer
+            bearer = alternative
+        # Other statuses may come from a proxy, or precede the node's check of the token.
+        if answer.status in (200, 201, 404, 409):
+            source.confirm(bearer)
+        return answer
+
+    def _ask_once(self, request: Request, bearer: Optional[Bearer], limits: Limits) -> Answer:
         """One request, which is over at the deadline or after a long silence."""
         connection = self._connection()
         happened = Happened.NO
         try:
             if connection.sock is None:
-                connect(connection, self._dialer, limits)
+                self._connect(connection, limits)
             sock = cast(PatientSocket, connection.sock)
             sock.patience = Patience(limits, time.monotonic())
             sock.patience.left(time.monotonic())  # Nothing is sent after the deadline.
             happened = Happened.MAYBE
-            send(connection, request, limits.deadline)
+            send(connection, request, bearer, limits.deadline)
             with connection.getresponse() as response:
                 if response.status < 300:
                     happened = Happened.YES
@@ -113,6 +141,19 @@ class Node:
                 kept.close()
         return http.client.HTTPConnection(self.host, self.port)
 
+    def _connect(self, connection: http.client.HTTPConnection, limits: Limits) -> None:
+        connected = self._dialer.connect(limits.step, limits.deadline)
+        with connected:  # The patient socket takes the connection over, unless it cannot be made.
+            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            # To close it is to cut it off: nothing of a request that was given up arrives later.
+            connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            if self._tls is None:
+                connection.sock = PatientSocket(connected)
+                return
+            connection.sock = secured = self._tls.wrap(connected, self.host)
+        secured.patience = Patience(limits, time.monotonic())
+        self._tls.handshake(secured)
+
     def _close(self) -> None:
         while self._kept:
             self._kept.pop().close()
@@ -130,15 +171,10 @@ def is_open(sock: socket.socket) -> bool:
     return False
 
 
-def connect(connection: http.client.HTTPConnection, dialer: Dialer, limits: Limits) -> None:
-    connection.sock = PatientSocket(dialer.connect(limits.step, limits.deadline))
-    connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    # To close it is to cut it off: nothing of a request that was given up arrives later.
-    connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-
-
-def send(connection: http.client.HTTPConnection, request: Request, ends: float) -> None:
+def send(connection: http.client.HTTPConnection, request: Request, bearer: Optional[Bearer], ends: float) -> None:
     connection.putrequest(request.method, request.path, skip_accept_encoding=True)
+    if bearer:
+        connection.putheader("Authorization", bearer.header)
     if request.body:
         connection.putheader("Content-Length", str(len(request.body)))
     # A node that lacks what was seen may get it meanwhile. It gives up before it is given up.

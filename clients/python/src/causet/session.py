@@ -6,16 +6,22 @@ import copy
 import enum
 import itertools
 import json
+import os
 import threading
 from dataclasses import dataclass, field
-from typing import Any, Dict, FrozenSet, Iterable, Iterator, Literal, Optional, Tuple, Union, overload
+from typing import TYPE_CHECKING, Any, Dict, FrozenSet, Iterable, Iterator, Literal, Optional, Tuple, Union, overload
 from urllib.parse import quote, urlencode
 
+from .access_token import token_source
 from .attempt import Needed, Operation
 from .cluster import Cluster
+from .credentials import Credentials
 from .errors import KeyChanged, Undecodable
 from .node import Answer
 from .values import defect
+
+if TYPE_CHECKING:
+    import ssl
 
 PAGE = 1000  # Keys that are asked for at once by `Session.list`.
 SAVED = "a saved session is a text that `save` has returned"
@@ -45,17 +51,31 @@ Known = Union[Entry, str, None, Anyhow]
 class Session:
     """Reads and writes keys, and is never shown anything older than what it has seen, whichever node answers.
 
-    `nodes` are written `http://HOST:PORT` or `HOST:PORT`. The first one that works is asked; the others stand in.
-    A call that has no answer after `deadline` seconds raises `Unavailable`.
+    `nodes` are written `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, which means `http`. The first one that
+    works is asked; the others stand in. A call that has no answer after `deadline` seconds raises `Unavailable`.
+
+    `token` or `token_file` gives the access token. Certificates are verified against `ca_file`, or else against the
+    system's; `ssl_context` replaces both. The session follows changes of the two files.
 
     Any number of threads may use a session at once. It needs no closing.
     """
 
-    def __init__(self, nodes: Union[str, Iterable[str]], deadline: float = 10.0) -> None:
+    def __init__(
+        self,
+        nodes: Union[str, Iterable[str]],
+        deadline: float = 10.0,
+        *,
+        token: Optional[str] = None,
+        token_file: Union[str, os.PathLike[str], None] = None,
+        ca_file: Union[str, os.PathLike[str], None] = None,
+        ssl_context: Optional[ssl.SSLContext] = None,
+    ) -> None:
+        credentials = Credentials(token_source(token, token_file), ca_file, ssl_context)
+        del token  # Error reporters show the variables of a traceback.
         if not deadline > 0:
             raise ValueError(f"deadline is a number of seconds above 0, not {deadline!r}")
         self.deadline = deadline
-        self._cluster = Cluster([nodes] if isinstance(nodes, str) else nodes)
+        self._cluster = Cluster([nodes] if isinstance(nodes, str) else nodes, credentials)
         self._begin()
 
     def get(self, key: str) -> Optional[Entry]:
@@ -142,7 +162,7 @@ class Session:
             members["if-unchanged"] = compared(known)
         answer = self._ask(method, path(key), **members)
         if answer.status == 409:
-            raise KeyChanged(key, entry(key, answer))
+            raise KeyChanged(key, entry(key, answer), answer.token)
         return answer
 
 
