@@ -26,6 +26,7 @@ mod settings;
 mod shards;
 mod signals;
 mod status;
+mod token;
 mod variables;
 mod verify;
 mod view;
@@ -79,6 +80,7 @@ enum Command {
     Reshard(reshard::ReshardArgs),
     AddMember(reshard::AddMemberArgs),
     Forget(forget::ForgetArgs),
+    Token(token::TokenArgs),
     Export(export::ExportArgs),
     Import(import::ImportArgs),
     /// Test a running cluster for causal consistency
@@ -114,6 +116,7 @@ pub fn run() -> ExitCode {
         Command::Completions(args) => manual::complete(&args),
         Command::Man(args) => manual::man(&args),
         Command::Forget(args) => forget::run(&args, &variables),
+        Command::Token(args) => token::run(&args, &variables),
         Command::Export(args) => export::run(&args, &variables),
         Command::Import(args) => import::run(&args, &variables),
         Command::Verify(args) => verify::run(&args, &variables),

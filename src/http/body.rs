@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap};
+use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
 use actix_web::web::Payload;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -45,6 +45,12 @@ pub(super) async fn read(
         return Err(ApiError::BodyTooLarge { limit_bytes });
     }
     collect(payload, limits, reservation).await
+}
+
+/// True if the headers announce a body.
+pub(super) fn is_declared(headers: &HeaderMap) -> bool {
+    let length = headers.get(CONTENT_LENGTH);
+    length.is_some_and(|length| length != "0") || headers.contains_key(TRANSFER_ENCODING)
 }
 
 async fn collect(

@@ -2,7 +2,7 @@
 
 use actix_cors::Cors;
 use actix_web::http::Method;
-use actix_web::http::header::{CONTENT_TYPE, RETRY_AFTER};
+use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 
 use super::request::PREFER;
 use super::response::CAUSAL_METADATA;
@@ -12,12 +12,13 @@ use crate::config::ANY_ORIGIN;
 const MAX_AGE: usize = 3_600;
 
 /// Returns middleware that lets scripts from `origins` use every route and read the
-/// `Causal-Metadata` and `Retry-After` headers.
+/// `Causal-Metadata`, `Retry-After` and `WWW-Authenticate` headers. The middleware answers a
+/// preflight itself, so a preflight needs no token.
 pub(super) fn allowing(origins: &[String]) -> Cors {
     let cors = Cors::default()
         .allowed_methods([Method::GET, Method::HEAD, Method::PUT, Method::DELETE])
-        .allowed_headers([CONTENT_TYPE, CAUSAL_METADATA, PREFER])
-        .expose_headers([CAUSAL_METADATA, RETRY_AFTER])
+        .allowed_headers([AUTHORIZATION, CONTENT_TYPE, CAUSAL_METADATA, PREFER])
+        .expose_headers([CAUSAL_METADATA, RETRY_AFTER, WWW_AUTHENTICATE])
         .max_age(MAX_AGE);
     if origins.iter().any(|origin| origin == ANY_ORIGIN) {
         return cors.allow_any_origin().send_wildcard();

@@ -1,26 +1,29 @@
-//! The steps that run around every handler. Before the handler, this module reads the body.
-//! Afterwards it turns errors into responses, closes the connection if necessary, and records
-//! metrics.
+//! The steps that run around every handler. Before the handler, this module authorizes the request
+//! and reads the body. Afterwards it turns errors into responses, closes the connection if
+//! necessary, and records metrics.
 //!
-//! Every route reads the body, even for a GET or an unknown path, because a connection with an
-//! unread body cannot be reused. The steps are a wrapper function because middleware would box one
-//! more future for each request.
+//! The body of an authorized request is always read, even for a GET or an unknown path, because a
+//! connection with an unread body cannot be reused. The steps are a wrapper function because
+//! middleware would box one more future for each request.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use actix_http::ConnectionType;
 use actix_web::http::header::{HeaderValue, RETRY_AFTER};
 use actix_web::http::{Method, StatusCode};
 use actix_web::web::{self, Data, Payload};
-use actix_web::{HttpRequest, HttpResponse, Route};
+use actix_web::{HttpRequest, HttpResponse};
 use tokio::time::Instant;
 
+use super::access::{self, Caller};
 use super::body::{self, BodyLimits, BodyTimeout};
 use super::budget::BodyBudget;
 use super::connection::ConnectionState;
-use super::error::ApiError;
+use super::error::{ApiError, Refusal};
 use super::handlers::operator;
-use super::request::Request;
+use super::request::{self, Request};
+use super::route::Route;
 use super::state::{SharedState, Worker};
 use crate::metrics::Metrics;
 
@@ -53,28 +56,30 @@ pub(super) enum BodyKind {
     Ignored,
 }
 
-/// The settings that all HTTP methods of one path share.
-#[derive(Debug, Clone, Copy)]
+/// The settings for the requests of one handler.
+#[derive(Debug, Clone)]
 pub(super) struct Endpoint {
+    /// `None` if the handler answers requests with an unknown path or method.
+    pub(super) route: Option<Route>,
     /// The `route` label in the request metrics.
-    pub(super) label: &'static str,
+    pub(super) label: Rc<str>,
     pub(super) body: BodyKind,
 }
 
 impl Endpoint {
-    /// Returns an actix-web route that reads the body, calls `handler`, turns an error into a
-    /// response, and records metrics.
-    pub(super) fn to(self, handler: impl Handler) -> Route {
+    /// Returns an actix-web route that authorizes the request, reads the body, calls `handler`,
+    /// turns an error into a response, and records metrics.
+    pub(super) fn to(self, handler: impl Handler) -> actix_web::Route {
         web::to(
             move |http: HttpRequest, payload: Payload, worker: Data<Worker>| {
-                let handler = handler.clone();
+                let (this, handler) = (self.clone(), handler.clone());
                 async move {
                     let started = Instant::now();
-                    let result = self.call(handler, &http, payload, &worker).await;
-                    let response = self.finish(result, &http, &worker.shared);
+                    let result = this.call(handler, &http, payload, &worker).await;
+                    let response = this.finish(result, &http, &worker.shared);
                     if let Some(router) = worker.router() {
                         let metrics = router.handle().metrics();
-                        self.record(metrics, http.method(), response.status(), started.elapsed());
+                        this.record(metrics, http.method(), response.status(), started.elapsed());
                     }
                     response
                 }
@@ -83,14 +88,14 @@ impl Endpoint {
     }
 
     async fn call(
-        self,
+        &self,
         handler: impl Handler,
         http: &HttpRequest,
         payload: Payload,
         worker: &Worker,
     ) -> Result<HttpResponse, ApiError> {
-        let connection = http.conn_data::<ConnectionState>();
-        if connection.is_some_and(ConnectionState::has_undeclared_body) {
+        let caller = self.authorize(http, &worker.shared)?;
+        if has_undeclared_body(http) {
             return Err(ApiError::BodyWithoutLength);
         }
         // The reservation lasts until the handler returns, so it covers parked requests.
@@ -106,6 +111,7 @@ impl Endpoint {
         let shared = &worker.shared;
         handler(&Request {
             http,
+            caller,
             body,
             router,
             shared,
@@ -113,16 +119,29 @@ impl Endpoint {
         .await
     }
 
+    fn authorize(&self, http: &HttpRequest, shared: &SharedState) -> Result<Caller, Refusal> {
+        access::authorize(self.route, http, &shared.security).inspect_err(|refusal| {
+            if shared.refusal_log.allows(request::sender(http)) {
+                // The path is left out, because a client may have put its token there.
+                let (method, route) = (method_label(http.method()), &self.label);
+                let sender = request::sender_name(http);
+                log::warn!("refused a request from {sender} ({method} {route}): {refusal}");
+            }
+        })
+    }
+
     /// Converts a handler's error into an error response, sets `Retry-After`, and closes the
     /// connection if necessary.
     fn finish(
-        self,
+        &self,
         result: Result<HttpResponse, ApiError>,
         http: &HttpRequest,
         shared: &SharedState,
     ) -> HttpResponse {
         let error = result.as_ref().err();
-        let is_body_unread = error.is_some_and(ApiError::leaves_body_unread);
+        let is_body_unread = error.is_some_and(|error| {
+            error.leaves_body_unread(body::is_declared(http.headers()) || has_undeclared_body(http))
+        });
         let may_have_written =
             error.is_some_and(ApiError::may_have_applied) && !http.method().is_safe();
         let mut response = result.unwrap_or_else(ApiError::into_response);
@@ -144,18 +163,14 @@ impl Endpoint {
         response
     }
 
-    fn record(self, metrics: &Metrics, method: &Method, status: StatusCode, elapsed: Duration) {
-        // A client can invent methods. These share one label, so that the number of series is
-        // bounded.
-        let known = ["GET", "PUT", "DELETE", "POST", "HEAD", "OPTIONS", "PATCH"];
-        let method = known.into_iter().find(|it| *it == method.as_str());
-        let labels = [self.label, method.unwrap_or("other"), status.as_str()];
+    fn record(&self, metrics: &Metrics, method: &Method, status: StatusCode, elapsed: Duration) {
+        let labels = [&*self.label, method_label(method), status.as_str()];
         metrics.requests.with_label_values(&labels).inc();
-        let latency = metrics.latency.with_label_values(&[self.label]);
+        let latency = metrics.latency.with_label_values(&[&*self.label]);
         latency.observe(elapsed.as_secs_f64());
     }
 
-    fn body_limits(self, shared: &SharedState) -> BodyLimits {
+    fn body_limits(&self, shared: &SharedState) -> BodyLimits {
         let timeout = Duration::from_millis(shared.limits.client_timeout_ms);
         match self.body {
             BodyKind::Client | BodyKind::Ignored => BodyLimits {
@@ -169,10 +184,22 @@ impl Endpoint {
         }
     }
 
-    fn budget(self, shared: &SharedState) -> &BodyBudget {
+    fn budget<'a>(&self, shared: &'a SharedState) -> &'a BodyBudget {
         match self.body {
             BodyKind::Peer => &shared.peer_bodies,
             BodyKind::Client | BodyKind::Forwarded | BodyKind::Ignored => &shared.client_bodies,
         }
     }
+}
+
+fn has_undeclared_body(http: &HttpRequest) -> bool {
+    let connection = http.conn_data::<ConnectionState>();
+    connection.is_some_and(ConnectionState::has_undeclared_body)
+}
+
+/// A client can invent methods. These share one label, so that the number of series is bounded.
+fn method_label(method: &Method) -> &'static str {
+    let known = ["GET", "PUT", "DELETE", "POST", "HEAD", "OPTIONS", "PATCH"];
+    let method = known.into_iter().find(|it| *it == method.as_str());
+    method.unwrap_or("other")
 }

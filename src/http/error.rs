@@ -2,7 +2,7 @@
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
-use actix_web::http::header::{ACCEPT_ENCODING, ALLOW, HeaderValue};
+use actix_web::http::header::{ACCEPT_ENCODING, ALLOW, HeaderValue, WWW_AUTHENTICATE};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -18,6 +18,7 @@ use crate::service::ServiceError;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.status_and_text().1)]
 pub(super) enum ApiError {
+    Refused(#[from] Refusal),
     NoSuchRoute,
     MethodNotAllowed {
         allow: HeaderValue,
@@ -49,6 +50,21 @@ pub(super) enum ApiError {
     Service(#[from] ServiceError),
 }
 
+/// The reason why a sender may not use a route. The text is the `"detail"` of the response, and is
+/// also logged, so it quotes nothing of the request. The body was not read, and nothing was applied.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("this node serves plain HTTP only for /health and /ready; use https://")]
+    TlsRequired,
+    #[error("this route needs a connection from another node of the cluster")]
+    PeersOnly,
+    #[error("{0}")]
+    Unauthenticated(&'static str),
+    /// `token` is the token's name.
+    #[error("the token {token} lacks {needed}")]
+    NotGranted { token: String, needed: &'static str },
+}
+
 impl From<InvalidRequest> for ApiError {
     fn from(error: InvalidRequest) -> Self {
         Self::Service(ServiceError::Invalid(error))
@@ -56,6 +72,7 @@ impl From<InvalidRequest> for ApiError {
 }
 
 const BAD_REQUEST: StatusCode = StatusCode::BAD_REQUEST;
+const FORBIDDEN: StatusCode = StatusCode::FORBIDDEN;
 const NOT_FOUND: StatusCode = StatusCode::NOT_FOUND;
 const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
 
@@ -82,7 +99,11 @@ impl ApiError {
     }
 
     /// True if part of the request body was not read, so the connection cannot be reused.
-    pub(super) fn leaves_body_unread(&self) -> bool {
+    /// `has_body` tells whether the request has one.
+    pub(super) fn leaves_body_unread(&self, has_body: bool) -> bool {
+        if let Self::Refused(_) = self {
+            return has_body;
+        }
         matches!(
             self,
             Self::BodyTooLarge { .. }
@@ -101,6 +122,12 @@ impl ApiError {
         };
         let mut header = None;
         match self {
+            Self::Refused(refusal) => {
+                body.detail = Some(refusal.to_string());
+                if status == StatusCode::UNAUTHORIZED {
+                    header = Some((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")));
+                }
+            }
             Self::MethodNotAllowed { allow } => header = Some((ALLOW, allow)),
             Self::UnsupportedEncoding(encoding) => {
                 body.detail = Some(format!(
@@ -132,6 +159,7 @@ impl ApiError {
 
     fn status_and_text(&self) -> (StatusCode, &'static str) {
         match self {
+            Self::Refused(refusal) => refusal_status_and_text(refusal),
             Self::NoSuchRoute => (NOT_FOUND, "No such route"),
             Self::MethodNotAllowed { .. } => (StatusCode::METHOD_NOT_ALLOWED, "Method not allowed"),
             Self::UnsupportedEncoding(_) => (
@@ -154,6 +182,15 @@ impl ApiError {
             Self::CannotStart(_) => service_status_and_text(&ServiceError::Starting),
             Self::Service(error) => service_status_and_text(error),
         }
+    }
+}
+
+fn refusal_status_and_text(refusal: &Refusal) -> (StatusCode, &'static str) {
+    match refusal {
+        Refusal::TlsRequired => (FORBIDDEN, "HTTPS is required"),
+        Refusal::PeersOnly => (FORBIDDEN, "Route is for peers only"),
+        Refusal::Unauthenticated(_) => (StatusCode::UNAUTHORIZED, "Token is missing or unknown"),
+        Refusal::NotGranted { .. } => (FORBIDDEN, "Token does not grant this request"),
     }
 }
 

@@ -10,14 +10,17 @@
 //! | `error` | every error response: its status and its JSON body |
 //! | `budget`, `body` | reading request bodies within limits of size, time and total memory |
 //! | `json` | splitting a JSON body into its fields |
-//! | `request`, `response` | request headers; building responses |
+//! | `target`, `request`, `response` | the path and query; request headers; building responses |
+//! | `access`, `audit` | the rule for access to each route; the log of admin actions |
 //! | `endpoint` | the steps before and after every handler |
 //! | `handlers` | one function for each route and method |
-//! | `routes`, `series` | the route table; the request metrics that start at 0 |
+//! | `route`, `routes`, `series` | the routes; their handlers; the request metrics that start at 0 |
 //! | `acceptor` | telling links, peers' calls and clients apart; their connection slots |
 //! | `connection`, `cors`, [`server`] | timeouts on each connection; the listener and its workers |
 
 mod acceptor;
+mod access;
+mod audit;
 mod body;
 mod budget;
 mod connection;
@@ -29,12 +32,15 @@ mod handlers;
 mod json;
 mod request;
 mod response;
+mod route;
 mod routes;
 mod series;
 pub mod server;
 mod state;
+mod target;
 
 pub use self::acceptor::{Acceptor, ConnectionLimits};
+pub use self::route::Route;
 pub use self::routes::configure;
 pub use self::series::start_request_series;
 pub use self::state::SharedState;

@@ -9,6 +9,7 @@ use actix_web::http::header::{HeaderMap, HeaderName};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
+use super::access::Caller;
 use super::json;
 use super::response::CAUSAL_METADATA;
 use super::state::SharedState;
@@ -19,10 +20,11 @@ use crate::service::{NodeHandle, Router};
 /// The header for a client's preferences (RFC 7240).
 pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
 
-/// A request whose body has been read completely.
+/// A request that was authorized, and whose body has been read completely.
 #[derive(Debug)]
 pub(super) struct Request<'a> {
     pub(super) http: &'a HttpRequest,
+    pub(super) caller: Caller,
     pub(super) body: Bytes,
     pub(super) router: &'a Router,
     pub(super) shared: &'a SharedState,
@@ -41,22 +43,14 @@ impl Request<'_> {
         self.shared
     }
 
-    /// Returns the last segment of the path, still percent-encoded. This avoids actix-web's `Path`
-    /// extractor, which silently replaces invalid UTF-8.
-    pub(super) fn last_segment(&self) -> &str {
-        let path = self.http.uri().path();
-        path.rsplit_once('/').map_or(path, |(_, segment)| segment)
-    }
-
     /// Returns the sender's IP address, or `None` if the request did not come through a socket.
     pub(super) fn sender(&self) -> Option<IpAddr> {
-        self.http.peer_addr().map(|address| address.ip())
+        sender(self.http)
     }
 
     /// Returns the sender's IP address for a log line.
     pub(super) fn sender_name(&self) -> String {
-        self.sender()
-            .map_or_else(|| "an unknown address".to_owned(), |ip| ip.to_string())
+        sender_name(self.http)
     }
 
     /// True if the request has a `Causal-Metadata` header. The response then gets one too.
@@ -89,6 +83,14 @@ impl Request<'_> {
     pub(super) fn preferred_replicas(&self) -> Option<usize> {
         preference(self.http.headers(), "replicas")?.try_into().ok()
     }
+}
+
+pub(super) fn sender(request: &HttpRequest) -> Option<IpAddr> {
+    request.peer_addr().map(|address| address.ip())
+}
+
+pub(super) fn sender_name(request: &HttpRequest) -> String {
+    sender(request).map_or_else(|| "an unknown address".to_owned(), |ip| ip.to_string())
 }
 
 fn malformed_metadata(error: impl std::error::Error) -> InvalidRequest {

@@ -23,6 +23,7 @@ pub struct SharedState {
     pub(super) acceptor: Option<Acceptor>,
     pub(super) misspelled_metadata_log: LogLimiter,
     pub(super) malformed_call_log: LogLimiter,
+    pub(super) refusal_log: LogLimiter,
 }
 
 impl SharedState {
@@ -39,6 +40,7 @@ impl SharedState {
             acceptor: None,
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
+            refusal_log: LogLimiter::new(uptime),
         }
     }
 

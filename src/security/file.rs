@@ -12,7 +12,7 @@ use rustix::fs::{Mode, OFlags};
 use crate::encoding;
 
 /// A larger file is refused. The limit leaves room for about 30,000 tokens.
-const FILE_MAX_BYTES: u64 = 4 << 20;
+pub(super) const FILE_MAX_BYTES: u64 = 4 << 20;
 
 /// The path of a file, with the flag or variable that names it.
 #[derive(Debug, Clone, PartialEq, Eq)]

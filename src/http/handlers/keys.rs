@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use actix_web::HttpResponse;
-use actix_web::http::header::HeaderValue;
-use actix_web::http::{Method, StatusCode};
+use actix_web::http::{Method, StatusCode, Uri};
 use bytes::Bytes;
-use percent_encoding::percent_decode_str;
 use serde_json::value::RawValue;
 
 use crate::core::causality::losses::lost_to_json;
@@ -19,6 +17,7 @@ use crate::core::wire::forward::{
 use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, Request};
 use crate::http::response::{self, CHUNK_BYTES, SharedBody};
+use crate::http::target;
 
 /// The longest time to live, in seconds: 100 years.
 const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
@@ -26,28 +25,31 @@ const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
 /// The bytes to reserve for a typical response, in addition to its value and metadata.
 const OTHER_MEMBERS_BYTES: usize = 96;
 
-/// Reads, writes or deletes the key in the path.
-pub(in crate::http) async fn execute(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+/// Reads the key in the path.
+pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let result = request.router().kvs(parse(request, KvsMethod::Get)).await?;
+    Ok(print(&result, request.has_metadata_header()))
+}
+
+/// Writes or deletes the key in the path.
+pub(in crate::http) async fn write(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let method = match *request.http.method() {
-        Method::GET | Method::HEAD => KvsMethod::Get,
-        Method::PUT => KvsMethod::Put,
         Method::DELETE => KvsMethod::Delete,
-        _ => {
-            let allow = HeaderValue::from_static("GET, HEAD, PUT, DELETE");
-            return Err(ApiError::MethodNotAllowed { allow });
-        }
+        _ => KvsMethod::Put,
     };
-    let result = request.router().kvs(parse(request, method)).await?;
+    let mut result = request.router().kvs(parse(request, method)).await?;
+    // The key's owner does not know the token, so the value is withheld here.
+    if let KvsOutcome::Conflict(stored) = &mut result.outcome {
+        let key = target::key(request.http.uri()).decode_utf8_lossy();
+        stored.take_if(|_| !request.caller.may(|grants| grants.may_read(&key)));
+    }
     Ok(print(&result, request.has_metadata_header()))
 }
 
 /// Parses a request. A malformed request becomes [`KvsOperation::Invalid`] and does not fail here.
 /// The service layer may find another error, such as an unavailable shard, that takes precedence.
 fn parse(request: &Request<'_>, method: KvsMethod) -> KvsRequest {
-    let key = parse_key(
-        request.last_segment(),
-        request.shared().limits.key_max_chars,
-    );
+    let key = parse_key(request.http.uri(), request.shared().limits.key_max_chars);
     let invalid = |error| KvsOperation::Invalid {
         key: key.clone().ok(),
         method,
@@ -133,8 +135,8 @@ fn warn_of_misspelled_metadata(request: &Request<'_>, body: &ClientBody<'_>) {
 
 /// Parses a key. Only this node checks `max_chars`: an owner with a lower setting still executes the
 /// forwarded request, so the result does not depend on the choice of owner.
-fn parse_key(segment: &str, max_chars: usize) -> Result<Key, InvalidRequest> {
-    let text = percent_decode_str(segment).decode_utf8();
+fn parse_key(uri: &Uri, max_chars: usize) -> Result<Key, InvalidRequest> {
+    let text = target::key(uri).decode_utf8();
     let text = text.map_err(|_| InvalidRequest::KeyNotUtf8)?;
     Key::within(&text, max_chars).ok_or(InvalidRequest::KeyTooLong)
 }

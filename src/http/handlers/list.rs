@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
-use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -14,7 +13,7 @@ use crate::core::store::ListQuery;
 use crate::core::wire::forward::{InvalidRequest, ListPage};
 use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, Request};
-use crate::http::response;
+use crate::http::{response, target};
 
 /// The number of keys on a page if the query has no `limit`.
 const LIMIT_DEFAULT: usize = 100;
@@ -74,12 +73,12 @@ fn list_body<'a>(
 
 /// Parses the query string. The error tells the client which parameter is wrong.
 fn parse_query(query: &str) -> Result<ListQuery, String> {
-    let mut parameters = split_query(query)?;
+    let mut parameters = target::parameters(query)?;
     let mut take = |name| parameters.remove(name);
     let query = ListQuery {
         limit: take("limit").map_or(Ok(LIMIT_DEFAULT), |text| parse_limit(&text))?,
         values: take("values").map_or(Ok(false), |text| parse_values_flag(&text))?,
-        prefix: take("prefix").unwrap_or_default(),
+        prefix: take(target::PREFIX).unwrap_or_default(),
         after: take("after").unwrap_or_default(),
     };
     match parameters.keys().next() {
@@ -88,24 +87,6 @@ fn parse_query(query: &str) -> Result<ListQuery, String> {
         )),
         None => Ok(query),
     }
-}
-
-/// Splits a query string into names and decoded values.
-///
-/// `form_urlencoded` and actix-web's `Query` are not used because they replace invalid UTF-8 with
-/// U+FFFD. A bad `prefix` or `after` would then list the wrong keys instead of getting a 400.
-fn split_query(query: &str) -> Result<BTreeMap<&str, String>, String> {
-    let mut parameters = BTreeMap::new();
-    for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let value = value.replace('+', " ");
-        let value = percent_decode_str(&value).decode_utf8();
-        let value = value.map_err(|_| format!("{name} is not valid UTF-8"))?;
-        if parameters.insert(name, value.into_owned()).is_some() {
-            return Err(format!("{name} is given twice"));
-        }
-    }
-    Ok(parameters)
 }
 
 fn parse_limit(text: &str) -> Result<usize, String> {

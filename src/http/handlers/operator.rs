@@ -1,7 +1,5 @@
 //! Routes for operators, health probes and tools (contract §5).
 
-use std::convert::Infallible;
-
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
@@ -9,11 +7,13 @@ use futures::stream;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
+use crate::http::audit;
 use crate::http::connection::ConnectionState;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response::{self, CHUNK_BYTES};
 use crate::metrics::as_gauge;
+use crate::security::tokens::Grants;
 use crate::service::{ServiceError, admin, export};
 
 /// `GET /health`: succeeds whenever the process is running.
@@ -37,10 +37,12 @@ pub(in crate::http) fn while_loading(request: &HttpRequest) -> Result<HttpRespon
     }
 }
 
-/// `GET /ready`: succeeds if the node is currently serving clients.
+/// `GET /ready`: succeeds if the node is currently serving clients. The reason for a stalled
+/// start names other members, so it needs the grant that `GET /view` needs.
 pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let readiness = admin::check_ready(request.handle()).await;
     if readiness == Err(ServiceError::Starting)
+        && request.caller.may(Grants::may_monitor)
         && let Some(reason) = admin::why_not_started(request.handle()).await
     {
         return Err(ApiError::CannotStart(reason));
@@ -124,7 +126,8 @@ pub(in crate::http) async fn survey(request: &Request<'_>) -> Result<HttpRespons
 /// `GET /internal/v1/export`: a snapshot of this node's keys as JSON lines, for `causet export`.
 /// With the query `report`, a first line tells which writes the snapshot includes.
 pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let (report, snapshot) = export::snapshot(request.handle()).await?;
+    let start = export::snapshot(request.handle());
+    let (report, snapshot) = audit::record(request, "start an export".to_owned(), start).await?;
     if let Some(connection) = request.http.conn_data::<ConnectionState>()
         && let Some(permit) = request.handle().permit_pauses()
     {
@@ -135,8 +138,14 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
     // The last line holds the key count, so that the reader can detect a truncated export.
     let end = format!("{{\"end\":{}}}\n", snapshot.keys());
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
-    let chunks = lines.chain([end]).map(Bytes::from);
+    let (caller, security) = (request.caller.clone(), request.shared().security.clone());
+    // An export can last for hours, so it must not outlive its token.
+    let chunks = lines.chain([end]).map(move |chunk| {
+        let is_granted = caller.refreshed(&security).may(Grants::may_administer);
+        let chunk = is_granted.then(|| Bytes::from(chunk));
+        chunk.ok_or("an export was ended because its token was revoked")
+    });
     Ok(HttpResponse::Ok()
         .content_type("application/jsonl")
-        .streaming(stream::iter(chunks.map(Ok::<_, Infallible>))))
+        .streaming(stream::iter(chunks)))
 }

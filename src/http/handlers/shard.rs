@@ -11,7 +11,7 @@ use crate::core::id::ShardId;
 use crate::core::replication::replica::MemberProgress;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
-use crate::http::{json, response};
+use crate::http::{audit, json, response, target};
 use crate::service::{ServiceError, admin};
 
 /// `GET /shard/ids`: lists the IDs of all shards.
@@ -50,14 +50,18 @@ pub(in crate::http) async fn key_count(request: &Request<'_>) -> Result<HttpResp
 /// `PUT /shard/add-member/<id>`: makes the node named in the body an owner of the shard.
 pub(in crate::http) async fn add_member(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let node = NodeBody::parse(&request.body)?.address;
-    admin::add_to_shard(request.handle(), node, shard_id(request)?).await?;
+    let shard = shard_id(request)?;
+    let change = admin::add_to_shard(request.handle(), node, shard);
+    audit::record(request, format!("add {node} to shard {shard}"), change).await?;
     Ok(response::result(StatusCode::OK, "node added to shard"))
 }
 
 /// `PUT /shard/reshard`: changes the number of shards. Responds once the nodes have copied the keys
 /// of their new shards.
 pub(in crate::http) async fn reshard(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    admin::reshard(request.handle(), parse_shard_count(&request.body)?).await?;
+    let count = parse_shard_count(&request.body)?;
+    let change = admin::reshard(request.handle(), count);
+    audit::record(request, format!("set the shard count to {count}"), change).await?;
     Ok(response::result(StatusCode::OK, "resharded"))
 }
 
@@ -90,8 +94,7 @@ pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpRespons
 
 /// Returns the shard ID at the end of the path. A malformed ID counts as an unknown shard.
 fn shard_id(request: &Request<'_>) -> Result<ShardId, ServiceError> {
-    request
-        .last_segment()
+    target::last_segment(request.http.uri())
         .parse()
         .map_err(|_| ServiceError::NoSuchShard)
 }

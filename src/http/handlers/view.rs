@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::core::id::Address;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
-use crate::http::{json, response};
+use crate::http::{audit, json, response};
 use crate::service::admin::{self, ViewAddition, ViewRemoval};
 
 /// `GET /view`: lists the nodes that are believed to be up.
@@ -21,7 +21,9 @@ pub(in crate::http) async fn read(request: &Request<'_>) -> Result<HttpResponse,
 /// `PUT /view`: adds a node to the view (the list of live nodes). The body names the node.
 pub(in crate::http) async fn add(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let node = NodeBody::parse(&request.body)?.address;
-    Ok(match admin::add_to_view(request.handle(), node).await? {
+    let change = admin::add_to_view(request.handle(), node);
+    let addition = audit::record(request, format!("add {node} to the view"), change).await?;
+    Ok(match addition {
         ViewAddition::Added => response::result(StatusCode::CREATED, "added"),
         ViewAddition::AlreadyPresent => response::result(StatusCode::OK, "already present"),
     })
@@ -36,7 +38,13 @@ pub(in crate::http) async fn remove(request: &Request<'_>) -> Result<HttpRespons
         Some("true") => true,
         Some(_) => return Err(ApiError::MalformedForget),
     };
-    let result = match admin::remove_from_view(request.handle(), body.address, forget).await? {
+    let action = if forget {
+        format!("forget {}", body.address)
+    } else {
+        format!("remove {} from the view", body.address)
+    };
+    let change = admin::remove_from_view(request.handle(), body.address, forget);
+    let result = match audit::record(request, action, change).await? {
         ViewRemoval::Removed => "deleted",
         ViewRemoval::Forgotten => "forgotten",
     };

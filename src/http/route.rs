@@ -1,0 +1,155 @@
+//! The routes of a node.
+//!
+//! The route table is built from [`Route::ALL`]. The handler of a route and the rule for access to
+//! it are exhaustive matches over [`Route`], so a new route does not compile until it has both.
+
+use actix_web::http::Method;
+
+use crate::transport::{Call, http};
+
+/// A path, with those of its methods that share a handler and a rule for access.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// Reads a key.
+    ReadKey,
+    /// Writes or deletes a key.
+    WriteKey,
+    /// A call from another node.
+    Peer(Call),
+    /// Lists keys.
+    ListKeys,
+    /// Lists the nodes that are up.
+    ReadView,
+    /// Adds a node to the view.
+    AddToView,
+    /// Removes a node from the view, or forgets it.
+    RemoveFromView,
+    /// The liveness probe.
+    Health,
+    /// The readiness probe.
+    Ready,
+    /// Returns the metrics.
+    Metrics,
+    /// Returns a summary of this node's data.
+    Digest,
+    /// Returns all data of this node.
+    Export,
+    /// Returns the writes that each member has, for an export.
+    Survey,
+    /// Lists the shards.
+    ShardIds,
+    /// Returns this node's shard.
+    OwnShard,
+    /// Returns the progress of the last reshard.
+    ShardStatus,
+    /// Changes the number of shards.
+    Reshard,
+    /// Lists the owners of a shard.
+    ShardMembers,
+    /// Counts the keys of a shard.
+    KeyCount,
+    /// Adds an owner to a shard.
+    AddMember,
+}
+
+impl Route {
+    /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
+    pub const ALL: [Self; 23] = [
+        Self::ReadKey,
+        Self::WriteKey,
+        Self::Peer(Call::Forward),
+        Self::Peer(Call::Write),
+        Self::Peer(Call::Join),
+        Self::Peer(Call::Report),
+        Self::ListKeys,
+        Self::ReadView,
+        Self::AddToView,
+        Self::RemoveFromView,
+        Self::Health,
+        Self::Ready,
+        Self::Metrics,
+        Self::Digest,
+        Self::Export,
+        Self::Survey,
+        Self::ShardIds,
+        Self::OwnShard,
+        Self::ShardStatus,
+        Self::Reshard,
+        Self::ShardMembers,
+        Self::KeyCount,
+        Self::AddMember,
+    ];
+
+    /// Returns the path. It may end with a `{parameter}`, which stands for one segment.
+    pub fn pattern(self) -> String {
+        let pattern = match self {
+            Self::Peer(call) => return http::path(call),
+            Self::ReadKey | Self::WriteKey => "/kvs/{key}",
+            Self::ListKeys => "/kvs",
+            Self::ReadView | Self::AddToView | Self::RemoveFromView => "/view",
+            Self::Health => "/health",
+            Self::Ready => "/ready",
+            Self::Metrics => "/metrics",
+            Self::Digest => "/internal/v1/digest",
+            Self::Export => "/internal/v1/export",
+            Self::Survey => "/internal/v1/survey",
+            Self::ShardIds => "/shard/ids",
+            Self::OwnShard => "/shard/node-shard-id",
+            Self::ShardStatus => "/shard/status",
+            Self::Reshard => "/shard/reshard",
+            Self::ShardMembers => "/shard/members/{id}",
+            Self::KeyCount => "/shard/key-count/{id}",
+            Self::AddMember => "/shard/add-member/{id}",
+        };
+        pattern.to_owned()
+    }
+
+    /// Returns the methods. actix-web omits the body of a response to HEAD.
+    pub fn methods(self) -> &'static [Method] {
+        match self {
+            Self::WriteKey => const { &[Method::PUT, Method::DELETE] },
+            Self::Peer(_) => const { &[Method::POST] },
+            Self::AddToView | Self::Reshard | Self::AddMember => const { &[Method::PUT] },
+            Self::RemoveFromView => const { &[Method::DELETE] },
+            Self::ReadKey
+            | Self::ListKeys
+            | Self::ReadView
+            | Self::Health
+            | Self::Ready
+            | Self::Metrics
+            | Self::Digest
+            | Self::Export
+            | Self::Survey
+            | Self::ShardIds
+            | Self::OwnShard
+            | Self::ShardStatus
+            | Self::ShardMembers
+            | Self::KeyCount => const { &[Method::GET, Method::HEAD] },
+        }
+    }
+
+    /// Returns the `route` label in the request metrics.
+    pub(super) fn label(self) -> String {
+        match self {
+            Self::Peer(call) => call.name().to_owned(),
+            Self::ListKeys => "/kvs (list)".to_owned(),
+            _ => {
+                let pattern = self.pattern();
+                let literal = pattern.split("/{").next();
+                literal.unwrap_or_default().to_owned()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_call_has_a_route() {
+        for call in Call::ALL {
+            assert!(Route::ALL.contains(&Route::Peer(call)), "{call:?}");
+        }
+    }
+}

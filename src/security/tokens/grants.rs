@@ -1,0 +1,108 @@
+//! The rights that a token can have.
+
+use std::fmt;
+
+/// One right. No grant implies another, except that `Admin` implies `Monitor`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Grant {
+    /// Read and list the keys that start with this prefix, which must not be empty.
+    Read(String),
+    /// Read and list all keys.
+    ReadAll,
+    /// Write and delete the keys that start with this prefix, which must not be empty.
+    Write(String),
+    /// Write and delete all keys.
+    WriteAll,
+    /// Read the metrics, the digest, the view and the shard map.
+    Monitor,
+    /// Change the view and the shard map, and export all data.
+    Admin,
+}
+
+/// The rights of one token, in the order in which they were given.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Grants(Vec<Grant>);
+
+impl Grants {
+    /// Returns the grants that allow every request of a client.
+    pub fn all() -> Self {
+        Self(vec![Grant::ReadAll, Grant::WriteAll, Grant::Admin])
+    }
+
+    /// Returns the single grants.
+    pub fn as_slice(&self) -> &[Grant] {
+        &self.0
+    }
+
+    /// True if every key that starts with `start` may be read, including `start` itself.
+    pub fn may_read(&self, start: &str) -> bool {
+        self.0.iter().any(|grant| match grant {
+            Grant::Read(prefix) => start.starts_with(prefix),
+            other => *other == Grant::ReadAll,
+        })
+    }
+
+    /// True if `key` may be written and deleted.
+    pub fn may_write(&self, key: &str) -> bool {
+        self.0.iter().any(|grant| match grant {
+            Grant::Write(prefix) => key.starts_with(prefix),
+            other => *other == Grant::WriteAll,
+        })
+    }
+
+    /// True if the state of the cluster may be read.
+    pub fn may_monitor(&self) -> bool {
+        self.0.contains(&Grant::Monitor) || self.may_administer()
+    }
+
+    /// True if the cluster may be changed and exported.
+    pub fn may_administer(&self) -> bool {
+        self.0.contains(&Grant::Admin)
+    }
+
+    /// Checks that a token can have these grants.
+    ///
+    /// # Errors
+    /// If there is none, or a prefix is empty. That is usually an unset variable in a script, and
+    /// would grant all keys.
+    pub fn check(&self) -> Result<(), String> {
+        let wide = self.0.iter().find_map(|grant| match grant {
+            Grant::Read(prefix) if prefix.is_empty() => Some(Grant::ReadAll),
+            Grant::Write(prefix) if prefix.is_empty() => Some(Grant::WriteAll),
+            _ => None,
+        });
+        match wide {
+            Some(wide) => Err(format!("a prefix is empty; to grant all keys, use {wide}")),
+            None if self.0.is_empty() => Err("a token needs at least one grant".to_owned()),
+            None => Ok(()),
+        }
+    }
+}
+
+impl FromIterator<Grant> for Grants {
+    fn from_iter<I: IntoIterator<Item = Grant>>(grants: I) -> Self {
+        Self(grants.into_iter().collect())
+    }
+}
+
+/// The spelling in the tokens file. A prefix is a JSON string.
+impl fmt::Display for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let quoted = |prefix: &str| serde_json::Value::from(prefix);
+        match self {
+            Self::Read(prefix) => write!(f, "read={}", quoted(prefix)),
+            Self::ReadAll => f.write_str("read-all"),
+            Self::Write(prefix) => write!(f, "write={}", quoted(prefix)),
+            Self::WriteAll => f.write_str("write-all"),
+            Self::Monitor => f.write_str("monitor"),
+            Self::Admin => f.write_str("admin"),
+        }
+    }
+}
+
+impl fmt::Display for Grants {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words: Vec<String> = self.0.iter().map(Grant::to_string).collect();
+        f.write_str(&words.join(" "))
+    }
+}
