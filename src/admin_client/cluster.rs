@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use tokio::time::sleep;
 
 use super::AdminClient;
+use super::denial::DenialKind;
 use super::endpoint::Endpoint;
 use super::error::AdminError;
 use crate::core::id::Address;
@@ -114,6 +115,22 @@ impl AdminClient {
     pub(crate) async fn check_is_replica(&self, node: &Endpoint) -> Result<(), AdminError> {
         let IgnoredAny = self.get_json(node, "/health").await?;
         Ok(())
+    }
+
+    /// Fails if the node denies the scheme or does not know the token. It needs no grant, because
+    /// the node checks both before it finds that the path has no route.
+    pub(crate) async fn check_credentials(&self, node: &Endpoint) -> Result<(), AdminError> {
+        match self.get(node, "/").await {
+            // A proxy may refuse this path and pass others.
+            Err(error)
+                if error
+                    .denial()
+                    .is_some_and(|it| it.kind != DenialKind::Other) =>
+            {
+                Err(error)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Returns whether the node serves clients.

@@ -1,7 +1,7 @@
 //! The network location of a replica, as an operator writes it.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use awc::http::Uri;
@@ -9,55 +9,97 @@ use awc::http::Uri;
 use crate::core::id::Address;
 
 /// The host and port at which a replica accepts HTTP requests. It is parsed from
-/// `http://HOST:PORT` or `HOST:PORT`, and displayed as `HOST:PORT`.
+/// `https://HOST:PORT`, `http://HOST:PORT` or `HOST:PORT`, and displayed as `HOST:PORT`. Only the
+/// first form uses TLS.
 ///
 /// The replica's peers may know it by a different address, for example when it runs in a container
 /// with a published port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     authority: String,
+    uses_tls: bool,
 }
 
-/// The error for a string that is not a valid [`Endpoint`].
+/// The error for a string that is not a valid [`Endpoint`]. It does not quote the string, which
+/// may contain a token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected http://HOST:PORT")]
-pub struct ParseEndpointError;
+pub enum ParseEndpointError {
+    /// The string is more or less than a scheme, a host and a port.
+    #[error("expected http://HOST:PORT or https://HOST:PORT")]
+    Malformed,
+    /// The string has a user name or a password.
+    #[error("a URL takes no user or token; set CAUSET_TOKEN, or use --token-file")]
+    HasCredentials,
+}
+
+impl Endpoint {
+    /// Returns the same host and port, to be contacted with or without TLS.
+    pub(crate) fn with_tls(self, uses_tls: bool) -> Self {
+        Self { uses_tls, ..self }
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.uses_tls
+    }
+
+    /// Returns the endpoint of a member that this node has named. It has this node's scheme, so
+    /// that no response can make a command leave TLS.
+    pub(crate) fn of_member(&self, member: Address) -> Self {
+        Self::from(member).with_tls(self.uses_tls)
+    }
+
+    /// True if the host is `localhost` or a loopback address. No name is looked up.
+    pub(crate) fn is_loopback(&self) -> bool {
+        let (host, _port) = self.authority.rsplit_once(':').unwrap_or_default();
+        let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host.eq_ignore_ascii_case("localhost") || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
+    }
+
+    fn plain(authority: String) -> Self {
+        Self {
+            authority,
+            uses_tls: false,
+        }
+    }
+}
 
 impl FromStr for Endpoint {
     type Err = ParseEndpointError;
 
     fn from_str(text: &str) -> Result<Self, ParseEndpointError> {
+        if text.contains('@') {
+            return Err(ParseEndpointError::HasCredentials);
+        }
         let text = text.trim();
-        let authority = text.strip_prefix("http://").unwrap_or(text);
+        let (scheme, authority) = text.split_once("://").unwrap_or(("http", text));
+        let uses_tls = match scheme.to_ascii_lowercase().as_str() {
+            "http" => false,
+            "https" => true,
+            _ => return Err(ParseEndpointError::Malformed),
+        };
         let authority = authority.strip_suffix('/').unwrap_or(authority);
         let uri: Uri = format!("http://{authority}/")
             .parse()
-            .map_err(|_| ParseEndpointError)?;
+            .map_err(|_| ParseEndpointError::Malformed)?;
         let is_only_authority = uri
             .authority()
             .is_some_and(|parsed| parsed.as_str() == authority);
-        if !is_only_authority || uri.port_u16().is_none() || authority.contains('@') {
-            return Err(ParseEndpointError);
+        if !is_only_authority || uri.port_u16().is_none() {
+            return Err(ParseEndpointError::Malformed);
         }
-        Ok(Self {
-            authority: authority.to_owned(),
-        })
+        Ok(Self::plain(authority.to_owned()).with_tls(uses_tls))
     }
 }
 
 impl From<Address> for Endpoint {
     fn from(address: Address) -> Self {
-        Self {
-            authority: address.to_string(),
-        }
+        Self::plain(address.to_string())
     }
 }
 
 impl From<SocketAddr> for Endpoint {
     fn from(socket: SocketAddr) -> Self {
-        Self {
-            authority: socket.to_string(),
-        }
+        Self::plain(socket.to_string())
     }
 }
 
@@ -84,18 +126,51 @@ mod tests {
         for text in [
             "",
             "alice",
-            "https://a:1",
+            "ftp://a:1",
             "http://a:1/kvs",
             "http://a:b",
             "a:1?x",
-            "u@a:1",
             "a:",
         ] {
             assert_eq!(
                 text.parse::<Endpoint>(),
-                Err(ParseEndpointError),
+                Err(ParseEndpointError::Malformed),
                 "{text:?}"
             );
+        }
+        for text in ["u@a:1", "https://u:token@a:1"] {
+            let parsed = text.parse::<Endpoint>();
+            assert_eq!(parsed, Err(ParseEndpointError::HasCredentials));
+        }
+    }
+
+    #[test]
+    fn a_member_is_contacted_with_the_scheme_of_the_node_that_named_it() {
+        for (text, uses_tls) in [
+            ("https://a:1", true),
+            ("HTTPS://a:1/", true),
+            ("http://a:1", false),
+            ("a:1", false),
+        ] {
+            let node: Endpoint = text.parse().unwrap();
+            let member = node.of_member("b:2".parse().unwrap());
+            assert_eq!((node.uses_tls(), member.uses_tls()), (uses_tls, uses_tls));
+        }
+    }
+
+    #[test]
+    fn only_loopback_addresses_and_localhost_stay_on_this_machine() {
+        let is_loopback = |text: &str| text.parse::<Endpoint>().unwrap().is_loopback();
+        for text in [
+            "127.0.0.9:1",
+            "[::1]:1",
+            "[::ffff:127.0.0.1]:1",
+            "LocalHost:1",
+        ] {
+            assert!(is_loopback(text), "{text}");
+        }
+        for text in ["10.0.0.1:1", "localhost.example:1", "127.0.0.1.example:1"] {
+            assert!(!is_loopback(text), "{text}");
         }
     }
 }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use awc::error::{ConnectError, SendRequestError};
 
+use super::denial::Denial;
 use super::endpoint::Endpoint;
 use super::response::Response;
 
-/// The reason why a request got no complete response.
+/// The reason why a request was denied, or got no complete response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RequestError {
     /// The connection could not be opened. The request was not sent.
@@ -23,6 +24,9 @@ pub(crate) enum RequestError {
     /// The response was not complete in time. The request may have taken effect.
     #[error("no response within {0:?}")]
     TimedOut(Duration),
+    /// The credentials of one side were not accepted. The request had no effect.
+    #[error(transparent)]
+    Denied(#[from] Denial),
 }
 
 impl RequestError {
@@ -37,6 +41,10 @@ impl RequestError {
             SendRequestError::Connect(ConnectError::Timeout) => {
                 Self::ConnectTimedOut(connect_timeout)
             }
+            SendRequestError::Connect(ConnectError::Io(error)) => match error.downcast() {
+                Ok(denial) => Self::Denied(denial),
+                Err(error) => Self::ConnectFailed(error.to_string()),
+            },
             SendRequestError::Connect(error) => Self::ConnectFailed(error.to_string()),
             SendRequestError::Url(error) => Self::ConnectFailed(error.to_string()),
             SendRequestError::Response(error) => {
@@ -61,12 +69,27 @@ pub(crate) enum AdminError {
     /// The response had an error status, or its body did not have the expected format.
     #[error("{node} did not respond like a causet replica: {}", response.summary())]
     Unexpected { node: Endpoint, response: Response },
+    /// The credentials of one side were not accepted. The request had no effect.
+    #[error("cannot use {node}: {denial}")]
+    Denied { node: Endpoint, denial: Denial },
 }
 
 impl AdminError {
-    pub(super) fn no_response(node: &Endpoint, cause: RequestError) -> Self {
+    /// Returns the error for a request to `node` that failed with `cause`.
+    pub(crate) fn at(node: &Endpoint, cause: impl Into<RequestError>) -> Self {
         let node = node.clone();
-        Self::NoResponse { node, cause }
+        match cause.into() {
+            RequestError::Denied(denial) => Self::Denied { node, denial },
+            cause => Self::NoResponse { node, cause },
+        }
+    }
+
+    /// Returns the denial, if that is the reason for the failure.
+    pub(crate) fn denial(&self) -> Option<&Denial> {
+        match self {
+            Self::Denied { denial, .. } => Some(denial),
+            Self::NoResponse { .. } | Self::Unexpected { .. } => None,
+        }
     }
 
     pub(super) fn unexpected(node: &Endpoint, response: Response) -> Self {
@@ -82,8 +105,6 @@ fn describe(cause: &RequestError) -> String {
         RequestError::ConnectTimedOut(limit) | RequestError::TimedOut(limit) => {
             format!(" within {limit:?}")
         }
-        RequestError::ConnectFailed(reason) | RequestError::Interrupted(reason) => {
-            format!(": {reason}")
-        }
+        _ => format!(": {cause}"),
     }
 }

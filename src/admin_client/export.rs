@@ -14,7 +14,6 @@ use serde::Deserialize;
 use super::endpoint::Endpoint;
 use super::error::{AdminError, RequestError};
 use super::progress::Progress;
-use super::response::Response;
 use super::{AdminClient, RESPONSE_MAX_BYTES};
 use crate::core::replication::survey::{NodeReport, Survey};
 
@@ -53,22 +52,24 @@ impl AdminClient {
         &self,
         node: &Endpoint,
     ) -> Result<(Option<NodeReport>, ExportStream), AdminError> {
-        let no_response = |cause| AdminError::no_response(node, cause);
+        let failed = |cause: RequestError| AdminError::at(node, cause);
         // With `Connection: close`, the replica would hand the end of the export to its kernel,
         // which does not wait long for a paused reader.
-        let url = format!("http://{node}/internal/v1/export?report");
-        let request = self.http.request(Method::GET, url);
-        let progress = self.dialers.progress(request.get_uri());
+        let request = self
+            .pools
+            .request(Method::GET, node, "/internal/v1/export?report");
+        let request = self.authorize(request);
+        let progress = self.pools.progress(request.get_uri());
         let sent = progress.watch(Box::pin(request.send())).await;
         let mut response = sent
-            .map_err(no_response)?
-            .map_err(|error| no_response(RequestError::classify(error, self.connect_timeout)))?;
+            .map_err(failed)?
+            .map_err(|error| failed(RequestError::classify(error, self.connect_timeout)))?;
         let status = response.status().as_u16();
         if status != 200 {
             let body = progress.watch(response.body().limit(RESPONSE_MAX_BYTES));
-            let body = body.await.map_err(no_response)?.unwrap_or_default();
-            let body = String::from_utf8_lossy(&body).into_owned();
-            return Err(AdminError::unexpected(node, Response { status, body }));
+            let body = body.await.map_err(failed)?.unwrap_or_default();
+            let response = self.unless_denied(status, &body).map_err(failed)?;
+            return Err(AdminError::unexpected(node, response));
         }
         let mut stream = ExportStream {
             body: response.boxed_local(),
@@ -76,7 +77,7 @@ impl AdminClient {
             buffer: Vec::new(),
             lines: 0,
         };
-        let report = stream.take_report().await.map_err(no_response)?;
+        let report = stream.take_report().await.map_err(failed)?;
         Ok((report, stream))
     }
 }

@@ -1,7 +1,7 @@
 //! Single requests to `/kvs/KEY` (contract §2), for `import`, `verify` and `demo`.
 //!
-//! The caller chooses the replica and the metadata, and gets the response whatever its status. The
-//! client never retries.
+//! The caller chooses the replica and the metadata, and gets every response that is not a denial.
+//! The client never retries.
 
 use std::time::Duration;
 

@@ -5,11 +5,16 @@
 //! follows redirects: each command has its own retry policy. It must be created and used inside a
 //! running `actix_rt::System`.
 //!
+//! The client presents its [`Credentials`] on every request. A response with status 401 or 403
+//! never reaches a caller as a response: like a refused certificate, it becomes a [`Denial`].
+//!
 //! The key commands (`get`, `put`, `delete` and `list`) use the `causet-client` library instead,
 //! because they need its sessions and its failover.
 
 mod cluster;
 mod connector;
+mod credentials;
+mod denial;
 mod digest;
 mod endpoint;
 mod error;
@@ -23,13 +28,17 @@ mod tests;
 
 use std::time::Duration;
 
+use awc::ClientRequest;
 use awc::http::Method;
-use awc::{ClientRequest, Connector};
+use awc::http::header::AUTHORIZATION;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::cluster::{
     ClusterStatus, ForgetOutcome, MemberStatus, Readiness, ViewOutcome,
 };
+pub use self::credentials::Credentials;
+pub(crate) use self::credentials::exposure_warning;
+pub(crate) use self::denial::{Denial, DenialKind};
 pub(crate) use self::digest::{Digest, Lag};
 pub use self::endpoint::{Endpoint, ParseEndpointError};
 pub(crate) use self::error::{AdminError, RequestError};
@@ -46,15 +55,11 @@ pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest responses are digests, with about 55 bytes for each entry of a vector clock.
 const RESPONSE_MAX_BYTES: usize = 64 << 20;
 
-/// The client closes a pooled connection that has been idle for this long. A replica would close it
-/// later.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Sends operators' requests to any replica. Clones share one connection pool.
 #[derive(Clone)]
 pub(crate) struct AdminClient {
-    http: awc::Client,
-    dialers: connector::Dialers,
+    pools: connector::Pools,
+    credentials: Credentials,
     connect_timeout: Duration,
     /// The time limit for a whole request, from connecting to the end of the response body. `None`
     /// means that a request fails only after [`STALL_TIMEOUT`] without progress.
@@ -63,38 +68,34 @@ pub(crate) struct AdminClient {
 }
 
 impl AdminClient {
+    /// Like [`Self::with_credentials`], for plain HTTP without a token.
+    pub(crate) fn new() -> Self {
+        Self::with_credentials(&Credentials::default())
+    }
+
     /// Returns a client that opens a new connection for each request, so that a request never fails
     /// because of a stale connection.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn with_credentials(credentials: &Credentials) -> Self {
         Self {
             reuses_connections: false,
-            ..Self::pooled(DEFAULT_TIMEOUT)
+            ..Self::pooled(DEFAULT_TIMEOUT, credentials)
         }
     }
 
     /// Returns a client that reuses connections, for commands that send many requests. The number
-    /// of connections is not limited.
-    pub(crate) fn pooled(connect_timeout: Duration) -> Self {
-        let dialers = connector::Dialers::default();
-        let connector = Connector::new()
-            .connector(dialers.clone())
-            .limit(0)
-            .timeout(connect_timeout)
-            .conn_keep_alive(IDLE_TIMEOUT);
-        // awc's own timeout ends at the response head, so `send` applies one that covers the body.
-        let http = awc::Client::builder()
-            .connector(connector)
-            .disable_timeout()
-            .disable_redirects()
-            .no_default_headers()
-            .finish();
+    /// of connections is not limited. `connect_timeout` includes the TLS handshake.
+    pub(crate) fn pooled(connect_timeout: Duration, credentials: &Credentials) -> Self {
         Self {
-            http,
-            dialers,
+            pools: connector::Pools::new(connect_timeout, credentials),
+            credentials: credentials.clone(),
             connect_timeout,
             timeout: Some(DEFAULT_TIMEOUT),
             reuses_connections: true,
         }
+    }
+
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.credentials
     }
 
     /// Returns a copy of this client that limits each request to `timeout`.
@@ -115,7 +116,7 @@ impl AdminClient {
     }
 
     fn request(&self, method: Method, node: &Endpoint, path: &str) -> ClientRequest {
-        let request = self.http.request(method, format!("http://{node}{path}"));
+        let request = self.pools.request(method, node, path);
         if self.reuses_connections {
             request
         } else {
@@ -123,14 +124,33 @@ impl AdminClient {
         }
     }
 
+    /// Adds the token to `request`, if there is one.
+    fn authorize(&self, request: ClientRequest) -> ClientRequest {
+        match self.credentials.header() {
+            Some(value) => request.insert_header((AUTHORIZATION, value)),
+            None => request,
+        }
+    }
+
+    /// Returns the response with this status and body, or the denial that it expresses.
+    fn unless_denied(&self, status: u16, body: &[u8]) -> Result<Response, RequestError> {
+        let body = String::from_utf8_lossy(body).into_owned();
+        let response = Response { status, body };
+        match Denial::of_response(&response, self.credentials.token_origin()) {
+            Some(denial) => Err(denial.into()),
+            None => Ok(response),
+        }
+    }
+
     /// Sends a request with an optional JSON body, and reads the whole response. An HTTP error
-    /// status is not treated as a failure.
+    /// status is not treated as a failure, unless it is a denial.
     async fn send(
         &self,
         request: ClientRequest,
         body: Option<String>,
     ) -> Result<Response, RequestError> {
-        let progress = self.dialers.progress(request.get_uri());
+        let request = self.authorize(request);
+        let progress = self.pools.progress(request.get_uri());
         // Boxed because awc's futures are large, and every caller's future would contain them.
         let exchange = Box::pin(async {
             let sent = match body {
@@ -142,10 +162,7 @@ impl AdminClient {
                 .map_err(|error| RequestError::classify(error, self.connect_timeout))?;
             let body = response.body().limit(RESPONSE_MAX_BYTES).await;
             let body = body.map_err(|error| RequestError::Interrupted(error.to_string()))?;
-            Ok(Response {
-                status: response.status().as_u16(),
-                body: String::from_utf8_lossy(&body).into_owned(),
-            })
+            self.unless_denied(response.status().as_u16(), &body)
         });
         match self.timeout {
             None => progress.watch(exchange).await?,
@@ -156,7 +173,7 @@ impl AdminClient {
     }
 
     /// Sends a request to `path` on `node`, and returns the response even if its status is an
-    /// error.
+    /// error other than a denial.
     async fn call(
         &self,
         method: Method,
@@ -164,8 +181,9 @@ impl AdminClient {
         path: &str,
         body: Option<String>,
     ) -> Result<Response, AdminError> {
-        let response = self.send(self.request(method, node, path), body).await;
-        response.map_err(|cause| AdminError::no_response(node, cause))
+        let request = self.request(method, node, path);
+        let response = self.send(request, body).await;
+        response.map_err(|cause| AdminError::at(node, cause))
     }
 
     async fn get(&self, node: &Endpoint, path: &str) -> Result<Response, AdminError> {

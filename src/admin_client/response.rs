@@ -1,6 +1,8 @@
 //! An HTTP response that has been read to its end.
 
-use serde::Deserialize;
+use std::collections::HashMap;
+
+use serde_json::value::RawValue;
 
 /// The status and body of a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,22 +15,31 @@ pub(crate) struct Response {
 impl Response {
     /// Returns the `"error"` field of a JSON body.
     pub(crate) fn error_text(&self) -> Option<String> {
-        #[derive(Deserialize)]
-        struct Body {
-            error: String,
-        }
-        let body: Body = serde_json::from_str(&self.body).ok()?;
-        Some(body.error)
+        self.text_field("error")
+    }
+
+    /// Returns the `"detail"` field of a JSON body.
+    pub(super) fn detail(&self) -> Option<String> {
+        self.text_field("detail")
+    }
+
+    fn text_field(&self, name: &str) -> Option<String> {
+        let body: HashMap<String, &RawValue> = serde_json::from_str(&self.body).ok()?;
+        serde_json::from_str(body.get(name)?.get()).ok()
     }
 
     /// Summarizes the response in one line, for use in an error message. The line holds the status
     /// and the body's error text. If the body has no error text, the line quotes the start of the
     /// body.
     pub(crate) fn summary(&self) -> String {
+        format!("{} {}", self.status, self.first_line())
+    }
+
+    /// Returns the start of the error text, or else of the body.
+    pub(super) fn first_line(&self) -> String {
         let text = self.error_text().unwrap_or_else(|| self.body.clone());
         let line = text.lines().next().unwrap_or_default();
-        let line: String = line.chars().take(120).collect();
-        format!("{} {line}", self.status)
+        line.chars().take(120).collect()
     }
 }
 

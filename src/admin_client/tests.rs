@@ -62,7 +62,7 @@ async fn a_response_that_is_not_http_is_an_error() {
 #[actix_rt::test]
 async fn a_request_may_have_taken_effect_if_the_replica_closes_without_a_response() {
     let node = serve_once("").await;
-    let client = AdminClient::pooled(DEFAULT_TIMEOUT);
+    let client = AdminClient::pooled(DEFAULT_TIMEOUT, &Credentials::default());
     let request = KeyRequest::new(Method::GET, "k");
     let error = client.send_key_request(&node, &request).await.unwrap_err();
     assert!(error.may_have_taken_effect(), "{error}");
@@ -128,7 +128,7 @@ async fn an_export_fails_if_the_replica_freezes_during_it() {
 #[actix_rt::test]
 async fn a_request_without_a_timeout_fails_if_the_replica_freezes() {
     let node = freeze_after("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{").await;
-    let client = AdminClient::pooled(DEFAULT_TIMEOUT).without_timeout();
+    let client = AdminClient::pooled(DEFAULT_TIMEOUT, &Credentials::default()).without_timeout();
     let request = KeyRequest::new(Method::PUT, "k");
     assert_stalled(client.send_key_request(&node, &request).await);
 }

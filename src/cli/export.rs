@@ -25,7 +25,7 @@ use super::progress::KeyCounter;
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
-use crate::admin_client::AdminClient;
+use crate::admin_client::Credentials;
 use crate::core::id::ShardId;
 use crate::core::id::writer::ShardRange;
 
@@ -53,6 +53,8 @@ const AFTER_HELP: &str = "\
 Example:
 
   causet export --node http://127.0.0.1:8082 --output backup.jsonl
+
+A token needs the grant admin.
 
 Exit codes: 0 all keys were written, 1 some are missing, 2 bad arguments.";
 
@@ -131,15 +133,17 @@ async fn export(
     node: &NodeArgs,
     variables: &Variables,
 ) -> Result<u64, ExportError> {
-    let node = &node.choose(variables).await.map_err(ExportError::Usage)?;
-    let client = &AdminClient::new();
+    let candidates = node.candidates(variables).map_err(ExportError::Usage)?;
+    let target = candidates.choose().await;
+    let (client, node) = (&target.client(), &target.node);
     let mut exporter = Exporter {
         output,
         keys: 0,
         counter: KeyCounter::default(),
     };
-    let survey = &survey::take(client, node, exporter.patience()).await?;
-    for warning in survey::warnings(survey) {
+    exporter.warn_of_exposure(&target.credentials).await?;
+    let (survey, denials) = &survey::take(client, node, exporter.patience()).await?;
+    for warning in survey::warnings(survey, denials) {
         output.warn(warning).await?;
     }
     let mut patience = exporter.patience();
@@ -174,11 +178,22 @@ impl Exporter<'_> {
         Patience::new(self.output.is_shared_with_stderr())
     }
 
+    /// Shows the warning about a token on plain HTTP, unless it would land between the keys.
+    async fn warn_of_exposure(&self, credentials: &Credentials) -> Result<(), ExportError> {
+        let has_room = self.keys == 0 || !self.output.is_shared_with_stderr();
+        match credentials.take_exposure_warning() {
+            Some(warning) if has_room => self.output.warn(warning).await,
+            _ => Ok(()),
+        }
+    }
+
     async fn copy_shards(&mut self, sources: &Sources<'_>) -> Result<(), ExportError> {
         let count = sources.status.shard_count;
         for range in (0..count).filter_map(|shard| ShardRange::new(ShardId(shard), count)) {
             // A failure from here on is final: another replica would repeat the written lines.
-            let (source, mut stream) = sources.open(range, self.patience()).await?;
+            let opened = sources.open(range, self.patience()).await;
+            self.warn_of_exposure(sources.client.credentials()).await?;
+            let (source, mut stream) = opened?;
             let interrupted = |cause| ExportError::Interrupted(source.clone(), cause);
             while let Some(batch) = stream.next_batch().await.map_err(interrupted)? {
                 self.output.write(batch.bytes).await?;

@@ -4,11 +4,11 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
-use super::node_args::NodeArgs;
+use super::node_args::{NodeArgs, Target};
 use super::output::eprint_line;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
-use crate::admin_client::{AdminClient, AdminError, Endpoint, ForgetOutcome};
+use crate::admin_client::{AdminError, Endpoint, ForgetOutcome};
 use crate::core::id::Address;
 
 /// Stop the cluster from waiting for a replica that is gone.
@@ -39,6 +39,8 @@ of this machine:
 
   causet forget 10.10.0.4:8090 --node http://127.0.0.1:8082
 
+A token needs the grant admin.
+
 Exit codes: 0 the replica is forgotten, 1 failure or unknown outcome, 2 bad arguments, or no \
 terminal and no --yes.";
 
@@ -48,19 +50,19 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
         return fail(USAGE_ERROR, &reason);
     }
     let address = args.address;
-    let node = match block_on(args.node.choose(variables)) {
-        Ok(node) => &node.clone(),
+    let target = match block_on(args.node.choose(variables)) {
+        Ok(target) => target,
         Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    let up = match block_on(async { AdminClient::new().view(node).await }) {
+    let up = match block_on(async { target.client().view(&target.node).await }) {
         Ok(view) => view.contains(&address),
         Err(reason) => return fail(FAILED, &reason),
     };
-    eprint_line(&consequences(address, node, up));
+    eprint_line(&consequences(address, &target.node, up));
     if !args.yes && !confirm(address, &mut io::stdin().lock()) {
         return fail(FAILED, &"nothing was done");
     }
-    match block_on(forget(address, node)) {
+    match block_on(forget(address, &target)) {
         Ok(()) => succeed(&format!("{address} is forgotten\n")),
         Err(reason) => fail(FAILED, &reason),
     }
@@ -94,8 +96,9 @@ fn confirm(address: Address, input: &mut impl BufRead) -> bool {
     read && (answer.eq_ignore_ascii_case("y") || answer.eq_ignore_ascii_case("yes"))
 }
 
-async fn forget(address: Address, node: &Endpoint) -> Result<(), String> {
-    match AdminClient::new().forget(node, address).await {
+async fn forget(address: Address, target: &Target) -> Result<(), String> {
+    let node = &target.node;
+    match target.client().forget(node, address).await {
         Ok(ForgetOutcome::Forgotten) => Ok(()),
         Ok(ForgetOutcome::UnknownMember) => Err(format!("{node} knows no replica {address}")),
         Err(AdminError::Unexpected { response, .. }) => Err(format!(

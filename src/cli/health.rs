@@ -79,6 +79,7 @@ async fn check(target: SocketAddr) -> Result<(), String> {
     let result = client.check_health(&target.into()).await;
     result.map_err(|error| match error {
         AdminError::NoResponse { cause, .. } => cause.to_string(),
+        AdminError::Denied { denial, .. } => denial.to_string(),
         AdminError::Unexpected { response, .. } => {
             format!("GET /health returned {}", response.status)
         }

@@ -15,10 +15,12 @@ mod completeness;
 mod dry_run;
 mod entry;
 mod foreign;
+mod grants;
 mod input;
 mod limit;
 mod members;
 mod pending;
+mod probe;
 mod records;
 mod repeats;
 mod report;
@@ -33,10 +35,10 @@ use self::entry::Format;
 use self::input::Input;
 use self::pending::Pending;
 use self::report::Report;
-use super::node_args::{NodeArgs, with_hint};
+use super::node_args::{NodeArgs, Target, with_hint};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
-use crate::admin_client::{AdminClient, Endpoint};
+use crate::admin_client::AdminError;
 
 /// Write an export of causet, etcd or Consul into a running cluster.
 ///
@@ -73,37 +75,40 @@ Examples:
   causet import --node http://127.0.0.1:8082 backup.jsonl
   etcdctl get '' --prefix -w json | causet import --dry-run
 
+A token needs the grant write on the keys. Entries outside its prefixes are listed and left out.
+
 Exit codes: 0 all lines were written, 1 some or all were not, 2 bad arguments.";
 
 pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
-    let node = block_on(args.node.choose(variables));
-    match node.and_then(|node| Ok((node, input::open(args.file.as_deref())?))) {
+    let target = block_on(args.node.choose(variables));
+    match target.and_then(|target| Ok((target, input::open(args.file.as_deref())?))) {
         Err(reason) => fail(USAGE_ERROR, &reason),
-        Ok((node, file)) => match block_on(import(&node, file, args)) {
+        Ok((target, file)) => match block_on(import(&target, file, args)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(reason) => fail(FAILED, &reason),
         },
     }
 }
 
-async fn import(node: &Endpoint, file: File, args: &ImportArgs) -> Result<(), String> {
+async fn import(target: &Target, file: File, args: &ImportArgs) -> Result<(), String> {
     let mut report = Report::default();
-    let result = run_passes(node, file, args, &mut report).await;
+    let result = run_passes(target, file, args, &mut report).await;
     report.print_totals(args.dry_run);
     result.and_then(|()| report.verdict(args.dry_run))
 }
 
 async fn run_passes(
-    node: &Endpoint,
+    target: &Target,
     file: File,
     args: &ImportArgs,
     report: &mut Report,
 ) -> Result<(), String> {
     // Without this check, a wrong address would only be reported after all retries.
-    if !args.dry_run {
-        let check = AdminClient::new().check_is_replica(node).await;
-        check.map_err(with_hint)?;
-    }
+    let absence = match check_access(target).await {
+        Ok(()) => None,
+        Err(error) if args.dry_run && error.denial().is_none() => Some(error),
+        Err(error) => return Err(with_hint(&error)),
+    };
     let mut input = Input::new(file)?;
     let plan = check::check(&mut input, args)?;
     if plan.is_blank {
@@ -111,9 +116,16 @@ async fn run_passes(
     }
     let pending = Pending::new(input.records()?, &plan, args.format);
     if args.dry_run {
-        dry_run::predict_all(node, pending, report).await?;
+        dry_run::predict_all(target, absence, pending, report).await?;
     } else {
-        write::write_all(node, pending, report).await?;
+        write::write_all(target, pending, report).await?;
     }
     input.check_unchanged()
+}
+
+/// Checks that the node is a replica and knows the token, before a pipe has been consumed.
+async fn check_access(target: &Target) -> Result<(), AdminError> {
+    let (client, node) = (target.client(), &target.node);
+    client.check_is_replica(node).await?;
+    client.check_credentials(node).await
 }

@@ -10,16 +10,18 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use causet_client::{Error, Session, Version};
+use causet_client::{Error, Fate, Session, Version};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use self::invocation::{Invocation, KeyError};
 use self::session_file::SessionFile;
-use super::node_args::{DEFAULT_NODE, NODE_VARIABLE, with_hint};
-use super::output::print;
+use super::credential_args::CredentialArgs;
+use super::node_args::{DEFAULT_NODE, NODE_HINT, NODE_VARIABLE};
+use super::output::{eprint_line, print};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
+use crate::admin_client::{Denial, Endpoint, exposure_warning};
 
 /// The exit code if the key does not exist.
 const ABSENT: u8 = 3;
@@ -34,11 +36,13 @@ const PAGE_SIZE: usize = 100;
 struct CommonArgs {
     #[arg(
         long = "node",
-        value_name = "http://HOST:PORT",
+        value_name = "http[s]://HOST:PORT",
         value_delimiter = ',',
         help = "Comma-separated replicas; the first one that works is used [env: CAUSET_NODE] [default: http://127.0.0.1:8090]"
     )]
     nodes: Vec<String>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
     #[arg(
         long,
         value_name = "FILE",
@@ -133,6 +137,8 @@ struct ConditionArgs {
 }
 
 const DELETE_AFTER_HELP: &str = "\
+A token needs the grant write on the key.
+
 Exit codes: 0 deleted, 1 failure, 2 bad arguments, 3 the key does not exist, 4 the key has changed \
 (--if-unchanged).";
 
@@ -140,6 +146,8 @@ const GET_AFTER_HELP: &str = "\
 Example:
 
   causet get dinner --node http://127.0.0.1:8090,http://127.0.0.1:8091
+
+A token needs the grant read on the key.
 
 Exit codes: 0 found, 1 failure, 2 bad arguments, 3 the key does not exist.";
 
@@ -150,6 +158,8 @@ Examples:
   causet put motd --ttl 3600 < message.txt
   causet put dinner salad --if-unchanged \"$(causet get dinner --json | jq -c .version)\"
 
+A token needs the grant write on the key.
+
 Exit codes: 0 written, 1 failure, 2 bad arguments, 4 the key has changed (--if-unchanged).";
 
 const LIST_AFTER_HELP: &str = "\
@@ -157,6 +167,8 @@ Examples:
 
   causet list user/ --values --limit 20
   causet list -0 tmp/ | xargs -0 -r -n 1 causet delete --
+
+A token needs the grant read on the prefix, or on a shorter one.
 
 Exit codes: 0 success, even if no key matches, 1 failure, 2 bad arguments.";
 
@@ -271,20 +283,37 @@ impl ListArgs {
 }
 
 impl CommonArgs {
+    /// Returns a new session, and the variable or file of its token. An error is a usage error.
+    fn session(&self, variables: &Variables) -> Result<(Session, Option<String>), String> {
+        let named = variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE);
+        let nodes: Vec<&str> = match &*self.nodes {
+            [] => named
+                .split(',')
+                .filter(|it| !it.trim().is_empty())
+                .collect(),
+            nodes => nodes.iter().map(String::as_str).collect(),
+        };
+        // The library explains an invalid address.
+        Session::new(&nodes).map_err(|error| error.to_string())?;
+        let endpoints: Result<Vec<Endpoint>, _> = nodes.iter().map(|it| it.parse()).collect();
+        let endpoints = endpoints.map_err(|error| error.to_string())?;
+        let settings = self.credentials.resolve(variables, &endpoints)?;
+        let session = settings.session(&nodes)?;
+        if let Some(node) = &settings.exposed_to {
+            eprint_line(&exposure_warning(node));
+        }
+        Ok((session, settings.token_origin()))
+    }
+
     /// Loads the client session from its file, runs `work` with it, and returns the exit code.
     fn run(
         &self,
         variables: &Variables,
         work: impl AsyncFnOnce(&Invocation) -> Result<(), KeyError>,
     ) -> ExitCode {
-        let named = variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE);
-        let session = match &*self.nodes {
-            [] => Session::new(named.split(',').filter(|node| !node.trim().is_empty())),
-            nodes => Session::new(nodes),
-        };
-        let session = match session {
-            Ok(session) => session,
-            Err(error) => return fail(USAGE_ERROR, &error),
+        let (session, token_origin) = match self.session(variables) {
+            Ok(opened) => opened,
+            Err(reason) => return fail(USAGE_ERROR, &reason),
         };
         let file = SessionFile::load(self.session.as_deref(), variables, &session, self.fresh);
         let invocation = match file {
@@ -293,14 +322,14 @@ impl CommonArgs {
         };
         match block_on(invocation.run(work)) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(KeyError::Client(error)) => self.report_error(&error),
+            Err(KeyError::Client(error)) => self.report_error(&error, token_origin.as_deref()),
             Err(KeyError::Output(error)) => exit_after(Err(error), ExitCode::SUCCESS),
             Err(error @ KeyError::Absent(_)) => fail(ABSENT, &error),
             Err(error @ (KeyError::NotSaved(_) | KeyError::ContainsNul(_))) => fail(FAILED, &error),
         }
     }
 
-    fn report_error(&self, error: &Error) -> ExitCode {
+    fn report_error(&self, error: &Error, token_origin: Option<&str>) -> ExitCode {
         match error {
             Error::Changed(changed) if self.json => {
                 let line = JsonLine {
@@ -312,10 +341,34 @@ impl CommonArgs {
             }
             Error::Changed(_) => fail(CHANGED, error),
             Error::Input(_) => fail(USAGE_ERROR, error),
-            Error::NoAnswer { .. } if error.status().is_none() => fail(FAILED, &with_hint(error)),
+            Error::NoAnswer { .. } if error.status().is_none() => {
+                fail(FAILED, &format_args!("{error}; {NODE_HINT}"))
+            }
+            Error::Denied {
+                node,
+                status,
+                reason,
+                ..
+            } => report_denial(
+                node,
+                &Denial::of_status(*status, reason, token_origin),
+                error,
+            ),
+            Error::Tls { node, reason, .. } => {
+                report_denial(node, &Denial::of_handshake(reason), error)
+            }
             _ => fail(FAILED, error),
         }
     }
+}
+
+fn report_denial(node: &str, denial: &Denial, error: &Error) -> ExitCode {
+    // An earlier attempt at another node may have applied the write.
+    let fate = match error.write() {
+        Fate::DidNotHappen => String::new(),
+        fate => format!("; {fate}"),
+    };
+    fail(FAILED, &format_args!("cannot use {node}: {denial}{fate}"))
 }
 
 /// One line of `--json` output.

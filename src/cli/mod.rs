@@ -5,6 +5,7 @@
 //! Commands on keys also use 3 for an absent key, and 4 for a failed `--if-unchanged` check.
 
 mod cluster;
+mod credential_args;
 mod default_command;
 mod escape;
 mod export;
@@ -20,6 +21,7 @@ mod memory;
 mod node_args;
 mod output;
 mod progress;
+mod redact;
 mod replica;
 mod reshard;
 mod settings;
@@ -37,7 +39,7 @@ use std::io::Write;
 use std::pin::Pin;
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 
 use self::output::OutputError;
@@ -139,7 +141,15 @@ fn report_parse_error(error: &clap::Error, first: Option<&OsString>) -> ExitCode
         let printed = error.print().and_then(|()| std::io::stdout().flush());
         return exit_after(printed.map_err(OutputError::from), ExitCode::SUCCESS);
     }
-    let text = error.to_string();
+    let argument = error.get(ContextKind::InvalidArg);
+    if argument.is_some_and(|argument| argument.to_string() == "--token") {
+        return fail(USAGE_ERROR, &credential_args::NO_TOKEN_FLAG);
+    }
+    let mut text = error.to_string();
+    for (_, quoted) in error.context() {
+        let quoted = quoted.to_string();
+        text = text.replace(&quoted, &redact::argument(&quoted));
+    }
     let lines = text.lines().take_while(|line| !line.trim().is_empty());
     let line = lines.map(str::trim).collect::<Vec<_>>().join(" ");
     let line = line.strip_prefix("error: ").unwrap_or(&line);
@@ -187,7 +197,7 @@ fn exit_after(printed: Result<(), OutputError>, code: ExitCode) -> ExitCode {
 
 /// Prints `reason` as one line on standard error, and returns `code` as the exit code.
 fn fail(code: u8, reason: &dyn Display) -> ExitCode {
-    let reason = escape::line(&reason.to_string());
+    let reason = escape::line(&redact::tokens(&reason.to_string()));
     // If standard error is closed, the exit code still reports the failure.
     let _ = writeln!(std::io::stderr(), "causet: {reason}");
     ExitCode::from(code)

@@ -1,11 +1,13 @@
 //! Selects the replica that a command talks to: `--node`, else `CAUSET_NODE`, else the first
 //! replica of `causet cluster`.
 
-use std::fmt::Display;
 use std::time::Duration;
 
+use super::credential_args::CredentialArgs;
+use super::output::eprint_line;
+use super::redact;
 use super::variables::Variables;
-use crate::admin_client::{AdminClient, Endpoint};
+use crate::admin_client::{AdminClient, AdminError, Credentials, Endpoint};
 
 /// The default URL of the first replica of `causet cluster`.
 pub(super) const DEFAULT_NODE: &str = "http://127.0.0.1:8090";
@@ -16,42 +18,88 @@ pub(super) const NODE_HINT: &str =
     "name a running replica with --node or CAUSET_NODE, or start some with causet cluster";
 
 /// The timeout of the health check that chooses among several nodes. A slower node is skipped. The
-/// check takes a lookup and two round trips, each of which may take 600 ms.
+/// check takes a lookup and up to three round trips, each of which may take 600 ms.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The `--node` flag of the operators' commands.
+/// The flags with which the operators' commands reach a node.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct NodeArgs {
     #[arg(
         long = "node",
-        value_name = "http://HOST:PORT",
+        value_name = "http[s]://HOST:PORT",
         value_delimiter = ',',
         global = true,
         help = "The replica to talk to; from a comma-separated list, the first that responds [env: CAUSET_NODE] [default: http://127.0.0.1:8090]"
     )]
     nodes: Vec<Endpoint>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
 }
 
 impl NodeArgs {
-    /// Chooses a node from `--node` or `CAUSET_NODE`. Returns the first node that passes a health
-    /// check, or the first in the list if none passes. Skips the check if the list has only one
-    /// node. Fails if `--node` is absent and `CAUSET_NODE` is invalid.
-    pub(super) async fn choose(&self, variables: &Variables) -> Result<Endpoint, String> {
+    /// Reads the nodes and the credentials from the flags and variables, and contacts no node. An
+    /// error is a usage error.
+    pub(super) fn candidates(&self, variables: &Variables) -> Result<Candidates, String> {
         let nodes = if self.nodes.is_empty() {
             parse_node_variable(variables.text(NODE_VARIABLE).unwrap_or(DEFAULT_NODE))?
         } else {
             self.nodes.clone()
         };
-        if nodes.len() > 1 {
-            let client = AdminClient::new().with_timeout(HEALTH_TIMEOUT);
-            for node in &nodes {
+        if nodes.is_empty() {
+            return Err(format!("{NODE_VARIABLE} names no node"));
+        }
+        let credentials = self.credentials.resolve(variables, &nodes)?.load()?;
+        Ok(Candidates { nodes, credentials })
+    }
+
+    /// Chooses one of the [candidates](Self::candidates), and warns if the token is exposed.
+    pub(super) async fn choose(&self, variables: &Variables) -> Result<Target, String> {
+        let candidates = self.candidates(variables)?;
+        warn_of_exposure(&candidates.credentials);
+        Ok(candidates.choose().await)
+    }
+}
+
+/// The nodes that the user has named, and the credentials for them.
+#[derive(Debug)]
+pub(super) struct Candidates {
+    /// Never empty.
+    nodes: Vec<Endpoint>,
+    pub(super) credentials: Credentials,
+}
+
+impl Candidates {
+    /// Returns the first node that passes a health check, or the first in the list if none passes.
+    /// Skips the check if the list has only one node.
+    pub(super) async fn choose(&self) -> Target {
+        let target = |node: &Endpoint| Target {
+            node: node.clone(),
+            credentials: self.credentials.clone(),
+        };
+        if self.nodes.len() > 1 {
+            let client = AdminClient::with_credentials(&self.credentials);
+            let client = client.with_timeout(HEALTH_TIMEOUT);
+            for node in &self.nodes {
                 if client.check_health(node).await.is_ok() {
-                    return Ok(node.clone());
+                    return target(node);
                 }
             }
         }
-        let first = nodes.into_iter().next();
-        first.ok_or_else(|| format!("{NODE_VARIABLE} names no node"))
+        target(&self.nodes[0])
+    }
+}
+
+/// The node that a command talks to, and the credentials for it.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) node: Endpoint,
+    pub(super) credentials: Credentials,
+}
+
+impl Target {
+    /// Returns a client with the credentials. It must stay within the current runtime.
+    pub(super) fn client(&self) -> AdminClient {
+        AdminClient::with_credentials(&self.credentials)
     }
 }
 
@@ -61,13 +109,26 @@ pub(super) fn parse_node_variable(text: &str) -> Result<Vec<Endpoint>, String> {
     let parts = parts.filter(|part| !part.is_empty());
     parts
         .map(|part| {
-            part.parse()
-                .map_err(|expected| format!("{NODE_VARIABLE}: {part:?} is not a node; {expected}"))
+            part.parse().map_err(|expected| {
+                let part = redact::argument(part);
+                format!("{NODE_VARIABLE}: {part:?} is not a node; {expected}")
+            })
         })
         .collect()
 }
 
-/// Returns the message of `error`, followed by advice on how to select another node.
-pub(super) fn with_hint(error: impl Display) -> String {
-    format!("{error}; {NODE_HINT}")
+/// Returns the message of `error`, followed by advice on how to select another node. A denial has
+/// its own advice.
+pub(super) fn with_hint(error: &AdminError) -> String {
+    match error.denial() {
+        Some(_) => error.to_string(),
+        None => format!("{error}; {NODE_HINT}"),
+    }
+}
+
+/// Prints the warning about a token on plain HTTP, if one is due.
+pub(super) fn warn_of_exposure(credentials: &Credentials) {
+    if let Some(warning) = credentials.take_exposure_warning() {
+        eprint_line(&warning);
+    }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::node_args::{NODE_HINT, NodeArgs, with_hint};
+use super::node_args::{NODE_HINT, NodeArgs, Target, with_hint};
 use super::output::{eprint_line, pluralize};
 use super::progress::copy_progress;
 use super::variables::Variables;
@@ -66,6 +66,8 @@ Example:
 
 Ctrl-C ends this command, but does not cancel the reshard.
 
+A token needs the grant admin.
+
 Exit codes: 0 success, 1 failure or unknown outcome, 2 bad arguments.";
 
 /// Add a replica from the view to a shard
@@ -89,6 +91,8 @@ const ADD_AFTER_HELP: &str = "\
 Example:
 
   causet add-member s1 10.10.0.5:8090
+
+A token needs the grant admin.
 
 Exit codes: 0 the replica is a member, 1 failure or unknown outcome, 2 bad arguments.";
 
@@ -127,11 +131,11 @@ fn run_change(
     success: Option<String>,
     request: impl AsyncFnOnce(&AdminClient, &Endpoint) -> Result<String, AdminError>,
 ) -> ExitCode {
-    let node = match block_on(node.choose(variables)) {
-        Ok(node) => node,
+    let target = match block_on(node.choose(variables)) {
+        Ok(target) => target,
         Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    match block_on(send_with_progress(&node, request)) {
+    match block_on(send_with_progress(&target, request)) {
         Ok(body) => succeed(&format!("{}\n", success.unwrap_or(escape::json(&body)))),
         Err(reason) => fail(FAILED, &reason),
     }
@@ -139,12 +143,12 @@ fn run_change(
 
 /// Sends the request and reports progress until the response arrives, however long that takes.
 async fn send_with_progress(
-    node: &Endpoint,
+    target: &Target,
     request: impl AsyncFnOnce(&AdminClient, &Endpoint) -> Result<String, AdminError>,
 ) -> Result<String, String> {
-    let client = AdminClient::new();
+    let (client, node) = (target.client(), &target.node);
     // This request has a time limit, so it distinguishes a dead node from a slow reshard.
-    let status = client.status(node).await.map_err(with_hint)?;
+    let status = client.status(node).await.map_err(|it| with_hint(&it))?;
     if let Some(shard) = shard_with_all_owners_down(&status) {
         return Err(format!(
             "no replica of {shard} is up, so its keys cannot be copied; start one, or run causet \
@@ -162,6 +166,7 @@ async fn send_with_progress(
              causet shards; {NODE_HINT}"
         ),
         AdminError::Unexpected { response, .. } => with_advice(response.summary()),
+        AdminError::Denied { .. } => error.to_string(),
     })
 }
 

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
-use super::node_args::{NodeArgs, with_hint};
+use super::node_args::{NodeArgs, Target, with_hint};
 use super::output::{Colours, Table, Tone, print};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
-use crate::admin_client::{AdminClient, AdminError, Endpoint};
+use crate::admin_client::AdminError;
 use crate::core::id::Address;
 
 /// Print the shards, with their replicas and key counts
@@ -25,6 +25,8 @@ pub(super) struct ShardsArgs {
 const AFTER_HELP: &str = "\
 Only replicas that are up are listed. An unsharded cluster has one shard, s0, on all replicas.
 
+A token needs the grant monitor.
+
 Exit codes: 0 success, 1 no node responds or a key count is unknown, 2 bad arguments.";
 
 /// One row of the output.
@@ -36,13 +38,13 @@ struct Shard {
 }
 
 pub(super) fn run(args: &ShardsArgs, variables: &Variables) -> ExitCode {
-    let node = match block_on(args.node.choose(variables)) {
-        Ok(node) => node,
+    let target = match block_on(args.node.choose(variables)) {
+        Ok(target) => target,
         Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    let shards = match block_on(read_all(&node)) {
+    let shards = match block_on(read_all(&target)) {
         Ok(shards) => shards,
-        Err(error) => return fail(FAILED, &with_hint(error)),
+        Err(error) => return fail(FAILED, &with_hint(&error)),
     };
     let printed = print(&if args.json {
         as_json(&shards)
@@ -57,12 +59,15 @@ pub(super) fn run(args: &ShardsArgs, variables: &Variables) -> ExitCode {
     exit_after(printed, code)
 }
 
-async fn read_all(node: &Endpoint) -> Result<Vec<Shard>, AdminError> {
-    let client = AdminClient::new();
+async fn read_all(target: &Target) -> Result<Vec<Shard>, AdminError> {
+    let (client, node) = (target.client(), &target.node);
     let mut shards = Vec::new();
     for id in client.shard_ids(node).await? {
         let members = client.shard_members(node, &id).await?;
-        let keys = client.key_count(node, &id).await.ok();
+        let keys = match client.key_count(node, &id).await {
+            Err(error @ AdminError::Denied { .. }) => return Err(error),
+            keys => keys.ok(),
+        };
         shards.push(Shard { id, keys, members });
     }
     Ok(shards)

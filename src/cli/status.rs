@@ -14,6 +14,7 @@ mod links;
 mod poll;
 mod refusals;
 mod render;
+mod security;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -28,7 +29,7 @@ use tokio::time::sleep;
 use self::diagnosis::Diagnosis;
 use self::render::LinkDetail;
 use self::snapshot::ClusterSnapshot;
-use super::node_args::{NodeArgs, with_hint};
+use super::node_args::{NodeArgs, warn_of_exposure, with_hint};
 use super::output::{Colours, print};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
@@ -49,7 +50,7 @@ pub(super) struct StatusArgs {
     /// Print JSON, on one line
     #[arg(long)]
     json: bool,
-    /// List every link with its state, round trip and replication lag; JSON always has them
+    /// List every link with its state, round trip, replication lag and encryption; JSON always has them
     #[arg(long)]
     links: bool,
 }
@@ -59,25 +60,31 @@ The first line says whether the cluster is well, and if not, what to do next. A 
 with \"warning:\" does not change that result. DELETES counts the tombstones that are kept for \
 replicas that may have missed a delete. STORE is the size of the keys and values, and MEMORY is \
 the resident memory of the process. MAX-RTT is the longest round trip from the replica to a peer, \
-and MAX-LAG is the longest time for which a peer has lacked one of the replica's writes.
+and MAX-LAG is the longest time for which a peer has lacked one of the replica's writes. ENCRYPTED \
+counts the replica's links that the cluster secret encrypts.
+
+A token needs the grant monitor.
 
 Exit codes: 0 well, 1 not well or no node responds, 2 bad arguments.";
 
 pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
     let colours = Colours::for_stdout(variables);
+    let candidates = match args.node.candidates(variables) {
+        Ok(candidates) => candidates,
+        Err(reason) => return fail(USAGE_ERROR, &reason),
+    };
     block_on(async {
         loop {
-            let node = match args.node.choose(variables).await {
-                Ok(node) => node,
-                Err(reason) => return fail(USAGE_ERROR, &reason),
-            };
-            let (text, is_well) = match poll::poll(&node).await {
+            let target = candidates.choose().await;
+            let responses = poll::poll(&target.client(), &target.node).await;
+            warn_of_exposure(&target.credentials);
+            let (text, is_well) = match responses {
                 Ok(responses) => report(&responses.into(), args, colours),
                 Err(error) if args.watch => (
-                    format!("not well: {}\n", escape::line(&with_hint(error))),
+                    format!("not well: {}\n", escape::line(&with_hint(&error))),
                     false,
                 ),
-                Err(error) => return fail(FAILED, &with_hint(error)),
+                Err(error) => return fail(FAILED, &with_hint(&error)),
             };
             if !args.watch {
                 let code = if is_well { 0 } else { FAILED };

@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::node_args::{NODE_VARIABLE, parse_node_variable};
+use super::credential_args::CredentialArgs;
+use super::node_args::{NODE_VARIABLE, parse_node_variable, warn_of_exposure};
 use super::output::{eprint_line, print};
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
 use crate::admin_client::Endpoint;
 use crate::checker::{History, text};
-use crate::verify::{NoNodeResponds, OPERATIONS_MAX, Verdict, VerifyPlan, verify};
+use crate::verify::{OPERATIONS_MAX, StartError, Verdict, VerifyPlan, verify};
 
 /// Test a running cluster for causal consistency.
 ///
@@ -33,7 +34,7 @@ use crate::verify::{NoNodeResponds, OPERATIONS_MAX, Verdict, VerifyPlan, verify}
 pub(super) struct VerifyArgs {
     #[arg(
         long,
-        value_name = "http://HOST:PORT,…",
+        value_name = "http[s]://HOST:PORT,…",
         value_delimiter = ',',
         help = "The replicas to send requests to [env: CAUSET_NODE]"
     )]
@@ -63,6 +64,8 @@ pub(super) struct VerifyArgs {
     /// FILE.2 and so on
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
+    #[command(flatten)]
+    credentials: CredentialArgs,
 }
 
 const AFTER_HELP: &str = "\
@@ -74,12 +77,16 @@ All keys start with a prefix that is unique to the run (verify-…) and are dele
 you can test a cluster that is in use. A run of more than 20,000 requests is split into several \
 concurrent histories with separate keys and sessions. Each history is checked on its own.
 
+A token needs the grants read and write on the prefix verify-.
+
 Exit codes: 0 all checks passed, 1 a check failed or the run was inconclusive, 2 bad arguments.";
 
 impl VerifyArgs {
     fn plan(&self, variables: &Variables) -> Result<VerifyPlan, String> {
+        let nodes = self.nodes(variables)?;
         let plan = VerifyPlan {
-            nodes: self.nodes(variables)?,
+            credentials: self.credentials.resolve(variables, &nodes)?.load()?,
+            nodes,
             duration: Duration::from_secs(self.seconds),
             clients: self.clients.into(),
             keys: self.keys.into(),
@@ -102,7 +109,7 @@ impl VerifyArgs {
         }
         let named = variables.text(NODE_VARIABLE).map(parse_node_variable);
         named.unwrap_or_else(|| {
-            let problem = "the following required arguments were not provided: --nodes <http://HOST:PORT,…> (or set CAUSET_NODE)";
+            let problem = "the following required arguments were not provided: --nodes <http[s]://HOST:PORT,…> (or set CAUSET_NODE)";
             Err(problem.to_owned())
         })
     }
@@ -122,6 +129,7 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
             &format_args!("--history: cannot write {}: {error}", file.display()),
         );
     }
+    warn_of_exposure(&plan.credentials);
     let verdict = match block_on(verify_until_stopped(&plan)) {
         Ok(verdict) => verdict,
         Err(error) => return fail(FAILED, &error),
@@ -134,8 +142,10 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
     }
     let code = if verdict.holds(args.allow_lost) {
         ExitCode::SUCCESS
-    } else if verdict.is_conclusive() {
+    } else if verdict.is_conclusive() && verdict.has_faults(args.allow_lost) {
         fail(FAILED, &"verification failed")
+    } else if let Some(denial) = &verdict.denial {
+        fail(FAILED, &format_args!("inconclusive: {denial}"))
     } else {
         fail(
             FAILED,
@@ -149,7 +159,7 @@ pub(super) fn run(args: &VerifyArgs, variables: &Variables) -> ExitCode {
 #[derive(Debug, thiserror::Error)]
 enum VerifyError {
     #[error(transparent)]
-    NoNodeResponds(#[from] NoNodeResponds),
+    Start(#[from] StartError),
     #[error("cannot handle signals: {0}")]
     Signals(std::io::Error),
     #[error("aborted by a second signal")]

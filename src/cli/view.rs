@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-use super::node_args::{NodeArgs, with_hint};
+use super::node_args::{NodeArgs, Target, with_hint};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, escape, fail, succeed};
-use crate::admin_client::{AdminClient, AdminError, Endpoint, ViewOutcome};
+use crate::admin_client::{AdminError, ViewOutcome};
 use crate::core::id::Address;
 
 /// Print the replicas that are considered up, or add or remove one
@@ -47,16 +47,18 @@ Examples:
 Replicas enter all views when they start and leave them when they go down. Add a replica only to \
 undo a removal, or if it was started without the address of any other replica.
 
+A token needs the grant monitor to print the view, and admin to change it.
+
 Exit codes: 0 success, 1 failure, 2 bad arguments.";
 
 pub(super) fn run(args: &ViewArgs, variables: &Variables) -> ExitCode {
-    let node = match block_on(args.node.choose(variables)) {
-        Ok(node) => node,
+    let target = match block_on(args.node.choose(variables)) {
+        Ok(target) => target,
         Err(reason) => return fail(USAGE_ERROR, &reason),
     };
     let output = match args.change {
-        None => block_on(read(&node, args.json)),
-        Some(change) => block_on(apply(&node, change, args.json)),
+        None => block_on(read(&target, args.json)),
+        Some(change) => block_on(apply(&target, change, args.json)),
     };
     match output {
         Ok(text) => succeed(&format!("{text}\n")),
@@ -65,8 +67,9 @@ pub(super) fn run(args: &ViewArgs, variables: &Variables) -> ExitCode {
 }
 
 /// Returns the view as the text to print.
-async fn read(node: &Endpoint, json: bool) -> Result<String, String> {
-    let view = AdminClient::new().view(node).await.map_err(with_hint)?;
+async fn read(target: &Target, json: bool) -> Result<String, String> {
+    let view = target.client().view(&target.node).await;
+    let view = view.map_err(|error| with_hint(&error))?;
     let view: Vec<_> = view.iter().map(ToString::to_string).collect();
     if json {
         return Ok(serde_json::json!({"view": view}).to_string());
@@ -75,8 +78,8 @@ async fn read(node: &Endpoint, json: bool) -> Result<String, String> {
 }
 
 /// Changes the view, and returns the text to print.
-async fn apply(node: &Endpoint, change: Change, json: bool) -> Result<String, String> {
-    let client = AdminClient::new();
+async fn apply(target: &Target, change: Change, json: bool) -> Result<String, String> {
+    let (client, node) = (target.client(), &target.node);
     let (address, result) = match change {
         Change::Add { address } => (address, client.add_to_view(node, address).await),
         Change::Remove { address } => (address, client.remove_from_view(node, address).await),
@@ -85,7 +88,7 @@ async fn apply(node: &Endpoint, change: Change, json: bool) -> Result<String, St
         AdminError::Unexpected { response, .. } => {
             format!("nothing was changed: {}", response.summary())
         }
-        AdminError::NoResponse { .. } => with_hint(error),
+        AdminError::NoResponse { .. } | AdminError::Denied { .. } => with_hint(&error),
     })?;
     let effect = match applied.outcome {
         ViewOutcome::NotInView => {

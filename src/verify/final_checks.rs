@@ -9,7 +9,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::Run;
 use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};
-use crate::admin_client::{Endpoint, KeyRequest};
+use crate::admin_client::{Endpoint, KeyRequest, RequestError};
 use crate::checker::{Absence, FinalState, Held};
 
 /// If the nodes disagree, the check waits this long before it reads all keys again.
@@ -39,7 +39,7 @@ pub struct FinalReads {
     /// Clients whose reads were refused at every node that responded. These clients depend on
     /// writes that no node has any more.
     pub stranded: u64,
-    /// Reads that got no response, and therefore prove nothing.
+    /// Reads that got no response or were denied, and therefore prove nothing.
     pub no_response: u64,
     /// Reads that got a status that the contract does not allow.
     pub unexpected: u64,
@@ -58,15 +58,19 @@ impl FinalReads {
         self.served += served;
         self.behind += if served > 0 { refused } else { 0 };
         self.stranded += u64::from(served == 0 && refused > 0);
-        self.no_response +=
-            count(|m| matches!(m, RequestResult::NotSent | RequestResult::NoResponse));
+        self.no_response += count(|m| {
+            matches!(
+                m,
+                RequestResult::NotSent | RequestResult::NoResponse | RequestResult::Denied
+            )
+        });
         self.unexpected += count(|m| matches!(m, RequestResult::Unexpected(_)));
     }
 }
 
 /// Reads all keys at all nodes, repeatedly, until all nodes respond and agree or the plan's
 /// `settle` time is over. Records the last states read, and returns the indexes of the nodes that
-/// could not be read.
+/// could not be read. After a denial it records no state, because the nodes had no time to agree.
 pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
     let start = run.uptime.now();
     loop {
@@ -75,6 +79,9 @@ pub(super) async fn read_states(run: &Run<'_>) -> Vec<usize> {
             read.ok().flatten()
         }))
         .await;
+        if run.is_denied() {
+            return record_states(run, vec![None; read.len()]);
+        }
         let agree = read
             .iter()
             .all(|states| states.is_some() && same_values(states.as_ref(), read[0].as_ref()));
@@ -118,7 +125,7 @@ async fn read_node(run: &Run<'_>, node: &Endpoint) -> Option<Vec<FinalState>> {
         };
         let reads = stream::iter(keys).map(async |key| {
             let request = KeyRequest::new(Method::GET, &key);
-            let response = run.client.send_key_request(node, &request).await;
+            let response = run.send(node, &request).await;
             (key, response)
         });
         let mut reads = reads.buffer_unordered(PASS_CONCURRENCY);
@@ -165,16 +172,20 @@ pub(super) async fn read_with_each_session(run: &Run<'_>, unread: &[usize]) -> F
     final_reads
 }
 
-/// Deletes the run's keys at the first node that is not in `unread`. Failures are ignored.
+/// Deletes the run's keys at the first node that is not in `unread`, or after a denial at the first
+/// node that accepts the token. Other failures are ignored.
 pub(super) async fn delete_keys(run: &Run<'_>, unread: &[usize]) {
-    let mut nodes = run.plan.nodes.iter().enumerate();
-    let Some((_, node)) = nodes.find(|(number, _)| !unread.contains(number)) else {
-        return;
-    };
-    let _ = tokio::time::timeout(PASS_TIMEOUT, delete_keys_at(run, node)).await;
+    let nodes = run.plan.nodes.iter().enumerate();
+    let nodes = nodes.filter(|(number, _)| run.is_denied() || !unread.contains(number));
+    for (_, node) in nodes {
+        let result = tokio::time::timeout(PASS_TIMEOUT, delete_keys_at(run, node)).await;
+        if !matches!(result, Ok(Err(RequestError::Denied(_)))) {
+            return;
+        }
+    }
 }
 
-async fn delete_keys_at(run: &Run<'_>, node: &Endpoint) {
+async fn delete_keys_at(run: &Run<'_>, node: &Endpoint) -> Result<(), RequestError> {
     let recorders = run.recorders.iter();
     let keys = recorders.flat_map(|recorder| recorder.borrow().key_names());
     let delete = |key: String| async move {
@@ -182,7 +193,7 @@ async fn delete_keys_at(run: &Run<'_>, node: &Endpoint) {
         run.client.send_key_request(node, &request).await.map(drop)
     };
     let keys = stream::iter(keys).map(Ok);
-    let _ = keys.try_for_each_concurrent(PASS_CONCURRENCY, delete).await;
+    keys.try_for_each_concurrent(PASS_CONCURRENCY, delete).await
 }
 
 #[cfg(test)]

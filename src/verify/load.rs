@@ -30,6 +30,8 @@ pub struct RequestCounts {
     pub waited: u64,
     /// Requests that were refused with 503 or 507.
     pub refused: u64,
+    /// Requests that were denied because of the token or a certificate.
+    pub denied: u64,
     /// Requests that were not sent, because no connection could be opened.
     pub not_sent: u64,
     /// Requests that were sent and whose outcome is unknown.
@@ -44,6 +46,7 @@ impl RequestCounts {
         match result {
             RequestResult::Succeeded => self.succeeded += 1,
             RequestResult::Refused => self.refused += 1,
+            RequestResult::Denied => self.denied += 1,
             RequestResult::NotSent => self.not_sent += 1,
             RequestResult::NoResponse => self.no_response += 1,
             RequestResult::Unexpected(status) => *self.unexpected.entry(status).or_default() += 1,
@@ -69,7 +72,7 @@ struct Workload<'a, 'p> {
     end_ms: Cell<u64>,
 }
 
-/// Runs the clients for the plan's duration, or until `stop` completes.
+/// Runs the clients for the plan's duration, until `stop` completes, or until a denial.
 pub(super) async fn run(
     run: &Run<'_>,
     stop: impl Future<Output = ()>,
@@ -113,7 +116,7 @@ impl Workload<'_, '_> {
         let (mut retry, mut last) = (None, None);
         loop {
             ticks.tick().await;
-            if self.run.uptime.now() >= self.end_ms.get() {
+            if self.run.uptime.now() >= self.end_ms.get() || self.run.is_denied() {
                 break;
             }
             let (history, planned) = retry

@@ -11,7 +11,8 @@
 //! keys, even on a cluster that has other users or was verified before.
 //!
 //! This module injects no faults. The operator may kill, pause or partition replicas during a run;
-//! a refused request is never a violation.
+//! a refused request is never a violation. A denial, such as for a token that was removed, is none
+//! either: it ends the run, and only the history up to then is checked.
 
 mod final_checks;
 mod load;
@@ -19,7 +20,7 @@ mod recorder;
 mod refusals;
 mod verdict;
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::time::Duration;
 
 use awc::http::Method;
@@ -29,7 +30,10 @@ pub use self::final_checks::FinalReads;
 pub use self::load::RequestCounts;
 use self::recorder::{PlannedRequest, Recorder, RequestResult};
 pub use self::verdict::Verdict;
-use crate::admin_client::{AdminClient, Endpoint, KeyRequest};
+use crate::admin_client::{
+    AdminClient, AdminError, Credentials, DenialKind, Endpoint, KeyRequest, KeyResponse,
+    RequestError,
+};
 use crate::checker;
 use crate::time::{SystemClock, Uptime, WallClock};
 
@@ -41,8 +45,11 @@ pub const HISTORY_OPERATIONS: u64 = 20_000;
 /// MB of memory.
 pub const OPERATIONS_MAX: u64 = 500_000;
 
+/// The start of every key of every run. A token needs `read` and `write` on it.
+const KEY_PREFIX: &str = "verify-";
+
 /// A node that does not accept a connection within this time is treated as down. At a round trip of
-/// 600 ms, the limit leaves room for a slow lookup or for one lost packet.
+/// 600 ms, the limit leaves room for a slow lookup, a TLS handshake or one lost packet.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The run is abandoned if no node has responded within this time.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +60,8 @@ const FIRST_RESPONSE_RETRY: Duration = Duration::from_millis(100);
 pub struct VerifyPlan {
     /// The nodes that receive requests. Must not be empty.
     pub nodes: Vec<Endpoint>,
+    /// The token and the trusted certificates for these nodes.
+    pub credentials: Credentials,
     /// How long the clients send requests.
     pub duration: Duration,
     /// The number of clients, at least 1. Each has at most one request in flight.
@@ -78,11 +87,16 @@ impl VerifyPlan {
     }
 }
 
-/// The error for a run that could not start because no node responded like a replica. The run wrote
-/// nothing.
+/// The reason why a run could not start. The run wrote nothing.
 #[derive(Debug, thiserror::Error)]
-#[error("no node responds: {0}")]
-pub struct NoNodeResponds(String);
+pub enum StartError {
+    /// No node responded like a replica. The text has the reason for each node.
+    #[error("no node responds: {0}")]
+    NoNodeResponds(String),
+    /// A node did not accept the token, or its certificate was refused.
+    #[error("{0}")]
+    Denied(String),
+}
 
 /// The state that all phases of a run share.
 struct Run<'a> {
@@ -91,6 +105,8 @@ struct Run<'a> {
     uptime: Uptime,
     /// One recorder for each history.
     recorders: Vec<RefCell<Recorder>>,
+    /// The message for the first denial. Once it is set, every phase ends.
+    denial: OnceCell<String>,
 }
 
 /// Runs the plan and checks the recorded histories. The clients stop after the plan's duration or
@@ -101,20 +117,25 @@ struct Run<'a> {
 /// most two minutes, plus ten seconds for each node, plus the time to check the histories.
 ///
 /// # Errors
-/// [`NoNodeResponds`], with the reason for each node.
+/// [`StartError`] if no node responds, or if any node denies the first requests.
 pub async fn verify(
     plan: &VerifyPlan,
     stop: impl Future<Output = ()>,
     progress: &dyn Fn(&str),
-) -> Result<Verdict, NoNodeResponds> {
-    let name = format!("verify-{:x}-{:x}", SystemClock.now_ms(), std::process::id());
+) -> Result<Verdict, StartError> {
+    let name = format!(
+        "{KEY_PREFIX}{:x}-{:x}",
+        SystemClock.now_ms(),
+        std::process::id()
+    );
     let recorders = (0..plan.histories())
         .map(|number| Recorder::new(&format!("{name}-{number}"), plan.clients, plan.keys));
     let run = Run {
         plan,
-        client: AdminClient::pooled(CONNECT_TIMEOUT),
+        client: AdminClient::pooled(CONNECT_TIMEOUT, &plan.credentials),
         uptime: Uptime::starting(),
         recorders: recorders.map(RefCell::new).collect(),
+        denial: OnceCell::new(),
     };
     for unresponsive in run.wait_for_any_node().await? {
         progress(&format!("continuing without {unresponsive}"));
@@ -140,6 +161,7 @@ pub async fn verify(
         reports,
         requests,
         final_reads,
+        denial: run.denial.into_inner(),
         unread: unread
             .iter()
             .map(|node| plan.nodes[*node].clone())
@@ -149,18 +171,21 @@ pub async fn verify(
 
 impl Run<'_> {
     /// Waits until at least one node responds. Returns the other nodes, each with its error.
-    async fn wait_for_any_node(&self) -> Result<Vec<String>, NoNodeResponds> {
+    async fn wait_for_any_node(&self) -> Result<Vec<String>, StartError> {
         loop {
             let probes = self.plan.nodes.iter().map(async |node| {
                 let reason = self.probe(node).await.err()?;
                 Some(format!("{node} ({reason})"))
             });
             let failures: Vec<String> = join_all(probes).await.into_iter().flatten().collect();
+            if let Some(denial) = self.denial.get() {
+                return Err(StartError::Denied(denial.clone()));
+            }
             if failures.len() < self.plan.nodes.len() {
                 return Ok(failures);
             }
             if u128::from(self.uptime.now()) >= FIRST_RESPONSE_TIMEOUT.as_millis() {
-                return Err(NoNodeResponds(failures.join("; ")));
+                return Err(StartError::NoNodeResponds(failures.join("; ")));
             }
             tokio::time::sleep(FIRST_RESPONSE_RETRY).await;
         }
@@ -170,11 +195,39 @@ impl Run<'_> {
     async fn probe(&self, node: &Endpoint) -> Result<(), String> {
         let key = self.recorders[0].borrow().key(0);
         let request = KeyRequest::new(Method::GET, &key);
-        let response = self.client.send_key_request(node, &request).await;
+        let response = self.send(node, &request).await;
         match response.map_err(|error| error.to_string())?.http.status {
-            200 | 404 | 503 => Ok(()),
-            status => Err(format!("GET returned {status}")),
+            200 | 404 | 503 => {}
+            status => return Err(format!("GET returned {status}")),
         }
+        if self.plan.credentials.token_origin().is_some() {
+            // A PUT without a value writes nothing, but is denied if the token may only read.
+            let _ = self.send(node, &KeyRequest::new(Method::PUT, &key)).await;
+        }
+        Ok(())
+    }
+
+    /// Sends a request, and records the run's first denial.
+    async fn send(
+        &self,
+        node: &Endpoint,
+        request: &KeyRequest<'_>,
+    ) -> Result<KeyResponse, RequestError> {
+        let response = self.client.send_key_request(node, request).await;
+        if let Err(RequestError::Denied(denial)) = &response {
+            self.denial.get_or_init(|| match denial.kind {
+                DenialKind::NotGranted => format!(
+                    "cannot use {node}: the token lacks a grant; create one with: causet token \
+                     add NAME --read {KEY_PREFIX} --write {KEY_PREFIX}"
+                ),
+                _ => AdminError::at(node, denial.clone()).to_string(),
+            });
+        }
+        response
+    }
+
+    fn is_denied(&self) -> bool {
+        self.denial.get().is_some()
     }
 
     /// Sends a request and records it in a history. `history` and `node` are indexes, and `random`
@@ -190,7 +243,7 @@ impl Run<'_> {
         let pending = recorder
             .borrow_mut()
             .start(planned, &node.to_string(), self.uptime.now());
-        let response = self.client.send_key_request(node, &pending.request()).await;
+        let response = self.send(node, &pending.request()).await;
         recorder
             .borrow_mut()
             .finish(&pending, response, self.uptime.now(), random)

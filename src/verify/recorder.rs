@@ -100,6 +100,8 @@ pub(super) enum RequestResult {
     Succeeded,
     /// The replica refused the request with 503 or 507. It had no effect.
     Refused,
+    /// The token or a certificate was not accepted. The request had no effect.
+    Denied,
     /// No connection could be opened. The request had no effect.
     NotSent,
     /// The request was sent, and it is unknown whether it took effect.
@@ -227,6 +229,7 @@ impl Recorder {
             Err(error) if error.may_have_taken_effect() => {
                 (Outcome::Unknown, RequestResult::NoResponse, None)
             }
+            Err(RequestError::Denied(_)) => (Outcome::Refused, RequestResult::Denied, None),
             Err(_) => (Outcome::Refused, RequestResult::NotSent, None),
             Ok(response) => {
                 operation.end_ms = Some(now_ms);

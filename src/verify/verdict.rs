@@ -27,6 +27,8 @@ pub struct Verdict {
     pub requests: RequestCounts,
     /// The results of the final reads, which test that every node serves every client.
     pub final_reads: FinalReads,
+    /// The message for the denial that cut the run short, if there was one.
+    pub denial: Option<String>,
 }
 
 /// One line of the report: the name of a property, and a function that is true for the violations
@@ -75,17 +77,20 @@ fn is_causal(violation: &Violation) -> bool {
 }
 
 impl Verdict {
-    /// True if the run was conclusive and found no fault. With `allow_lost`, it tolerates lost
-    /// writes. It then also tolerates clients that depend on lost writes and are refused at every
-    /// node.
+    /// True if the run was complete and conclusive, and [found no fault](Self::has_faults).
     pub fn holds(&self, allow_lost: bool) -> bool {
+        !self.has_faults(allow_lost) && self.is_conclusive() && self.denial.is_none()
+    }
+
+    /// True if the run found a fault. With `allow_lost`, it tolerates lost writes. It then also
+    /// tolerates clients that depend on lost writes and are refused at every node.
+    pub fn has_faults(&self, allow_lost: bool) -> bool {
         let lost = self.lost() > 0 || self.final_reads.stranded > 0;
-        self.requests.unexpected.is_empty()
-            && self.final_reads.unexpected == 0
-            && self.final_reads.behind == 0
-            && self.broken() == 0
-            && (allow_lost || !lost)
-            && self.is_conclusive()
+        !self.requests.unexpected.is_empty()
+            || self.final_reads.unexpected > 0
+            || self.final_reads.behind > 0
+            || self.broken() > 0
+            || (lost && !allow_lost)
     }
 
     /// True if at least one write was acknowledged and one value was read. Otherwise the run proves
@@ -214,6 +219,9 @@ impl fmt::Display for RequestCounts {
              connection, {} without an answer",
             self.total, self.succeeded, self.waited, self.refused, self.not_sent, self.no_response
         )?;
+        if self.denied > 0 {
+            write!(f, ", {} denied", self.denied)?;
+        }
         for (status, times) in &self.unexpected {
             write!(f, ", {times} answered with an unexpected {status}")?;
         }

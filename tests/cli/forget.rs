@@ -124,7 +124,7 @@ fn the_help_has_an_example_and_the_exit_codes() {
     assert_eq!(help.code, Some(0));
     for expected in [
         "<IP:PORT>",
-        "--node <http://HOST:PORT>",
+        "--node <http[s]://HOST:PORT>",
         "[default: http://127.0.0.1:8090]",
         "--yes",
         "causet forget 10.10.0.4:8090 --node http://127.0.0.1:8082",

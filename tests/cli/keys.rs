@@ -276,7 +276,7 @@ fn bad_arguments_give_one_line_and_exit_code_2() {
     for arguments in [
         &["get"][..],
         &["get", ""],
-        &["get", "a", "--node", "https://a:1"],
+        &["get", "a", "--node", "ftp://a:1"],
         &["put", "a", "1", "--ttl", "soon"],
         &["put", "a", "1", "--if-unchanged", "7"],
         &["list", "--limit", "-1"],

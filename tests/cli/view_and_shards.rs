@@ -30,8 +30,7 @@ fn an_invalid_causet_node_is_reported_by_name() {
         command.env("CAUSET_NODE", "http://a:1/path");
         let output = run(command);
         assert_eq!(output.code, Some(2), "{output:?}");
-        let expected =
-            "causet: CAUSET_NODE: \"http://a:1/path\" is not a node; expected http://HOST:PORT\n";
+        let expected = "causet: CAUSET_NODE: \"http://a:1/path\" is not a node; expected http://HOST:PORT or https://HOST:PORT\n";
         assert_eq!(output.stderr, expected);
     }
 }

@@ -12,8 +12,8 @@ fn a_bad_argument_is_reported_by_name_in_one_line() {
             "causet: the following required arguments were not provided: --nodes ",
         ),
         (
-            &["--nodes", "https://a:1"],
-            "causet: invalid value 'https://a:1' for '--nodes ",
+            &["--nodes", "ftp://a:1"],
+            "causet: invalid value 'ftp://a:1' for '--nodes ",
         ),
         (
             &["--nodes", "a:1", "--seconds", "0"],

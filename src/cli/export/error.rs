@@ -3,20 +3,24 @@
 use std::io;
 
 use crate::admin_client::{AdminError, Endpoint, RequestError};
-use crate::cli::node_args::NODE_HINT;
+use crate::cli::node_args::with_hint;
 
 /// The reason why an export failed. The output may already hold part of the export.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExportError {
     #[error("{0}")]
     Usage(String),
-    #[error("{0}; {NODE_HINT}")]
+    #[error("{}", with_hint(.0))]
     Query(#[from] AdminError),
     #[error(
         "no response from {0}, which the cluster considers up, so keys may be missing; see causet \
          status"
     )]
     Silent(String),
+    #[error("keys may be missing: {0}")]
+    MemberDenied(AdminError),
+    #[error("shard {0} is missing: {1}")]
+    ShardDenied(String, AdminError),
     #[error("no replica of shard {0} is up")]
     ShardDown(String),
     #[error(

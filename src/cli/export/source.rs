@@ -2,7 +2,7 @@
 
 use super::error::{ExportError, Refusal};
 use super::patience::Patience;
-use crate::admin_client::{AdminClient, ClusterStatus, Endpoint, ExportStream};
+use crate::admin_client::{AdminClient, AdminError, ClusterStatus, Endpoint, ExportStream};
 use crate::cli::output::and_list;
 use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
@@ -30,7 +30,7 @@ impl Sources<'_> {
         let (shard, slots) = (range.shard().to_string(), SlotSet::of_range(range));
         let mut owners = self.owners(&shard);
         loop {
-            let (mut transient, mut permanent) = (None, None);
+            let (mut transient, mut denied, mut permanent) = (None, None, None);
             for owner in std::mem::take(&mut owners) {
                 match self.try_owner(owner, &slots).await {
                     Ok(stream) => return Ok((self.endpoint(owner), stream)),
@@ -38,16 +38,20 @@ impl Sources<'_> {
                         owners.push(owner);
                         transient.get_or_insert(refusal);
                     }
+                    Err(Refusal::Failed(error @ AdminError::Denied { .. })) => denied = Some(error),
                     Err(refusal) => permanent = Some(refusal),
                 }
             }
             if self.client.status(self.node).await?.map != self.status.map {
                 return Err(ExportError::Resharded);
             }
-            let waited = match (transient, permanent) {
-                (Some(refusal), _) => patience.wait(refusal).await,
-                (None, Some(refusal)) => return Err(ExportError::ShardUnreachable(shard, refusal)),
-                (None, None) => return Err(ExportError::ShardDown(shard)),
+            let waited = match (transient, denied, permanent) {
+                (Some(refusal), ..) => patience.wait(refusal).await,
+                (None, Some(error), _) => return Err(ExportError::ShardDenied(shard, error)),
+                (None, None, Some(refusal)) => {
+                    return Err(ExportError::ShardUnreachable(shard, refusal));
+                }
+                (None, None, None) => return Err(ExportError::ShardDown(shard)),
             };
             waited.map_err(|refusal| ExportError::ShardBehind(shard.clone(), refusal))?;
         }
@@ -73,7 +77,7 @@ impl Sources<'_> {
         if self.is_selected(member) {
             self.node.clone()
         } else {
-            member.into()
+            self.node.of_member(member)
         }
     }
 

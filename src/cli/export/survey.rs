@@ -4,7 +4,7 @@
 //! The command itself asks the members that the node cannot reach, so it also works through a node
 //! that is cut off.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 
@@ -16,29 +16,39 @@ use crate::core::id::Address;
 use crate::core::replication::survey::{Members, Survey};
 use crate::core::wire::envelope::EnvelopeIdentity;
 
+/// The members that the command had to ask itself, and that denied it. They are not down.
+pub(super) type Denials = BTreeMap<Address, AdminError>;
+
 /// Surveys the cluster of `node`, until each member has either responded or is down.
 pub(super) async fn take(
     client: &AdminClient,
     node: &Endpoint,
     mut patience: Patience,
-) -> Result<Survey, ExportError> {
-    let mut unreachable = BTreeSet::new();
+) -> Result<(Survey, Denials), ExportError> {
+    let (mut unreachable, mut denials) = (BTreeSet::new(), Denials::new());
     loop {
         let mut survey = survey_at(client, node).await?;
-        ask_silent_members(client, &mut survey, &mut unreachable).await;
+        denials.extend(ask_silent_members(client, node, &mut survey, &mut unreachable).await);
         let silent = survey.silent_but_up();
         if silent.is_empty() {
-            return Ok(survey);
+            return Ok((survey, denials));
         }
-        let silent = and_list(silent);
-        let waited = patience.wait(format!("no response from {silent}")).await;
-        waited.map_err(|_| ExportError::Silent(silent))?;
+        // The selected node may yet reach a member that denies this command.
+        let names = and_list(&silent);
+        let waited = patience.wait(format!("no response from {names}")).await;
+        waited.map_err(|_| match silent.iter().find_map(|it| denials.remove(it)) {
+            Some(error) => ExportError::MemberDenied(error),
+            None => ExportError::Silent(names),
+        })?;
     }
 }
 
 /// Returns a line for each reason why the export may lack writes although it succeeds.
-pub(super) fn warnings(survey: &Survey) -> Vec<String> {
-    let down = |member| format!("{member} is down: writes that only it has are not in this export");
+pub(super) fn warnings(survey: &Survey, denials: &Denials) -> Vec<String> {
+    let down = |member| match denials.get(&member) {
+        Some(error) => format!("writes that only {member} has are not in this export: {error}"),
+        None => format!("{member} is down: writes that only it has are not in this export"),
+    };
     let outdated = |member| {
         format!("{member} runs an earlier version: its latest writes may not be in this export")
     };
@@ -52,18 +62,23 @@ pub(super) fn warnings(survey: &Survey) -> Vec<String> {
 /// members in `unreachable`, and adds those that stay silent to it.
 async fn ask_silent_members(
     client: &AdminClient,
+    node: &Endpoint,
     survey: &mut Survey,
     unreachable: &mut BTreeSet<Address>,
-) {
+) -> Denials {
+    let mut denials = Denials::new();
     loop {
         let asked = &survey.silent() - unreachable;
         if asked.is_empty() {
-            return;
+            return denials;
         }
-        let ask = async |&member: &Address| (member, survey_at(client, &member.into()).await);
+        let ask =
+            async |&member: &Address| (member, survey_at(client, &node.of_member(member)).await);
         for (member, response) in join_all(asked.iter().map(ask)).await {
-            if let Ok(theirs) = response {
-                survey.merge(member, &theirs);
+            match response {
+                Ok(theirs) => survey.merge(member, &theirs),
+                Err(error @ AdminError::Denied { .. }) => drop(denials.insert(member, error)),
+                Err(_) => {}
             }
         }
         unreachable.extend(&asked & &survey.silent());

@@ -3,21 +3,26 @@
 use awc::http::Method;
 
 use super::entry::{Entry, Refusal};
+use super::grants::WriteGrants;
 use super::limit::{Limit, Quantity};
 use super::pending::{Pending, remaining_s};
+use super::probe::{ProbeError, Prober};
 use super::report::{Outcome, Report};
-use super::write::{key_too_long, value_too_large};
-use crate::admin_client::{AdminClient, Endpoint, KeyRequest};
+use super::write::{NOT_GRANTED, key_too_long, value_too_large};
+use crate::admin_client::{AdminError, KeyRequest};
+use crate::cli::node_args::Target;
 use crate::cli::progress::KeyCounter;
 use crate::config::Limits;
 
 /// Adds the predicted outcome of all pending entries to `report`. Every write counts as created.
+/// `absence` is the reason why the node cannot be asked, if there is one.
 pub(super) async fn predict_all(
-    node: &Endpoint,
+    target: &Target,
+    absence: Option<AdminError>,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
-    let mut predictor = Predictor::new(node).await;
+    let mut predictor = Predictor::new(target, absence);
     while !pending.is_done() {
         if let Some((place, entry)) = pending.read_record(report)? {
             report.add(place, predictor.predict(entry).await?);
@@ -27,25 +32,31 @@ pub(super) async fn predict_all(
 }
 
 struct Predictor<'a> {
-    node: &'a Endpoint,
+    prober: Prober<'a>,
+    grants: WriteGrants,
     key_chars: Limit,
     body_bytes: Limit,
 }
 
 impl<'a> Predictor<'a> {
-    async fn new(node: &'a Endpoint) -> Self {
-        let mut key_chars = Limit::unknown(Quantity::KeyChars);
-        let mut body_bytes = Limit::unknown(Quantity::BodyBytes);
-        if let Err(error) = AdminClient::new().check_is_replica(node).await {
+    fn new(target: &'a Target, absence: Option<AdminError>) -> Self {
+        let mut predictor = Self {
+            prober: Prober::new(&target.node, &target.credentials),
+            grants: WriteGrants::default(),
+            key_chars: Limit::unknown(Quantity::KeyChars),
+            body_bytes: Limit::unknown(Quantity::BodyBytes),
+        };
+        if absence.is_some() || target.credentials.token_origin().is_none() {
+            predictor.grants.assume_all();
+        }
+        if let Some(error) = absence {
             KeyCounter::overwrite(&format!("assuming the default limits: {error}"));
-            key_chars.assume(Limits::default().key_max_chars);
-            body_bytes.assume(Limits::default().body_max_bytes);
+            predictor.key_chars.assume(Limits::default().key_max_chars);
+            predictor
+                .body_bytes
+                .assume(Limits::default().body_max_bytes);
         }
-        Self {
-            node,
-            key_chars,
-            body_bytes,
-        }
+        predictor
     }
 
     async fn predict(&mut self, entry: Entry) -> Result<Outcome, String> {
@@ -59,19 +70,42 @@ impl<'a> Predictor<'a> {
             metadata: None,
             ..KeyRequest::new(Method::PUT, &entry.key)
         };
-        let (node, bytes) = (self.node, put.body().len());
-        let reason = if !self.body_bytes.allows(bytes, node).await? {
-            value_too_large(&entry)
-        } else if !self
-            .key_chars
-            .allows(entry.key.chars().count(), node)
-            .await?
-        {
-            key_too_long(&entry)
-        } else {
+        let reason = self.refusal(&entry, put.body().len()).await;
+        let Some(reason) = reason.map_err(|error| error.to_string())? else {
             return Ok(Outcome::Created);
         };
         let key = Some(entry.key);
         Ok(Outcome::Refused(Refusal { key, reason }))
+    }
+
+    /// Returns the reason why the replica would refuse `entry`, in the order of its own checks.
+    async fn refusal(&mut self, entry: &Entry, bytes: usize) -> Result<Option<String>, ProbeError> {
+        let (key, prober) = (&entry.key, &self.prober);
+        Ok(if !self.grants.allows(key, prober).await? {
+            Some(NOT_GRANTED.to_owned())
+        } else if !self.body_bytes.allows(bytes, key, prober).await? {
+            Some(value_too_large(entry))
+        } else if !self.allows_length_of(key).await? {
+            Some(key_too_long(entry))
+        } else {
+            None
+        })
+    }
+
+    async fn allows_length_of(&mut self, key: &str) -> Result<bool, ProbeError> {
+        let chars = key.chars().count();
+        match self.key_chars.allows(chars, key, &self.prober).await {
+            // The replica checks the length of a key last, so only a GET can test it harmlessly.
+            Err(error) if error.is_not_granted() => {
+                let default = Limits::default().key_max_chars;
+                KeyCounter::overwrite(&format!(
+                    "assuming the default limit of {default} characters in a key: only a token \
+                     that grants read can test it"
+                ));
+                self.key_chars.assume(default);
+                Ok(chars <= default)
+            }
+            result => result,
+        }
     }
 }

@@ -10,9 +10,14 @@ use tokio::time::{Instant, sleep};
 use super::entry::{Entry, Refusal};
 use super::limit::{Limit, Quantity};
 use super::pending::{Pending, remaining_s};
+use super::probe::{ProbeError, Prober};
 use super::records::Place;
 use super::report::{Outcome, Report};
-use crate::admin_client::{AdminClient, DEFAULT_TIMEOUT, Endpoint, KeyRequest, Response};
+use crate::admin_client::{
+    AdminClient, AdminError, DEFAULT_TIMEOUT, DenialKind, Endpoint, KeyRequest, RequestError,
+    Response,
+};
+use crate::cli::node_args::Target;
 
 /// The maximum number of PUTs in flight.
 const CONCURRENCY: usize = 32;
@@ -24,13 +29,17 @@ const IN_FLIGHT_MAX_BYTES: usize = 4 << 20;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The reason given for an entry outside the prefixes of the token.
+pub(super) const NOT_GRANTED: &str = "the token does not grant write on this key";
+
 /// Writes all pending entries. Fails if the cluster stops accepting them.
 pub(super) async fn write_all(
-    node: &Endpoint,
+    target: &Target,
     mut pending: Pending<'_>,
     report: &mut Report,
 ) -> Result<(), String> {
-    let client = AdminClient::pooled(DEFAULT_TIMEOUT).without_timeout();
+    let node = &target.node;
+    let client = AdminClient::pooled(DEFAULT_TIMEOUT, &target.credentials).without_timeout();
     let mut writes = Writes::default();
     while !pending.is_done() || !writes.tasks.is_empty() {
         if pending.is_done() || writes.is_full() {
@@ -106,11 +115,21 @@ async fn write(client: &AdminClient, node: &Endpoint, entry: &Entry) -> Result<O
             .await
             .map(|it| it.http)
         {
-            Err(_) if start.elapsed() <= RETRY_TIMEOUT && is_too_large(node, &request).await => {
-                let (key, reason) = (Some(entry.key.clone()), value_too_large(entry));
-                return Ok(Outcome::Refused(Refusal { key, reason }));
+            Err(RequestError::Denied(denial)) if denial.kind == DenialKind::NotGranted => {
+                return Ok(refused(entry, NOT_GRANTED.to_owned()));
             }
-            Err(error) => format!("no response from {node}: {error}"),
+            Err(RequestError::Denied(denial)) => {
+                return Err(AdminError::at(node, denial).to_string());
+            }
+            Err(error) => {
+                let prober = Prober::new(node, client.credentials());
+                if start.elapsed() <= RETRY_TIMEOUT
+                    && let Some(reason) = unread_refusal(&prober, entry, &request).await?
+                {
+                    return Ok(refused(entry, reason));
+                }
+                format!("no response from {node}: {error}")
+            }
             Ok(response) => match response.status {
                 201 => return Ok(Outcome::Created),
                 200 => return Ok(Outcome::Replaced),
@@ -130,11 +149,21 @@ async fn write(client: &AdminClient, node: &Endpoint, entry: &Entry) -> Result<O
     }
 }
 
-/// True if `node` is known to refuse the body of `put`. The replica breaks off a body far beyond its
-/// limit, so such a PUT gets no response.
-async fn is_too_large(node: &Endpoint, put: &KeyRequest<'_>) -> bool {
+/// Returns the reason why the replica refuses `put` without reading its body, if it is known to.
+/// The replica breaks off such a body if it is large, so the PUT gets no response. Fails if the
+/// reason is a denial that concerns all entries.
+async fn unread_refusal(
+    prober: &Prober<'_>,
+    entry: &Entry,
+    put: &KeyRequest<'_>,
+) -> Result<Option<String>, String> {
     let mut limit = Limit::unknown(Quantity::BodyBytes);
-    limit.allows(put.body().len(), node).await == Ok(false)
+    match limit.allows(put.body().len(), put.key, prober).await {
+        Ok(is_allowed) => Ok((!is_allowed).then(|| value_too_large(entry))),
+        Err(error) if error.is_not_granted() => Ok(Some(NOT_GRANTED.to_owned())),
+        Err(ProbeError::Failed(error @ AdminError::Denied { .. })) => Err(error.to_string()),
+        Err(_) => Ok(None),
+    }
 }
 
 fn refusal(entry: &Entry, response: &Response) -> Outcome {
@@ -144,6 +173,10 @@ fn refusal(entry: &Entry, response: &Response) -> Outcome {
         Some(error) => error,
         None => response.summary(),
     };
+    refused(entry, reason)
+}
+
+fn refused(entry: &Entry, reason: String) -> Outcome {
     let key = Some(entry.key.clone());
     Outcome::Refused(Refusal { key, reason })
 }

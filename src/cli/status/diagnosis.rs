@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::finding::Finding;
 use super::links::{allowance, longest_round_trip};
 use super::refusals::refusals;
+use super::security;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
 use crate::cli::output::{and_list, format_duration, short_list};
@@ -38,6 +39,7 @@ impl Diagnosis {
         problems.extend(foreign_clusters(replicas));
         problems.extend(misdirected_messages(replicas));
         problems.extend(incompatible_peers(replicas));
+        problems.extend(security::problems(cluster));
         problems.extend(down_replicas(replicas));
         problems.extend(replicas.iter().filter_map(silent_replica));
         for replica in replicas {
@@ -50,7 +52,8 @@ impl Diagnosis {
         if problems.is_empty() {
             problems.extend(lag_of_unreachable_replicas(cluster));
         }
-        let mut warnings = confined_shards(cluster);
+        let mut warnings = security::warnings(cluster);
+        warnings.extend(confined_shards(cluster));
         warnings.extend(replicas.iter().filter_map(large_clock));
         Self { problems, warnings }
     }
@@ -314,9 +317,9 @@ fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     })
 }
 
-/// Reports that some replica is behind, if this command can reach only the node that it asked
-/// first. The evidence is that node's stable watermark, the time up to which all replicas have all
-/// writes. An old watermark means that some replica is missing writes.
+/// Reports that some replica is behind, if this command cannot compare the replicas. The evidence
+/// is the selected node's stable watermark, the time up to which all replicas have all writes. An
+/// old watermark means that some replica is missing writes.
 fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {
     let replicas = cluster.replicas.iter();
     let round_trip = replicas
@@ -324,7 +327,7 @@ fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {
         .max();
     let age_max = STABLE_AGE_MAX_S + allowance(round_trip.unwrap_or_default()).as_secs();
     let age = cluster.stable_age_s.filter(|age| *age > age_max)?;
-    cluster.only_selected_is_reachable.then(|| {
+    cluster.relies_on_watermark().then(|| {
         Finding::new(
             format!(
                 "some replica is missing writes from the last {}",

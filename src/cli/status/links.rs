@@ -1,4 +1,4 @@
-//! Reads the state, round trip and replication lag of a node's links from its metrics.
+//! Reads the state, round trip, replication lag and encryption of a node's links from its metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,6 +48,8 @@ pub(super) struct Link {
     /// How long the peer has lacked a write that the node accepted. `None` if the node reports no
     /// lag, as for a peer in another shard.
     pub(super) lag: Option<Duration>,
+    /// `None` if the link is broken, or the node's version does not report this.
+    pub(super) is_encrypted: Option<bool>,
 }
 
 /// Returns the links in a node's metrics, sorted by peer.
@@ -55,13 +57,17 @@ pub(super) fn links(metrics: &Metrics) -> Vec<Link> {
     let states: BTreeMap<Address, u64> = metrics.by_peer("causet_link_state");
     let round_trips = metrics.by_peer("causet_link_round_trip_seconds");
     let lags = metrics.by_peer("causet_replication_lag_seconds");
+    let encrypted: BTreeMap<Address, u64> = metrics.by_peer("causet_link_encrypted");
     let duration = |seconds: Option<&f64>| Duration::try_from_secs_f64(*seconds?).ok();
     let links = states.into_iter().filter_map(|(peer, state)| {
+        let state = LinkState::from_gauge(state)?;
+        let encrypted = encrypted.get(&peer).filter(|_| state != LinkState::Broken);
         Some(Link {
             peer,
-            state: LinkState::from_gauge(state)?,
+            state,
             round_trip: duration(round_trips.get(&peer)),
             lag: duration(lags.get(&peer)),
+            is_encrypted: encrypted.map(|gauge| *gauge == 1),
         })
     });
     links.collect()

@@ -2,6 +2,7 @@
 //!
 //! The times below hold on a fast network. Each grows by the [`allowance`] for the round trip.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,12 +11,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::links::{allowance, links, longest_round_trip};
 use super::refusals::foreign_peers;
 use crate::admin_client::{
-    AdminClient, AdminError, ClusterStatus, Digest, Endpoint, Lag, Metrics, Readiness,
+    AdminClient, AdminError, ClusterStatus, Denial, Digest, Endpoint, Lag, Metrics, Readiness,
 };
 use crate::core::id::Address;
 
 /// A member that takes longer than this to respond is treated as not responding. A query takes a
-/// lookup and two round trips, each of which may take 600 ms, and a lost packet adds a second.
+/// lookup and two round trips, each of which may take 600 ms, and a lost packet adds a second. The
+/// allowance covers a TLS handshake.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time that peers need to notice a failure. A link breaks after 500 ms without a heartbeat.
 const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
@@ -30,6 +32,8 @@ pub(super) struct ClusterResponses {
     pub(super) status: ClusterStatus,
     /// One entry for each of `status.members`, in order. `None` if the member did not respond.
     pub(super) reports: Vec<Option<NodeReport>>,
+    /// The members that have no report because of their certificate or the command's token.
+    pub(super) denials: BTreeMap<Address, Denial>,
 }
 
 /// The data that one member has reported about itself.
@@ -50,9 +54,11 @@ pub(super) struct NodeReport {
 
 /// Queries `node` for the list of members, and then each member. Fails only if `node` itself cannot
 /// be queried.
-pub(super) async fn poll(node: &Endpoint) -> Result<ClusterResponses, AdminError> {
+pub(super) async fn poll(
+    client: &AdminClient,
+    node: &Endpoint,
+) -> Result<ClusterResponses, AdminError> {
     let start = Instant::now();
-    let client = AdminClient::new();
     let (status, metrics) = tokio::join!(client.status(node), client.metrics(node));
     let status = status?;
     let among_members = longest_round_trip(&links(&metrics.unwrap_or_default()));
@@ -66,12 +72,12 @@ pub(super) async fn poll(node: &Endpoint) -> Result<ClusterResponses, AdminError
         let endpoint = if is_selected {
             node.clone()
         } else {
-            member.address.into()
+            node.of_member(member.address)
         };
         NodeReport::query(&member_client, member.address, endpoint)
     });
-    let reports = join_all(queries).await;
-    let mut responses = ClusterResponses { status, reports };
+    let results = join_all(queries).await;
+    let mut responses = ClusterResponses::new(status, results);
     responses.discard_foreign();
     if responses.reports.iter().any(Option::is_none) {
         sleep_until(start + FAILURE_DETECTION_TIME + allowance(among_members)).await;
@@ -85,24 +91,31 @@ pub(super) async fn poll(node: &Endpoint) -> Result<ClusterResponses, AdminError
 impl NodeReport {
     /// Queries one member. Returns `None` if it does not respond, or if the node at `endpoint` is
     /// not the member with this `address`.
-    async fn query(client: &AdminClient, address: Address, endpoint: Endpoint) -> Option<Self> {
+    async fn query(
+        client: &AdminClient,
+        address: Address,
+        endpoint: Endpoint,
+    ) -> Result<Option<Self>, Denial> {
         let (status, readiness, digest, metrics) = tokio::join!(
             client.status(&endpoint),
             client.readiness(&endpoint),
             client.digest(&endpoint),
             client.metrics(&endpoint)
         );
-        Some(Self {
+        let (status, readiness) = match (status, readiness) {
+            (Err(AdminError::Denied { denial, .. }), _) => return Err(denial),
+            (Ok(status), Ok(readiness)) if status.own_address() == address => (status, readiness),
+            _ => return Ok(None),
+        };
+        Ok(Some(Self {
             endpoint,
             metrics: metrics.unwrap_or_default(),
             digest: digest.ok(),
-            status: status
-                .ok()
-                .filter(|status| status.own_address() == address)?,
-            readiness: readiness.ok()?,
+            status,
+            readiness,
             lag: None,
             is_unchanged: true,
-        })
+        }))
     }
 
     /// Fetches the member's digest (a summary of its data) and metrics again. Keeps the old value
@@ -132,6 +145,20 @@ impl NodeReport {
 }
 
 impl ClusterResponses {
+    /// `results` has one entry for each of `status.members`, in order.
+    fn new(status: ClusterStatus, results: Vec<Result<Option<NodeReport>, Denial>>) -> Self {
+        let members = status.members.iter().zip(&results);
+        let denials = members
+            .filter_map(|(member, result)| Some((member.address, result.as_ref().err()?.clone())))
+            .collect();
+        let reports = results.into_iter().map(Result::unwrap_or_default).collect();
+        Self {
+            status,
+            reports,
+            denials,
+        }
+    }
+
     /// Returns the report of the member at `address`, if it responded.
     pub(super) fn report(&self, address: Address) -> Option<&NodeReport> {
         let mut all = self.status.members.iter().zip(&self.reports);

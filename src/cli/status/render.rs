@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::diagnosis::Diagnosis;
 use super::finding::Finding;
+use super::security::has_encrypted_link;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::cli::escape;
 use crate::cli::output::{Colours, Table, Tone, format_bytes, format_duration, pluralize};
@@ -62,7 +63,9 @@ pub(super) fn as_text(
     if !links.trim().is_empty() {
         let _ = write!(text, "\n{links}");
     }
-    if cluster.only_selected_is_reachable {
+    let is_out_of_reach =
+        |it: &ReplicaSnapshot| it.state == ReplicaState::UpButUnreachable && it.denial.is_none();
+    if cluster.only_selected_is_reachable && cluster.replicas.iter().any(is_out_of_reach) {
         let _ = writeln!(
             text,
             "\nOnly {} is reachable from here, so the others are shown as it sees them. For all \
@@ -89,7 +92,7 @@ fn summary(cluster: &ClusterSnapshot) -> String {
     }
     match cluster.stable_age_s {
         _ if all == 1 => up,
-        Some(age) if cluster.only_selected_is_reachable => {
+        Some(age) if cluster.relies_on_watermark() => {
             format!("{up}, and agreed {} ago", format_duration(age))
         }
         _ => format!("{up} and agree"),
@@ -100,8 +103,9 @@ fn table(cluster: &ClusterSnapshot) -> Table {
     let mut names = vec!["REPLICA", "STATE", "SHARD", "BEHIND"];
     names.extend(FIGURES.map(|(name, ..)| name));
     names.extend(links::WORST_COLUMNS);
-    names.push("ZONE");
+    names.extend(["ENCRYPTED", "ZONE"]);
     let has_zones = cluster.replicas.iter().any(|it| it.zone.is_some());
+    let shows_encryption = has_encrypted_link(cluster);
     let mut table = Table::new(&names);
     for replica in &cluster.replicas {
         let (state, tone) = state(replica);
@@ -128,6 +132,8 @@ fn table(cluster: &ClusterSnapshot) -> Table {
             row.push((text.unwrap_or_default(), Tone::Plain));
         }
         row.extend(links::worst_cells(replica));
+        let encryption = shows_encryption.then(|| links::encryption_cell(replica));
+        row.push(encryption.unwrap_or((String::new(), Tone::Plain)));
         let zone = match &replica.zone {
             Some(zone) => zone,
             None if has_zones && replica.is_zone_known() => "(none)",

@@ -2,7 +2,7 @@
 
 use super::links::{Link, LinkState, links};
 use super::poll::{ClusterResponses, NodeReport};
-use crate::admin_client::{Lag, MemberStatus, Metrics, Readiness};
+use crate::admin_client::{Denial, Lag, MemberStatus, Metrics, Readiness};
 use crate::cli::progress::copy_progress;
 use crate::core::id::Address;
 use crate::time::{SystemClock, WallClock};
@@ -51,6 +51,8 @@ pub(super) struct ReplicaSnapshot {
     /// True if the member serves clients but sent no readable digest. `lag` and `diverges_from` are
     /// then unknown.
     pub(super) lacks_digest: bool,
+    /// The reason why the command could not query the member, although a server responds there.
+    pub(super) denial: Option<Denial>,
 }
 
 /// Whether a member is reachable and serves clients.
@@ -60,8 +62,8 @@ pub(super) enum ReplicaState {
     Up,
     /// The member responds but refuses clients, for the given reason.
     NotReady(String),
-    /// This machine cannot reach the member. However, the node that listed the members has a
-    /// healthy link to it.
+    /// The command cannot query the member. However, the node that listed the members has a
+    /// healthy link to it, or has it in its view while it denies the command.
     UpButUnreachable,
     /// The member does not respond. The node that listed the members still has it in its view, but
     /// has no healthy link to it.
@@ -86,6 +88,12 @@ impl ReplicaSnapshot {
 }
 
 impl ClusterSnapshot {
+    /// True if only the stable watermark tells whether the replicas agree, because the command
+    /// could not compare their digests.
+    pub(super) fn relies_on_watermark(&self) -> bool {
+        self.only_selected_is_reachable || self.replicas.iter().any(|it| it.denial.is_some())
+    }
+
     /// True if the cluster has several shards, or if some member owns no shard.
     pub(super) fn is_sharded(&self) -> bool {
         self.shard_count > 1 || self.replicas.iter().any(|replica| replica.shard.is_none())
@@ -155,6 +163,7 @@ fn describe(
             .collect(),
         diverges_from: diverging_peer(responses, address),
         lacks_digest: report.is_some_and(NodeReport::lacks_digest),
+        denial: responses.denials.get(&address).cloned(),
     }
 }
 
@@ -165,10 +174,11 @@ fn state(
 ) -> ReplicaState {
     let link = selected_links.iter().find(|it| it.peer == member.address);
     let is_steady = link.is_some_and(|link| link.state == LinkState::Steady);
+    let is_denying = responses.denials.contains_key(&member.address);
     match responses.report(member.address).map(|it| &it.readiness) {
         Some(Readiness::Ready) => ReplicaState::Up,
         Some(Readiness::NotReady(reason)) => ReplicaState::NotReady(reason.clone()),
-        None if member.up && is_steady => ReplicaState::UpButUnreachable,
+        None if member.up && (is_steady || is_denying) => ReplicaState::UpButUnreachable,
         None if member.up => ReplicaState::Silent,
         None => ReplicaState::Down,
     }

@@ -1,6 +1,7 @@
 //! Tests the problems that `causet status` finds and prints, using made-up cluster snapshots.
 
 mod links;
+mod security;
 mod zones;
 
 use super::diagnosis::Diagnosis;
@@ -30,6 +31,7 @@ fn cluster(metrics: &[&str]) -> ClusterSnapshot {
             unseen_peers: Vec::new(),
             diverges_from: None,
             lacks_digest: false,
+            denial: None,
         };
         replica.set_metrics(Metrics::new((*text).to_owned()));
         replica

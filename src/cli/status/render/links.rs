@@ -24,6 +24,16 @@ pub(super) fn worst_cells(replica: &ReplicaSnapshot) -> [(String, Tone); 2] {
     [longest_round_trip(&replica.links), lag].map(time_cell)
 }
 
+/// Returns the share of a replica's working links that are encrypted, such as `2/3`.
+pub(super) fn encryption_cell(replica: &ReplicaSnapshot) -> (String, Tone) {
+    let known = || replica.links.iter().filter_map(|link| link.is_encrypted);
+    match (known().filter(|it| *it).count(), known().count()) {
+        (_, 0) => (String::new(), Tone::Plain),
+        (encrypted, all) if encrypted == all => (format!("{all}/{all}"), Tone::Plain),
+        (encrypted, all) => (format!("{encrypted}/{all}"), Tone::Bad),
+    }
+}
+
 fn time_cell(time: Option<Duration>) -> (String, Tone) {
     let text = time.map(|time| match time.as_millis() {
         0 if !time.is_zero() => "<1 ms".to_owned(),
@@ -63,19 +73,21 @@ pub(super) fn unsteady_lines(cluster: &ClusterSnapshot) -> String {
 
 /// Returns the table of `--links`, with one row for each end of each link.
 pub(super) fn table(cluster: &ClusterSnapshot) -> Table {
-    let mut table = Table::new(&["FROM", "TO", "LINK", "RTT", "LAG"]);
+    let mut table = Table::new(&["FROM", "TO", "LINK", "RTT", "LAG", "ENCRYPTED"]);
     for replica in &cluster.replicas {
         for link in &replica.links {
             let tone = match link.state {
                 LinkState::Steady => Tone::Good,
                 LinkState::Broken | LinkState::Settling => Tone::Bad,
             };
+            let encrypted = link.is_encrypted.map(|it| if it { "yes" } else { "no" });
             table.row(vec![
                 (replica.address.to_string(), Tone::Plain),
                 (link.peer.to_string(), Tone::Plain),
                 (link.state.name().to_owned(), tone),
                 time_cell(link.round_trip),
                 time_cell(link.lag),
+                (encrypted.unwrap_or_default().to_owned(), Tone::Plain),
             ]);
         }
     }
@@ -88,5 +100,6 @@ pub(super) fn as_json(link: &Link) -> Value {
         "state": link.state.name(),
         "round-trip-seconds": link.round_trip.map(|time| time.as_secs_f64()),
         "lag-seconds": link.lag.map(|time| time.as_secs_f64()),
+        "encrypted": link.is_encrypted,
     })
 }

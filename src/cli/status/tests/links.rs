@@ -61,9 +61,9 @@ fn json_has_every_link() {
     let snapshot = mixed();
     let replicas = as_json(&snapshot, &Diagnosis::of(&snapshot))["replicas"].take();
     let expected = json!([
-        {"peer": "10.0.0.2:1", "state": "steady", "round-trip-seconds": 0.0004, "lag-seconds": 0.0},
-        {"peer": "10.0.0.3:1", "state": "settling", "round-trip-seconds": 0.25, "lag-seconds": 12.5},
-        {"peer": "10.0.0.4:1", "state": "broken", "round-trip-seconds": 0.5, "lag-seconds": null},
+        {"peer": "10.0.0.2:1", "state": "steady", "round-trip-seconds": 0.0004, "lag-seconds": 0.0, "encrypted": null},
+        {"peer": "10.0.0.3:1", "state": "settling", "round-trip-seconds": 0.25, "lag-seconds": 12.5, "encrypted": null},
+        {"peer": "10.0.0.4:1", "state": "broken", "round-trip-seconds": 0.5, "lag-seconds": null, "encrypted": null},
     ]);
     assert_eq!(replicas[0]["links"], expected);
     assert_eq!(replicas[1]["links"], json!([]));

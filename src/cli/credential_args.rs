@@ -1,0 +1,233 @@
+//! The flags and variables for the token and the CA file, which all client commands share.
+//!
+//! No flag takes the token itself, because every user of a machine can read a process's arguments.
+
+use std::path::{Path, PathBuf};
+
+use causet_client::{Session, TlsConnector, TokenSource};
+
+use super::variables::Variables;
+use crate::admin_client::{Credentials, Endpoint};
+use crate::config::resembles_credential;
+
+const TOKEN_VARIABLE: &str = "CAUSET_TOKEN";
+const TOKEN_FILE_VARIABLE: &str = "CAUSET_TOKEN_FILE";
+const CA_FILE_VARIABLE: &str = "CAUSET_CA_FILE";
+
+/// The message for the flag `--token`.
+pub(super) const NO_TOKEN_FLAG: &str = "there is no --token, because other users can read a \
+    command's arguments; set CAUSET_TOKEN, or use --token-file";
+
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(super) struct CredentialArgs {
+    #[arg(
+        long,
+        value_name = "FILE",
+        global = true,
+        help = "File that holds the token; the variable CAUSET_TOKEN may hold the token instead [env: CAUSET_TOKEN_FILE]"
+    )]
+    token_file: Option<PathBuf>,
+    #[arg(
+        long,
+        value_name = "FILE",
+        global = true,
+        help = "PEM file with the certificates to trust for https:// [env: CAUSET_CA_FILE] [default: those of the system]"
+    )]
+    ca_file: Option<PathBuf>,
+}
+
+/// The credentials that the user has selected. No file has been read yet, because a pipe can be
+/// read only once.
+pub(super) struct CredentialSettings<'a> {
+    token: Option<TokenSetting<'a>>,
+    /// `None` for the system's certificates, and if no node uses TLS.
+    ca_file: Option<&'a Path>,
+    /// The first named node that would get the token over plain HTTP on another machine.
+    pub(super) exposed_to: Option<String>,
+}
+
+#[derive(Clone, Copy)]
+enum TokenSetting<'a> {
+    Text(&'a str),
+    File(&'a Path),
+}
+
+impl CredentialArgs {
+    /// Combines the flags with the variables, for a command that uses `nodes`. An error is a usage
+    /// error, and quotes no credential.
+    pub(super) fn resolve<'a>(
+        &'a self,
+        variables: &'a Variables,
+        nodes: &[Endpoint],
+    ) -> Result<CredentialSettings<'a>, String> {
+        let token = self.token(variables)?;
+        let ca_file = match &self.ca_file {
+            Some(path) => Some(checked_path("--ca-file", path)?),
+            None => path_in(variables, CA_FILE_VARIABLE)?,
+        };
+        let uses_tls = nodes.iter().any(Endpoint::uses_tls);
+        let mut plain = nodes.iter().filter(|it| token.is_some() && !it.uses_tls());
+        // A forgotten scheme must not cost the token. The variable of the CA file is no such sign
+        // of intent, because a profile may set it for all clusters.
+        if (uses_tls || self.ca_file.is_some())
+            && let Some(node) = plain.next()
+        {
+            return Err(format!(
+                "TLS was requested, but {node} would get the token without it; write https://{node}"
+            ));
+        }
+        Ok(CredentialSettings {
+            token,
+            ca_file: ca_file.filter(|_| uses_tls),
+            exposed_to: plain.find(|it| !it.is_loopback()).map(Endpoint::to_string),
+        })
+    }
+
+    fn token<'a>(&'a self, variables: &'a Variables) -> Result<Option<TokenSetting<'a>>, String> {
+        if let Some(path) = &self.token_file {
+            let path = checked_path("--token-file", path)?;
+            return Ok(Some(TokenSetting::File(path)));
+        }
+        let file = path_in(variables, TOKEN_FILE_VARIABLE)?;
+        match (variables.text(TOKEN_VARIABLE), file) {
+            // Either order of precedence would sometimes use more grants than the user intends.
+            (Some(_), Some(_)) => Err(format!(
+                "both {TOKEN_VARIABLE} and {TOKEN_FILE_VARIABLE} are set; unset one of them"
+            )),
+            (Some(text), None) if Path::new(text).is_file() => Err(format!(
+                "{TOKEN_VARIABLE} holds the path of a file; set {TOKEN_FILE_VARIABLE} instead"
+            )),
+            (Some(text), None) => Ok(Some(TokenSetting::Text(text))),
+            (None, file) => Ok(file.map(TokenSetting::File)),
+        }
+    }
+}
+
+fn path_in<'a>(variables: &'a Variables, name: &str) -> Result<Option<&'a Path>, String> {
+    let path = variables.text(name).map(Path::new);
+    path.map(|path| checked_path(name, path)).transpose()
+}
+
+/// Fails if the value of `setting` is a credential in place of a path.
+fn checked_path<'a>(setting: &str, path: &'a Path) -> Result<&'a Path, String> {
+    if resembles_credential(&path.to_string_lossy()) && !path.exists() {
+        return Err(format!(
+            "{setting} takes the path of a file, not its contents; a token itself belongs in \
+             {TOKEN_VARIABLE}"
+        ));
+    }
+    Ok(path)
+}
+
+impl CredentialSettings<'_> {
+    /// Returns the variable or file that holds the token, or `None` if there is no token.
+    pub(super) fn token_origin(&self) -> Option<String> {
+        self.token.map(TokenSetting::origin)
+    }
+
+    /// Reads the files, for the admin client. An error is a usage error.
+    pub(super) fn load(&self) -> Result<Credentials, String> {
+        let trust = TlsConnector::new(self.ca_file).map_err(|error| error.to_string())?;
+        let mut credentials = Credentials::default().with_trust(trust);
+        if let Some(token) = self.token {
+            credentials = credentials.with_token(token.open()?, &token.origin());
+        }
+        if let Some(node) = &self.exposed_to {
+            credentials.record_exposure(node);
+        }
+        Ok(credentials)
+    }
+
+    /// Reads the files, for a session of the key commands. An error is a usage error.
+    pub(super) fn session(&self, nodes: &[&str]) -> Result<Session, String> {
+        let mut builder = Session::builder(nodes);
+        match self.token {
+            Some(token @ TokenSetting::Text(text)) => {
+                // The library's own error would not name the variable.
+                token.open()?;
+                builder = builder.token(text);
+            }
+            Some(TokenSetting::File(path)) => builder = builder.token_file(path),
+            None => {}
+        }
+        if let Some(path) = self.ca_file {
+            builder = builder.ca_file(path);
+        }
+        builder.build().map_err(|error| error.to_string())
+    }
+}
+
+impl TokenSetting<'_> {
+    fn origin(self) -> String {
+        match self {
+            Self::Text(_) => TOKEN_VARIABLE.to_owned(),
+            Self::File(path) => path.display().to_string(),
+        }
+    }
+
+    fn open(self) -> Result<TokenSource, String> {
+        match self {
+            Self::Text(text) => {
+                TokenSource::fixed(text).map_err(|error| format!("{TOKEN_VARIABLE}: {error}"))
+            }
+            Self::File(path) => TokenSource::file(path).map_err(|error| error.to_string()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the origin of the token and the node that it is exposed to.
+    fn resolve(args: &CredentialArgs, variables: &str, nodes: &str) -> Result<String, String> {
+        let variables = Variables::from_block(variables.as_bytes());
+        let nodes: Vec<Endpoint> = nodes.split(',').map(|it| it.parse().unwrap()).collect();
+        let settings = args.resolve(&variables, &nodes)?;
+        let parts = settings.token_origin().into_iter();
+        Ok(parts
+            .chain(settings.exposed_to)
+            .collect::<Vec<_>>()
+            .join(" "))
+    }
+
+    #[test]
+    fn the_flag_overrides_both_variables_which_exclude_each_other() {
+        let (none, node) = (CredentialArgs::default(), "https://a:1");
+        let both = "CAUSET_TOKEN=t\0CAUSET_TOKEN_FILE=f\0";
+        let flag = CredentialArgs {
+            token_file: Some("flag".into()),
+            ca_file: None,
+        };
+        assert_eq!(resolve(&flag, both, node).unwrap(), "flag");
+        assert!(resolve(&none, both, node).unwrap_err().contains("both"));
+        let one_is_empty = "CAUSET_TOKEN=\0CAUSET_TOKEN_FILE=f\0";
+        assert_eq!(resolve(&none, one_is_empty, node).unwrap(), "f");
+    }
+
+    #[test]
+    fn a_token_goes_to_no_plain_node_once_tls_was_requested() {
+        let (none, token) = (CredentialArgs::default(), "CAUSET_TOKEN=t\0");
+        let ca_flag = CredentialArgs {
+            token_file: None,
+            ca_file: Some("ca.pem".into()),
+        };
+        for (args, nodes) in [(&none, "https://a:1,b:1"), (&ca_flag, "b:1")] {
+            let error = resolve(args, token, nodes).unwrap_err();
+            assert!(error.ends_with("write https://b:1"), "{error}");
+            assert_eq!(resolve(args, "", nodes).unwrap(), "");
+        }
+    }
+
+    #[test]
+    fn a_token_is_exposed_only_by_plain_http_beyond_loopback() {
+        let (none, variables) = (CredentialArgs::default(), "CAUSET_TOKEN_FILE=f\0");
+        for (nodes, expected) in [
+            ("localhost:1,a:1,b:1", "f a:1"),
+            ("127.0.0.1:1", "f"),
+            ("https://a:1", "f"),
+        ] {
+            assert_eq!(resolve(&none, variables, nodes).unwrap(), expected);
+        }
+    }
+}

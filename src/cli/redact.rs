@@ -1,0 +1,61 @@
+//! Removes credentials from error messages. A user may type a token in the wrong place, and the
+//! message that quotes it would carry it into a log.
+
+use crate::config::{TOKEN_PREFIX, resembles_credential};
+
+/// The text that stands in for a credential.
+const HIDDEN: &str = "***";
+
+/// A shorter run of hexadecimal digits after [`TOKEN_PREFIX`] is a name, such as that of a metric.
+const TOKEN_DIGITS_MIN: usize = 16;
+
+/// Returns `text` without the digits of the tokens in it.
+pub(super) fn tokens(text: &str) -> String {
+    let mut parts = text.split(TOKEN_PREFIX);
+    let mut redacted = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_hexdigit());
+        if part.len() - rest.len() >= TOKEN_DIGITS_MIN {
+            redacted.extend([TOKEN_PREFIX, HIDDEN, rest]);
+        } else {
+            redacted.extend([TOKEN_PREFIX, part]);
+        }
+    }
+    redacted
+}
+
+/// Returns an invalid argument in a form that is safe to quote: without tokens, secrets, and the
+/// user and password of a URL.
+pub(super) fn argument(text: &str) -> String {
+    if let Some((user, host)) = text.rsplit_once('@') {
+        let scheme = user.find("://").map_or("", |at| &user[..at + "://".len()]);
+        return tokens(&format!("{scheme}{HIDDEN}@{host}"));
+    }
+    // Control characters alone make no credential, and the user needs to see them.
+    if resembles_credential(&text.replace(char::is_control, " ")) {
+        return HIDDEN.to_owned();
+    }
+    tokens(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_hidden_and_other_arguments_are_kept() {
+        let hex = "0123456789abcdef".repeat(4);
+        for (text, expected) in [
+            (format!("causet_{hex}"), "***"),
+            (format!("{hex}\n"), "***"),
+            (format!("a:1/?t=causet_{hex}&x"), "a:1/?t=causet_***&x"),
+            ("https://ann:p@ss@a:1".to_owned(), "https://***@a:1"),
+            ("ann:pass@a:1".to_owned(), "***@a:1"),
+        ] {
+            assert_eq!(argument(&text), expected);
+        }
+        for text in ["", "http://a:1/path", "causet_face", "a\nb"] {
+            assert_eq!(argument(text), text);
+        }
+    }
+}

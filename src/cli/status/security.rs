@@ -1,0 +1,158 @@
+//! Examines the encryption of the links and the credentials of the replicas.
+//!
+//! A condition is a problem if it already makes a replica refuse clients, or would keep it from
+//! starting again. A cluster without any security is well.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::finding::Finding;
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::admin_client::{Denial, DenialKind};
+use crate::cli::output::{format_duration, pluralize, short_list};
+use crate::core::id::Address;
+
+/// A certificate gets a warning this long before it expires.
+const EXPIRY_WARNED_S: u64 = 14 * 86_400;
+
+/// The values of the label `kind` of `causet_credentials_outdated`.
+const CREDENTIAL_KINDS: [&str; 3] = ["secret", "certificate", "tokens"];
+
+pub(super) fn problems(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let mut problems = denying_replicas(cluster);
+    problems.extend(expired_certificates(cluster));
+    problems.extend(
+        CREDENTIAL_KINDS
+            .iter()
+            .filter_map(|kind| outdated_files(cluster, kind)),
+    );
+    problems
+}
+
+pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let findings = [
+        unlisted_addresses(cluster),
+        mixed_links(cluster),
+        expiring_certificates(cluster),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+pub(super) fn has_encrypted_link(cluster: &ClusterSnapshot) -> bool {
+    let mut links = cluster.replicas.iter().flat_map(|replica| &replica.links);
+    links.any(|link| link.is_encrypted == Some(true))
+}
+
+/// Returns the replicas that are up and that the command could not query. At the address of a
+/// member that is down, the denial may come from any other server.
+fn denials(cluster: &ClusterSnapshot) -> impl Iterator<Item = (Address, &Denial)> {
+    let replicas = cluster.replicas.iter();
+    let up = replicas.filter(|replica| replica.state != ReplicaState::Down);
+    up.filter_map(|replica| Some((replica.address, replica.denial.as_ref()?)))
+}
+
+/// Reports the replicas that refuse credentials which the selected node accepts, or the reverse.
+/// Returns one finding for each cause.
+fn denying_replicas(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let mut groups: BTreeMap<&Denial, Vec<Address>> = BTreeMap::new();
+    for (address, denial) in denials(cluster).filter(|(_, it)| it.kind != DenialKind::WrongName) {
+        groups.entry(denial).or_default().push(address);
+    }
+    let findings = groups.into_iter().map(|(denial, addresses)| {
+        let (names, selected) = (short_list(addresses), cluster.selected);
+        Finding::new(
+            format!("the credentials that work at {selected} fail at {names}"),
+            denial.to_string(),
+        )
+    });
+    findings.collect()
+}
+
+/// Reports the replicas whose certificates do not list their addresses. Clients may reach them by
+/// other names, so this is no problem of the cluster.
+fn unlisted_addresses(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let unlisted = denials(cluster).filter(|(_, denial)| denial.kind == DenialKind::WrongName);
+    let names = names(unlisted.map(|(address, _)| address))?;
+    Some(Finding::new(
+        format!(
+            "the certificate at {names} does not list that address, so only the view of {} is \
+             shown",
+            cluster.selected
+        ),
+        "add the host of each node's SOCKET_ADDRESS to its certificate",
+    ))
+}
+
+/// Reports the plain links of a cluster in which other links are encrypted.
+fn mixed_links(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let mut plain = BTreeSet::new();
+    for replica in &cluster.replicas {
+        let links = replica.links.iter();
+        let peers = links
+            .filter(|it| it.is_encrypted == Some(false))
+            .map(|it| it.peer);
+        plain.extend(peers.map(|peer| (replica.address.min(peer), replica.address.max(peer))));
+    }
+    let (one, other) = plain.first().filter(|_| has_encrypted_link(cluster))?;
+    let (count, verb) = (
+        plain.len() as u64,
+        if plain.len() == 1 { "is" } else { "are" },
+    );
+    Some(Finding::new(
+        format!(
+            "{} {verb} not encrypted, such as between {one} and {other}",
+            pluralize(count, "link")
+        ),
+        "put the secret first in the --cluster-secret-file of every node",
+    ))
+}
+
+/// Returns the seconds until the replica's certificate expires, or 0 if it has expired.
+fn seconds_left(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Option<u64> {
+    let metrics = &replica.metrics;
+    let expiry_s = metrics.value("causet_certificate_expiry_timestamp_seconds")?;
+    Some(expiry_s.saturating_sub(cluster.now_ms / 1_000))
+}
+
+fn expired_certificates(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let replicas = cluster.replicas.iter();
+    let expired = replicas.filter(|replica| seconds_left(cluster, replica) == Some(0));
+    let names = names(expired.map(|replica| replica.address))?;
+    Some(Finding::new(
+        format!("the certificate of {names} has expired"),
+        "replace its files, which the node reloads by itself",
+    ))
+}
+
+fn expiring_certificates(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let replicas = cluster.replicas.iter();
+    let expiring = replicas
+        .filter_map(|replica| Some((replica.address, seconds_left(cluster, replica)?)))
+        .filter(|(_, seconds)| (1..EXPIRY_WARNED_S).contains(seconds));
+    let (addresses, seconds): (Vec<_>, Vec<_>) = expiring.unzip();
+    let (names, soonest) = (short_list(addresses), seconds.into_iter().min()?);
+    Some(Finding::new(
+        format!(
+            "the certificate of {names} expires in {}",
+            format_duration(soonest)
+        ),
+        "replace its files, which the node reloads by itself",
+    ))
+}
+
+fn outdated_files(cluster: &ClusterSnapshot, kind: &str) -> Option<Finding> {
+    let is_outdated = |replica: &&ReplicaSnapshot| {
+        let metrics = &replica.metrics;
+        metrics.labelled_value("causet_credentials_outdated", "kind", kind) == Some(1)
+    };
+    let outdated = cluster.replicas.iter().filter(is_outdated);
+    let names = names(outdated.map(|replica| replica.address))?;
+    Some(Finding::new(
+        format!("the {kind} file of {names} is invalid, so its last good version is in use"),
+        "correct the file before the node restarts; its log names the cause",
+    ))
+}
+
+/// Lists the addresses, or returns `None` if there are none.
+fn names(addresses: impl Iterator<Item = Address>) -> Option<String> {
+    Some(short_list(addresses)).filter(|names| !names.is_empty())
+}
