@@ -2,17 +2,31 @@
 //! faulty gateways.
 //!
 //! This module prepares and judges the cases. A driver for each language only turns a script into
-//! calls and reports their outcomes. In every case, a token may leave the session only if a replica
-//! has served a request that carried it.
+//! calls and reports their outcomes. In every case, a metadata token may leave the session only if
+//! a replica has served a request that carried it.
+//!
+//! These placeholders stand for credentials, in `access_token`, in `files` and in calls:
+//!
+//! | placeholder | value |
+//! |---|---|
+//! | `<all>` | An access token for all keys of the `guarded` replica |
+//! | `<read>`, `<write>` | One that only reads, or only writes, its keys that start with `in/` |
+//! | `<old>` | The only access token that the `outdated` replica knows |
+//! | `<ca>`, `<other ca>` | The certificate of the issuer `trusted` or `other` |
+//! | `<certificate>` | The certificate of the case's first node with `tls` |
+//! | `<token file>`, `<ca file>` | The path of that file of the case |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::process::Command;
 use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::rust_driver;
+use super::tls_front::{Authorities, FrontSettings, TlsFront};
+use crate::support::credentials::{Authority, Credentials};
 use crate::support::files::temp_dir;
 use crate::support::full_replica::full_replica;
 use crate::support::gateway::{Faults, Gateway};
@@ -40,6 +54,10 @@ struct Case {
     #[serde(default)]
     padding: usize,
     deadline: Option<f64>,
+    access_token: Option<String>,
+    /// The first contents of the session's files `token` and `ca`, if it has them.
+    #[serde(default)]
+    files: BTreeMap<String, String>,
     steps: Vec<Step>,
     /// The number of writes that the replicas must have applied for the client.
     writes: Option<usize>,
@@ -52,6 +70,8 @@ struct Node {
     replica: Backend,
     #[serde(default)]
     gateway: Faults,
+    /// If present, the client reaches the gateway through TLS.
+    tls: Option<FrontSettings>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
@@ -65,12 +85,17 @@ enum Backend {
     Full,
     /// A node of a cluster with two shards. It lacks the stored keys.
     Sharded,
+    /// A replica that requires an access token. It lacks the stored keys, as the next one does.
+    Guarded,
+    /// A replica with another tokens file.
+    Outdated,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Step {
-    /// `put`, `put_if_absent`, `get`, `delete`, `delete_if_absent` or `list`; a key; and a value.
+    /// `put`, `put_if_absent`, `put_after_conflict`, `get`, `delete`, `delete_if_absent` or `list`;
+    /// a key; and a value. Or `write_file`, a path and a text.
     call: Vec<Value>,
     /// Fields of the outcome. `error` is a part of the message, or several alternatives with `|`.
     expect: BTreeMap<String, Value>,
@@ -105,13 +130,46 @@ struct Backends {
     full: Replica,
     sharded: Cluster,
     _partition: Proxy,
+    guarded: Replica,
+    outdated: Replica,
+    authorities: Authorities,
+    /// The values of the placeholders that all cases share.
+    placeholders: Vec<(String, String)>,
+    credentials: [Credentials; 2],
+}
+
+/// The servers between the client and the replicas of one case.
+struct Paths {
+    urls: Vec<String>,
+    gateways: Vec<Gateway>,
+    fronts: Vec<TlsFront>,
 }
 
 impl Backends {
     fn start() -> Self {
         let (pair, partition) = Cluster::with_proxy_and_settings(2, &[("key-max-chars", "1024")]);
         partition.partition();
+        let credentials = [Credentials::new(), Credentials::new()];
+        let [current, old] = &credentials;
+        let authorities = Authorities {
+            trusted: Authority::new(),
+            other: Authority::new(),
+        };
+        let placeholders = [
+            ("<all>", current.token().to_owned()),
+            ("<read>", current.add_token("read", &["--read", "in/"])),
+            ("<write>", current.add_token("write", &["--write", "in/"])),
+            ("<old>", old.token().to_owned()),
+            ("<ca>", authorities.trusted.pem()),
+            ("<other ca>", authorities.other.pem()),
+        ];
+        let start = |it: &Credentials| Replica::builder().settings(&it.token_settings()).start();
         Self {
+            guarded: start(current),
+            outdated: start(old),
+            authorities,
+            placeholders: placeholders.map(|(name, it)| (name.to_owned(), it)).into(),
+            credentials,
             pair,
             full: full_replica(),
             sharded: Cluster::with_settings(4, &[("shard-count", "2")]),
@@ -125,8 +183,59 @@ impl Backends {
             Backend::Lagging => &self.pair[1],
             Backend::Full => &self.full,
             Backend::Sharded => &self.sharded[0],
+            Backend::Guarded => &self.guarded,
+            Backend::Outdated => &self.outdated,
         };
         Gateway::start(replica.client_address(), node.gateway.clone())
+    }
+
+    fn paths(&self, case: &Case) -> Paths {
+        let gateways: Vec<Gateway> = case.nodes.iter().map(|it| self.gateway(it)).collect();
+        let (mut urls, mut fronts) = (Vec::new(), Vec::new());
+        for (node, gateway) in case.nodes.iter().zip(&gateways) {
+            let mut url = gateway.url();
+            if let Some(settings) = node.tls {
+                let address = url.trim_start_matches("http://").parse().unwrap();
+                let front = TlsFront::start(address, settings, &self.authorities);
+                url.clone_from(&front.url);
+                fronts.push(front);
+            }
+            urls.push(url);
+        }
+        Paths {
+            urls,
+            gateways,
+            fronts,
+        }
+    }
+
+    /// Prepares the keys and files of the case with this index, and returns its script.
+    fn script(&self, index: usize, case: &Case, paths: &Paths) -> Value {
+        let path = |name: &str| self.credentials[0].path(&format!("{index}.{name}"));
+        let mut values = self.placeholders.clone();
+        values.extend(["token", "ca"].map(|name| (format!("<{name} file>"), path(name))));
+        let certificate = paths.fronts.first().map(|it| it.certificate_pem.clone());
+        values.extend(certificate.map(|pem| ("<certificate>".to_owned(), pem)));
+        let fill = |text: &str| {
+            let replace =
+                |text: String, (name, value): &(String, String)| text.replace(name, value);
+            values.iter().fold(text.to_owned(), replace)
+        };
+        let mut files = BTreeMap::new();
+        for (name, text) in &case.files {
+            fs::write(path(name), fill(text)).unwrap();
+            files.insert(name, path(name));
+        }
+        let argument = |it: &Value| it.as_str().map_or_else(|| it.clone(), |it| fill(it).into());
+        let call = |step: &Step| step.call.iter().map(argument).collect();
+        json!({
+            "nodes": paths.urls,
+            "deadline": case.deadline.unwrap_or(DEADLINE_S),
+            "access_token": case.access_token.as_deref().map(fill),
+            "files": files,
+            "tokens": self.prepare(case),
+            "calls": case.steps.iter().map(call).collect::<Vec<Value>>(),
+        })
     }
 
     /// Writes the stored keys, and returns the tokens that the session starts with.
@@ -154,21 +263,14 @@ impl Backends {
 fn assert_all_pass(driver: impl FnOnce(&[Value]) -> Vec<Vec<Value>>) {
     slots::HEAVY.take_slot();
     let (backends, cases) = (Backends::start(), cases());
-    let start = |case: &Case| case.nodes.iter().map(|it| backends.gateway(it)).collect();
-    let gateways: Vec<Vec<Gateway>> = cases.iter().map(start).collect();
-    let script = |(case, gateways): (&Case, &Vec<Gateway>)| {
-        json!({
-            "nodes": gateways.iter().map(Gateway::url).collect::<Vec<_>>(),
-            "deadline": case.deadline.unwrap_or(DEADLINE_S),
-            "tokens": backends.prepare(case),
-            "calls": case.steps.iter().map(|step| &step.call).collect::<Vec<_>>(),
-        })
-    };
-    let scripts: Vec<Value> = cases.iter().zip(&gateways).map(script).collect();
+    let paths: Vec<Paths> = cases.iter().map(|case| backends.paths(case)).collect();
+    let script = |at| backends.script(at, &cases[at], &paths[at]);
+    let scripts: Vec<Value> = (0..cases.len()).map(script).collect();
     let outcomes = driver(&scripts);
     let failures: Vec<String> = (0..cases.len())
         .filter_map(|at| {
-            let failure = judge(&cases[at], &scripts[at], &outcomes[at], &gateways[at]).err()?;
+            let failure =
+                judge(&cases[at], &scripts[at], &outcomes[at], &paths[at].gateways).err()?;
             Some(format!("{}: {failure:.400}", cases[at].name))
         })
         .collect();
@@ -231,15 +333,17 @@ fn the_rust_client_passes_the_shared_cases() {
 
 #[test]
 fn the_python_client_passes_the_shared_cases() {
-    let Some(mut python) = python() else {
-        return;
-    };
-    assert_all_pass(|scripts| {
-        let directory = temp_dir();
-        let file = directory.path().join("scripts.json");
-        fs::write(&file, serde_json::to_vec(scripts).unwrap()).unwrap();
-        python.arg("tests/driver.py").arg(file);
-        let output = Process::spawn(python).finish_within(RUN_TIMEOUT);
-        serde_json::from_str(&output.expect_code(0).stdout).unwrap()
-    });
+    if let Some(python) = python() {
+        assert_all_pass(|scripts| run_in_python(python, scripts));
+    }
+}
+
+/// Runs scripts with the Python client, and returns the outcomes of each.
+pub(super) fn run_in_python(mut python: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
+    let directory = temp_dir();
+    let file = directory.path().join("scripts.json");
+    fs::write(&file, serde_json::to_vec(scripts).unwrap()).unwrap();
+    python.arg("tests/driver.py").arg(file);
+    let output = Process::spawn(python).finish_within(RUN_TIMEOUT);
+    serde_json::from_str(&output.expect_code(0).stdout).unwrap()
 }

@@ -5,3 +5,5 @@ mod cases;
 mod python;
 mod rust;
 mod rust_driver;
+mod secured;
+mod tls_front;

@@ -1,8 +1,8 @@
 //! Runs the scripts of [`super::cases`] with the Rust client. `clients/python/tests/driver.py` does
 //! the same with the Python client.
 
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use causet_client::{Error, Fate, Session, Version};
 use serde_json::{Value, json};
@@ -23,7 +23,17 @@ pub(super) fn run_all(scripts: &[Value]) -> Vec<Vec<Value>> {
 
 async fn run(script: &Value) -> Vec<Value> {
     let items = |name: &str| script[name].as_array().unwrap().iter();
-    let session = Session::new(items("nodes").filter_map(Value::as_str)).unwrap();
+    let mut builder = Session::builder(items("nodes").filter_map(Value::as_str));
+    if let Some(text) = script["access_token"].as_str() {
+        builder = builder.token(text);
+    }
+    if let Some(path) = script["files"]["token"].as_str() {
+        builder = builder.token_file(path);
+    }
+    if let Some(path) = script["files"]["ca"].as_str() {
+        builder = builder.ca_file(path);
+    }
+    let session = builder.build().unwrap();
     let deadline = Duration::from_secs_f64(script["deadline"].as_f64().unwrap());
     let session = session.with_deadline(deadline);
     for token in items("tokens") {
@@ -58,8 +68,22 @@ async fn execute(session: &Session, call: &Value) -> Result<Value, Error> {
         "delete" => json!(session.delete(key).await?),
         "delete_if_absent" => json!(session.delete(key).if_unchanged(&absent).await?),
         "list" => list(session, key).await?,
+        "put_after_conflict" => put_after_conflict(session, key, value).await?,
+        "write_file" => json!(fs::write(key, value.as_str().unwrap()).unwrap()),
         other => panic!("unknown call {other}"),
     })
+}
+
+/// Writes an existing key with the version from a conflict. Returns the value in that conflict.
+async fn put_after_conflict(session: &Session, key: &str, value: &Value) -> Result<Value, Error> {
+    let put = |version: &Version| session.put(key, value).if_unchanged(version);
+    match put(&Version::absent()).await {
+        Err(Error::Changed(changed)) => {
+            put(&changed.version).await?;
+            Ok(json!(changed.value::<Value>()?))
+        }
+        other => other.map(|_| json!("no conflict")),
+    }
 }
 
 async fn list(session: &Session, prefix: &str) -> Result<Value, Error> {
@@ -79,5 +103,10 @@ fn failure(error: &Error) -> Value {
         Fate::MayHaveHappened => "maybe",
         Fate::Happened => "yes",
     };
-    json!({"error": error.to_string(), "write": write, "status": error.status()})
+    let kind = match error {
+        Error::Denied { .. } => Some("denied"),
+        Error::Tls { .. } => Some("tls"),
+        _ => None,
+    };
+    json!({"error": error.to_string(), "write": write, "status": error.status(), "kind": kind})
 }
