@@ -13,6 +13,7 @@
 
 pub mod certificate;
 pub mod crypto;
+pub mod directory;
 pub mod file;
 pub mod peer_key;
 pub mod reload;

@@ -6,10 +6,12 @@
 
 mod cluster;
 mod credential_args;
+mod credentials;
 mod default_command;
 mod escape;
 mod export;
 mod export_format;
+mod exposure;
 mod forget;
 mod health;
 mod import;
@@ -72,6 +74,9 @@ enum Command {
     Demo(cluster::DemoArgs),
     /// Check whether the replica on this machine is alive; the exit code is the result
     Health(health::HealthArgs),
+    /// Print a new cluster secret, for the file that --cluster-secret-file names
+    Secret,
+    Credentials(credentials::CredentialsArgs),
     #[command(display_order = 100)]
     Completions(manual::CompletionsArgs),
     #[command(display_order = 101)]
@@ -105,6 +110,8 @@ pub fn run() -> ExitCode {
         Command::Replica(args) => replica::run(&args, &variables),
         Command::Cluster(args) => cluster::run(&args, &variables),
         Command::Health(args) => health::run(&args, &variables),
+        Command::Secret => succeed(&(crate::security::secret::generate() + "\n")),
+        Command::Credentials(args) => credentials::run(&args),
         Command::Get(args) => keys::get(&args, &variables),
         Command::Put(args) => keys::put(&args, &variables),
         Command::Delete(args) => keys::delete(&args, &variables),

@@ -15,7 +15,7 @@ use super::default_command::ALONE_VARIABLE;
 use super::settings::SettingsArgs;
 use super::signals::{self, Signals};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, logging, memory};
+use super::{FAILED, USAGE_ERROR, block_on, exposure, logging, memory};
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError};
 use crate::core::id::Address;
 use crate::node::{self, ServeError};
@@ -123,6 +123,11 @@ fn log_surprises(settings: &Settings, raw: &[RawSetting]) {
     for raw in raw.iter().filter(|raw| raw.is_obsolete()) {
         warn!("{} has no effect any more", raw.source);
     }
+    if settings.security.tls_cert_file.is_none() {
+        for raw in raw.iter().filter(|raw| raw.flag == "plain-http") {
+            warn!("{} has no effect without --tls-cert-file", raw.source);
+        }
+    }
     if settings.storage.data_dir.is_none() {
         info!("no --data-dir: all data is kept in memory and is lost when this process ends");
         for raw in raw.iter().filter(|raw| DISK_SETTINGS.contains(&raw.flag)) {
@@ -162,6 +167,9 @@ async fn serve(
     let memory = memory::usable();
     if let Some(memory) = memory {
         fit_limits_to_memory(&mut settings, memory, raw);
+    }
+    if let Some(warning) = exposure::warning(&settings, &security) {
+        warn!("{warning}");
     }
     let (begin_stop, stop) = oneshot::channel::<()>();
     let stop = async {

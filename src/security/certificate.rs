@@ -82,7 +82,7 @@ impl Certificate {
     pub fn warnings(&self, now: u64) -> Vec<String> {
         let dates = self.chain.iter();
         let dates = dates.filter_map(|entry| Some((entry.line, entry.why_invalid_at(now)?)));
-        let (mut causes, own) = (Vec::from_iter(dates), &self.chain[0]);
+        let (mut causes, own) = (dates.collect::<Vec<_>>(), &self.chain[0]);
         if own.hosts().is_empty() {
             let cause = "this certificate has no subjectAltName, so most clients refuse it";
             causes.push((own.line, cause.to_owned()));

@@ -1,0 +1,202 @@
+//! Creates a directory with all credentials of a cluster.
+//!
+//! Only missing files are created, so a script may run this at every start. The one exception is a
+//! renewal, which replaces the certificate and its key. Each file appears complete or not at all,
+//! because running nodes may be following it.
+
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use rustls::pki_types::ServerName;
+use tempfile::NamedTempFile;
+
+use super::certificate::{Authority, Certificate, IssueError};
+use super::file::{FileError, FileSource};
+use super::secret;
+use super::tokens::{self, Grants};
+use crate::time::{SystemClock, WallClock};
+
+/// Every certificate is valid for these hosts, so that it works through a published port.
+const LOCAL_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+/// The files of one directory.
+#[derive(Debug)]
+pub struct CredentialsDirectory {
+    path: PathBuf,
+    /// The file for `--cluster-secret-file`.
+    pub secret: FileSource,
+    /// The file for `--tls-cert-file`.
+    pub certificate: FileSource,
+    /// The file for `--tls-key-file`.
+    pub key: FileSource,
+    /// The file for `--tokens-file`.
+    pub tokens: FileSource,
+    /// The certificate that clients trust.
+    pub authority: FileSource,
+    /// The key that signs certificates. Only a renewal reads it.
+    pub authority_key: FileSource,
+    /// A token with all grants, for clients.
+    pub admin_token: FileSource,
+}
+
+/// The reason why a directory is incomplete. The files that were already created are valid.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    /// An existing file is invalid, or a file could not be written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// No certificate could be created.
+    #[error(transparent)]
+    Issue(#[from] IssueError),
+}
+
+/// Returns a host name, a wildcard such as `*.example.com`, or an IP address in its usual spelling.
+///
+/// # Errors
+/// A description of the valid values.
+pub fn parse_host(text: &str) -> Result<String, &'static str> {
+    match ServerName::try_from(text.strip_prefix("*.").unwrap_or(text)) {
+        Ok(ServerName::DnsName(_)) => Ok(text.trim_end_matches('.').to_ascii_lowercase()),
+        Ok(ip) if !text.starts_with('*') => Ok(ip.to_str().into_owned()),
+        _ => Err("expected a host name or an IP address, without a scheme or a port"),
+    }
+}
+
+impl CredentialsDirectory {
+    /// Returns the files in the directory at `path`, which need not exist.
+    pub fn at(path: &Path) -> Self {
+        let file = |role, name| FileSource::new(role, &path.join(name));
+        Self {
+            path: path.to_owned(),
+            secret: file("the secret", "cluster-secret"),
+            certificate: file("the certificate", "cert.pem"),
+            key: file("the key", "key.pem"),
+            tokens: file("the tokens", "tokens"),
+            authority: file("the CA certificate", "ca.pem"),
+            authority_key: file("the CA key", "ca-key.pem"),
+            admin_token: file("the admin token", "admin-token"),
+        }
+    }
+
+    /// Creates the directory and its missing files. A new certificate is valid for `hosts` and for
+    /// this machine's loopback names.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] if a file cannot be written.
+    pub fn complete(&self, hosts: &[String]) -> Result<(), DirectoryError> {
+        let mut builder = DirBuilder::new();
+        let created = builder.recursive(true).mode(0o700).create(&self.path);
+        created.map_err(|error| {
+            write_failure(&FileSource::new("the directory", &self.path), &error)
+        })?;
+        if is_missing(&self.secret) {
+            self.write(&self.secret, &(secret::generate() + "\n"), PRIVATE)?;
+        }
+        // A new authority beside any of these files would invalidate the clients' copies of the old.
+        let tls = [
+            &self.authority,
+            &self.authority_key,
+            &self.certificate,
+            &self.key,
+        ];
+        if tls.into_iter().all(is_missing) {
+            let authority = Authority::create(now())?;
+            self.write(&self.authority_key, &authority.key, PRIVATE)?;
+            self.write(&self.authority, &authority.certificate, PUBLIC)?;
+        }
+        if is_missing(&self.certificate) {
+            self.issue(hosts)?;
+        }
+        // The admin token may have been revoked or moved away on purpose.
+        if is_missing(&self.tokens) {
+            self.create_tokens()?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the certificate and its key. The new one has the same authority, and is valid for
+    /// the hosts of the old one and for `hosts`.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] if the old certificate or the authority is unusable.
+    pub fn renew(&self, hosts: &[String]) -> Result<(), DirectoryError> {
+        self.issue(&[&self.read_certificate()?.hosts(), hosts].concat())
+    }
+
+    /// Reads the certificate and its key.
+    ///
+    /// # Errors
+    /// [`FileError`] if a node would refuse them.
+    pub fn read_certificate(&self) -> Result<Certificate, FileError> {
+        Certificate::parse(&self.certificate.read()?, &self.key.read()?)
+    }
+
+    fn issue(&self, hosts: &[String]) -> Result<(), DirectoryError> {
+        let authority = Authority::parse(&self.authority.read()?, &self.authority_key.read()?)?;
+        let mut hosts = [hosts, &LOCAL_HOSTS.map(str::to_owned)].concat();
+        hosts.sort_unstable();
+        hosts.dedup();
+        let issued = authority.issue(&hosts, now())?;
+        self.write(&self.key, &issued.key, PRIVATE)?;
+        Ok(self.write(&self.certificate, &issued.certificate, PUBLIC)?)
+    }
+
+    fn create_tokens(&self) -> Result<(), FileError> {
+        let token = tokens::add(&self.tokens, "admin", Grants::all())?;
+        let written = self.write(&self.admin_token, &(token + "\n"), PRIVATE);
+        // Without the file of tokens, the next run starts again instead of keeping a lost token.
+        written.inspect_err(|_| drop(fs::remove_file(self.tokens.path())))
+    }
+
+    fn write(&self, file: &FileSource, text: &str, mode: u32) -> Result<(), FileError> {
+        let write = || {
+            let mut next = NamedTempFile::new_in(&self.path)?;
+            next.write_all(text.as_bytes())?;
+            next.as_file()
+                .set_permissions(Permissions::from_mode(mode))?;
+            next.as_file().sync_all()?;
+            next.persist(file.path())?;
+            fs::File::open(&self.path)?.sync_all()
+        };
+        write().map_err(|error| write_failure(file, &error))
+    }
+}
+
+/// False also for a file that exists but is out of reach, such as a link with a missing target.
+fn is_missing(file: &FileSource) -> bool {
+    let metadata = file.path().symlink_metadata();
+    metadata.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+fn write_failure(file: &FileSource, error: &io::Error) -> FileError {
+    let user = rustix::process::geteuid().as_raw();
+    file.error(format!("cannot create it as user {user}: {}", error.kind()))
+}
+
+fn now() -> u64 {
+    SystemClock.now_ms() / 1000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_is_a_name_a_wildcard_or_an_address() {
+        for (text, host) in [
+            ("Alice.Example.", "alice.example"),
+            ("*.causet.svc", "*.causet.svc"),
+            ("0:0::1", "::1"),
+        ] {
+            assert_eq!(parse_host(text).as_deref(), Ok(host));
+        }
+        for text in ["", "alice:8090", "https://alice", "a b", "*", "*.10.0.0.1"] {
+            assert!(parse_host(text).is_err(), "{text}");
+        }
+    }
+}
