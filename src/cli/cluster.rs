@@ -12,6 +12,8 @@ mod demo;
 mod logs;
 mod plan;
 mod process;
+mod readiness;
+mod secure;
 mod walkthrough;
 
 use std::process::ExitCode;
@@ -25,12 +27,13 @@ use self::logs::LogMerger;
 pub(super) use self::plan::ClusterArgs;
 use self::plan::{ClusterPlan, PortInUse};
 use self::process::ReplicaProcess;
+use self::readiness::Prober;
+use self::secure::{Credentials, CredentialsError};
 use super::output::{OutputError, print};
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
-use crate::admin_client::AdminClient;
-use crate::config::SettingsError;
+use crate::config::{SettingSource, SettingsError};
 
 /// `causet cluster` fails if the replicas are not ready within this time after they have loaded
 /// their data.
@@ -44,6 +47,13 @@ const READY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 enum ClusterError {
     #[error(transparent)]
     Settings(#[from] SettingsError),
+    #[error(
+        "{0} is set, but `causet cluster` uses only credentials of its own; add --secure, or \
+         unset the variable"
+    )]
+    ForeignCredentials(SettingSource),
+    #[error(transparent)]
+    Credentials(#[from] CredentialsError),
     #[error(transparent)]
     PortInUse(#[from] PortInUse),
     #[error("cannot start a replica: {0}")]
@@ -64,16 +74,27 @@ enum ClusterError {
 pub(super) fn run(args: &ClusterArgs, variables: &Variables) -> ExitCode {
     match block_on(run_cluster(args, variables)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error @ ClusterError::Settings(_)) => fail(USAGE_ERROR, &error),
+        Err(error @ (ClusterError::Settings(_) | ClusterError::ForeignCredentials(_))) => {
+            fail(USAGE_ERROR, &error)
+        }
         Err(error) => fail(FAILED, &error),
     }
 }
 
 async fn run_cluster(args: &ClusterArgs, variables: &Variables) -> Result<(), ClusterError> {
-    let plan = ClusterPlan::new(args, variables)?;
+    if let Some(variable) = secure::client_facing_variable(variables).filter(|_| !args.secure) {
+        return Err(ClusterError::ForeignCredentials(variable));
+    }
+    let mut plan = ClusterPlan::new(args, variables)?;
     let mut signals = Signals::listen().map_err(ClusterError::Signals)?;
     plan.check_ports()?;
+    if args.secure {
+        plan.credentials = Some(Credentials::prepare(plan.data_dir.as_deref())?);
+    }
     let logs = LogMerger::start(plan.log_format).map_err(ClusterError::Start)?;
+    for note in secure::notes(args.secure, plan.data_dir.as_deref(), variables) {
+        logs.note(&note);
+    }
     let mut replicas = Vec::new();
     // There is no early return below, so `stop` always runs.
     let result = serve(&plan, &logs, &mut replicas, &mut signals).await;
@@ -90,19 +111,18 @@ async fn serve(
     replicas: &mut Vec<ReplicaProcess>,
     signals: &mut Signals,
 ) -> Result<(), ClusterError> {
+    let prober = Prober::for_plan(plan)?;
     for &address in &plan.addresses {
         replicas.push(ReplicaProcess::start(plan, address, logs).map_err(ClusterError::Start)?);
     }
     tokio::select! {
         biased;
         _ = signals.next() => return Ok(()),
-        result = wait_until_ready(plan, replicas) => result?,
+        result = wait_until_ready(&prober, replicas) => result?,
     }
     let pids: Vec<u32> = replicas.iter().map(|replica| replica.pid).collect();
     // The shards are queried because replicas with data directories keep their previous shards.
-    let (client, first) = (AdminClient::new().without_timeout(), plan.addresses[0]);
-    let status = client.status(&first.into()).await;
-    let status = status.map_err(|_| ClusterError::NotReady(format!("{first} does not respond")))?;
+    let status = prober.status().await?;
     if let Err(error @ OutputError::Failed(_)) = print(&walkthrough::text(plan, &status, &pids)) {
         return Err(ClusterError::Output(error));
     }
@@ -117,24 +137,36 @@ async fn serve(
 /// Waits until every replica is ready and has all others in its view. Fails if a replica exits
 /// first.
 async fn wait_until_ready(
-    plan: &ClusterPlan,
+    prober: &Prober,
     replicas: &mut [ReplicaProcess],
 ) -> Result<(), ClusterError> {
+    let too_slow = |_: Elapsed| {
+        ClusterError::NotReady(format!(
+            "the replicas were not ready within {READY_TIMEOUT:?}"
+        ))
+    };
     let all_ready = async {
         let mut deadline = Instant::now() + READY_TIMEOUT;
-        while !timeout_at(deadline, process::all_ready(&plan.addresses)).await? {
-            if timeout_at(deadline, process::any_loading(&plan.addresses)).await? {
+        while !timeout_at(deadline, prober.all_ready())
+            .await
+            .map_err(too_slow)?
+        {
+            if timeout_at(deadline, prober.any_loading())
+                .await
+                .map_err(too_slow)??
+            {
                 deadline = Instant::now() + READY_TIMEOUT;
             }
-            timeout_at(deadline, sleep(READY_POLL_INTERVAL)).await?;
+            timeout_at(deadline, sleep(READY_POLL_INTERVAL))
+                .await
+                .map_err(too_slow)?;
         }
-        Ok::<(), Elapsed>(())
+        Ok(())
     };
-    let limit = format!("the replicas were not ready within {READY_TIMEOUT:?}");
     tokio::select! {
         biased;
         (_, exit) = process::next_exit(replicas) => Err(ClusterError::NotReady(exit)),
-        ready = all_ready => ready.map_err(|_| ClusterError::NotReady(limit)),
+        ready = all_ready => ready,
     }
 }
 

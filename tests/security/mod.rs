@@ -1,1 +1,3 @@
 //! Secrets, certificates and tokens, tested against real replica processes.
+mod certificates;
+mod setup;

@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use super::logs::LogMerger;
 use super::plan::ClusterPlan;
 use super::process::ReplicaProcess;
+use super::readiness::Prober;
 use super::{ClusterError, wait_until_ready};
 use crate::cli::signals::Signals;
 use crate::cli::{FAILED, block_on, fail};
@@ -51,7 +52,10 @@ async fn run_demo(base_port: Option<u16>, is_paced: bool) -> Result<(), String> 
             let replica = ReplicaProcess::start(&plan, address, &logs);
             replicas.push(replica.map_err(|error| text(ClusterError::Start(error)))?);
         }
-        wait_until_ready(&plan, &mut replicas).await.map_err(text)?;
+        let prober = Prober::plain(&plan.addresses);
+        wait_until_ready(&prober, &mut replicas)
+            .await
+            .map_err(text)?;
         story::run(&replicas, is_paced).await
     };
     let result = tokio::select! {

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use super::secure;
 use crate::cli::settings::RawParser;
 use crate::cli::variables::Variables;
 use crate::config::{LogFormat, RawSetting, SettingSource, Settings, SettingsError, Unit};
@@ -34,7 +35,7 @@ const PORTS_TRIED: u16 = 300;
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN."
+    after_help = "All variables of `causet replica` apply to every replica, except SOCKET_ADDRESS, VIEW and CAUSET_LISTEN. For TLS and tokens, use --secure instead of their variables."
 )]
 pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "NUMBER", value_parser = RawParser("nodes"), help = "Number of replicas, 1 to 12 [env: CAUSET_NODES] [default: as many as --data-dir has, else 3]")]
@@ -49,6 +50,11 @@ pub(crate) struct ClusterArgs {
     log: Option<RawSetting>,
     #[arg(long, value_name = "text|json", value_parser = RawParser("log-format"), help = "Form of the replicas' merged log [env: CAUSET_LOG_FORMAT] [default: text]")]
     log_format: Option<RawSetting>,
+    #[arg(
+        long,
+        help = "Use encrypted links, HTTPS and tokens; the credentials are created in --data-dir, else in a temporary directory"
+    )]
+    pub(super) secure: bool,
 }
 
 impl ClusterArgs {
@@ -65,6 +71,7 @@ impl ClusterArgs {
                 "log-format",
                 "CAUSET_LOG_FORMAT",
             ),
+            secure: self.secure,
         }
     }
 
@@ -131,6 +138,8 @@ pub(super) struct ClusterPlan {
     pub(super) map: ShardMap,
     /// True for `causet demo`, whose replicas inherit no settings from the environment.
     pub(super) is_demo: bool,
+    /// The files for `--secure`. `None` without that flag, and until the caller has created them.
+    pub(super) credentials: Option<secure::Credentials>,
 }
 
 /// The error for a port that a replica needs but cannot bind. No replica has been started yet.
@@ -153,7 +162,11 @@ const DIRECTORY_PREFIX: &str = "replica-";
 fn check_data_dir(raw: &RawSetting) -> Result<(), SettingsError> {
     let entries = fs::read_dir(&raw.text).into_iter().flatten().flatten();
     let mut names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
-    let is_foreign = |name: &String| !name.starts_with(DIRECTORY_PREFIX) && !is_volume_entry(name);
+    let is_foreign = |name: &String| {
+        !name.starts_with(DIRECTORY_PREFIX)
+            && name != secure::DIRECTORY_NAME
+            && !is_volume_entry(name)
+    };
     names.find(is_foreign).map_or(Ok(()), |found| {
         let problem = format!("contains {found:?}");
         let expected = "an empty directory, a new one, or one that this command created";
@@ -183,6 +196,7 @@ impl ClusterPlan {
             log_format: LogFormat::Text,
             map: ShardMap::unsharded(),
             is_demo: false,
+            credentials: None,
         };
         let shards = args.shard_count(plan.addresses.len())?;
         let settings = Settings::validated(&plan.replica_settings(args, shards, variables))?;
@@ -216,6 +230,7 @@ impl ClusterPlan {
                 log_format: LogFormat::Text,
                 map: ShardMap::unsharded(),
                 is_demo: true,
+                credentials: None,
             };
             match plan.check_ports() {
                 Ok(()) => return Ok(plan),
@@ -245,9 +260,18 @@ impl ClusterPlan {
         raw.extend(
             variables
                 .settings()
-                .filter(|text| !OVERRIDDEN_SETTINGS.contains(&text.flag)),
+                .filter(|text| !OVERRIDDEN_SETTINGS.contains(&text.flag))
+                .filter(|text| !(args.secure && secure::SETTINGS.contains(&text.flag))),
         );
         raw
+    }
+
+    /// Returns the URL at which clients reach the replica at `address`.
+    pub(super) fn url(&self, address: Address) -> String {
+        match self.credentials {
+            Some(_) => format!("https://{address}"),
+            None => format!("http://{address}"),
+        }
     }
 
     /// Returns all addresses in the format of `VIEW`.

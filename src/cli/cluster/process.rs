@@ -1,4 +1,4 @@
-//! Starts and controls the child process of each replica, and checks whether replicas are ready.
+//! Starts and controls the child process of each replica.
 
 use std::process::Stdio;
 use std::task::Poll;
@@ -8,7 +8,8 @@ use tokio::process::{Child, ChildStdin, Command};
 
 use super::logs::LogMerger;
 use super::plan::{self, ClusterPlan};
-use crate::admin_client::{AdminClient, AdminError, Readiness};
+use super::secure::Credentials;
+use super::walkthrough::shell_word;
 use crate::config::{LogFormat, SETTINGS};
 use crate::core::id::Address;
 
@@ -102,14 +103,7 @@ fn shell_command(command: &Command) -> String {
     let arguments = command.as_std().get_args();
     let arguments = arguments.map(|argument| argument.to_string_lossy());
     let arguments = arguments.filter(|argument| argument != "--stop-on-stdin-eof");
-    let plain = |c: char| c.is_alphanumeric() || "-_./:,=".contains(c);
-    let quoted = arguments.map(|argument| {
-        if argument.chars().all(plain) {
-            argument.into_owned()
-        } else {
-            format!("'{}'", argument.replace('\'', r"'\''"))
-        }
-    });
+    let quoted = arguments.map(|argument| shell_word(&argument));
     format!("causet {}", quoted.collect::<Vec<_>>().join(" "))
 }
 
@@ -140,6 +134,9 @@ fn command(plan: &ClusterPlan, address: Address) -> std::io::Result<Command> {
         let name = plan::directory_name(index.unwrap_or_default());
         command.arg("--data-dir").arg(parent.join(name));
     }
+    for (flag, path) in plan.credentials.iter().flat_map(Credentials::replica_flags) {
+        command.arg(format!("--{flag}")).arg(path);
+    }
     if let Some(filter) = &plan.log {
         command.args(["--log", filter]);
     }
@@ -167,41 +164,4 @@ pub(super) async fn next_exit(replicas: &mut [ReplicaProcess]) -> (usize, String
         ended.map_or(Poll::Pending, Poll::Ready)
     })
     .await
-}
-
-/// True if all these replicas serve clients and have each other in their views.
-pub(super) async fn all_ready(addresses: &[Address]) -> bool {
-    let client = AdminClient::new().without_timeout();
-    for &address in addresses {
-        let readiness = client.readiness(&address.into()).await;
-        if !matches!(readiness, Ok(Readiness::Ready)) {
-            return false;
-        }
-    }
-    see_only_each_other(addresses).await
-}
-
-/// True if one of these replicas is still loading its data directory. Such a replica refuses even
-/// a request for its view.
-pub(super) async fn any_loading(addresses: &[Address]) -> bool {
-    let client = AdminClient::new().without_timeout();
-    for &address in addresses {
-        let view = client.view(&address.into()).await;
-        if matches!(view, Err(AdminError::Unexpected { response, .. }) if response.status == 503) {
-            return true;
-        }
-    }
-    false
-}
-
-/// True if the view of each of these replicas is exactly `addresses`.
-pub(super) async fn see_only_each_other(addresses: &[Address]) -> bool {
-    let client = AdminClient::new().without_timeout();
-    for &address in addresses {
-        let view = client.view(&address.into()).await;
-        if !view.is_ok_and(|view| view == addresses) {
-            return false;
-        }
-    }
-    true
 }

@@ -4,6 +4,7 @@
 use std::fmt::Write;
 
 use super::plan::ClusterPlan;
+use super::secure::Credentials;
 use crate::admin_client::ClusterStatus;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, ShardId};
@@ -23,56 +24,110 @@ pub(super) fn text(plan: &ClusterPlan, status: &ClusterStatus, pids: &[u32]) -> 
     let shard_of_key = range.map(|range| range.shard().to_string());
     for (address, pid) in plan.addresses.iter().zip(pids) {
         let shard = status.member(*address).and_then(|it| it.shard_id.as_ref());
+        let url = plan.url(*address);
         // Writing to a string cannot fail.
         let _ = match shard {
             Some(shard) if count > 1 || plan.map.is_sharded() => {
-                writeln!(text, "  http://{address}  (process {pid}, shard {shard})")
+                writeln!(text, "  {url}  (process {pid}, shard {shard})")
             }
-            _ => writeln!(text, "  http://{address}  (process {pid})"),
+            _ => writeln!(text, "  {url}  (process {pid})"),
         };
         if shard == shard_of_key.as_ref() {
             owners.push((*address, *pid));
         }
     }
-    text += &write_and_read(&plan.addresses);
+    if let Some(credentials) = &plan.credentials {
+        text += &sign_in(plan, credentials);
+    }
+    text += &write_and_read(plan);
     // The paused replica must own the key. Any other would forward the read to an up-to-date owner.
     if let [(first, _), .., (last, pid)] = owners.as_slice() {
-        text += &fall_behind(*first, *last, *pid);
+        text += &fall_behind(plan, *first, *last, *pid);
     }
     text += "\nCtrl-C ends the cluster.\n\n";
     text
 }
 
-/// Returns commands that write at one replica and read that write at another.
-fn write_and_read(addresses: &[Address]) -> String {
-    let writer = addresses[0];
-    let reader = addresses.get(1).unwrap_or(&writer);
+/// Returns `text` as one word of a POSIX shell, quoted if necessary.
+pub(super) fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_./:,=".contains(c);
+    if text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// Returns commands that give the credentials to causet's commands and to curl. `printf` is built
+/// into the shell, so the token appears in the arguments of no process.
+fn sign_in(plan: &ClusterPlan, credentials: &Credentials) -> String {
+    let files = [&credentials.files.authority, &credentials.files.admin_token];
+    let [authority, token] = files.map(|file| shell_word(&file.path().to_string_lossy()));
+    let node = plan.url(plan.addresses[0]);
+    let lifetime = match plan.data_dir {
+        Some(_) => "The next run with this data directory uses the same credentials.",
+        None => "The credentials are deleted when the cluster ends.",
+    };
     format!(
         r#"
-Paste this into a second terminal. A client sends back the newest causal-metadata that it has
+Every request needs HTTPS and a token. {lifetime}
+Paste this into a second terminal. It sets up causet's commands, and defines scurl as curl with the
+certificate authority and the admin token:
+
+  export CAUSET_NODE={node}
+  export CAUSET_CA_FILE={authority}
+  export CAUSET_TOKEN_FILE={token}
+  unset CAUSET_TOKEN
+  scurl() {{ printf 'Authorization: Bearer %s\n' "$(cat "$CAUSET_TOKEN_FILE")" | curl -H @- --cacert "$CAUSET_CA_FILE" "$@"; }}
+  causet view
+"#
+    )
+}
+
+/// Returns the command with which the examples send requests.
+fn curl(plan: &ClusterPlan) -> &'static str {
+    match plan.credentials {
+        Some(_) => "scurl",
+        None => "curl",
+    }
+}
+
+/// Returns commands that write at one replica and read that write at another.
+fn write_and_read(plan: &ClusterPlan) -> String {
+    let first = plan.addresses[0];
+    let second = plan.addresses.get(1).unwrap_or(&first);
+    let (curl, writer, reader) = (curl(plan), plan.url(first), plan.url(*second));
+    let terminal = match plan.credentials {
+        Some(_) => "the same terminal",
+        None => "a second terminal",
+    };
+    format!(
+        r#"
+Paste this into {terminal}. A client sends back the newest causal-metadata that it has
 received, so it reads its own write at any replica:
 
   seen() {{ sed 's/.*"causal-metadata"://; s/}}$//'; }}
-  S1=$(curl -s -X PUT http://{writer}/kvs/lunch -d '{{"value":"where?","causal-metadata":null}}' | seen)
-  curl -s -w '\n' -X GET http://{reader}/kvs/lunch -d "{{\"causal-metadata\":$S1}}"
+  S1=$({curl} -s -X PUT {writer}/kvs/lunch -d '{{"value":"where?","causal-metadata":null}}' | seen)
+  {curl} -s -w '\n' -X GET {reader}/kvs/lunch -d "{{\"causal-metadata\":$S1}}"
 "#
     )
 }
 
 /// Returns shell commands that pause the replica `last`, so that it misses a write. The commands
 /// then show that `last` refuses a read that depends on the missed write.
-fn fall_behind(writer: Address, last: Address, pid: u32) -> String {
+fn fall_behind(plan: &ClusterPlan, writer: Address, last: Address, pid: u32) -> String {
+    let (curl, writer, paused) = (curl(plan), plan.url(writer), plan.url(last));
     format!(
         r#"
 Next, wait until {last} has that write, pause it, write again, resume it, and read three times:
 
-  curl -s -o /dev/null -X GET http://{last}/kvs/lunch -H 'Prefer: wait=10' -d "{{\"causal-metadata\":$S1}}"
+  {curl} -s -o /dev/null -X GET {paused}/kvs/lunch -H 'Prefer: wait=10' -d "{{\"causal-metadata\":$S1}}"
   kill -STOP {pid}; sleep 1.5
-  S2=$(curl -s -X PUT http://{writer}/kvs/lunch -d "{{\"value\":\"noodles\",\"causal-metadata\":$S1}}" | seen)
+  S2=$({curl} -s -X PUT {writer}/kvs/lunch -d "{{\"value\":\"noodles\",\"causal-metadata\":$S1}}" | seen)
   kill -CONT {pid}
-  curl -s -w '\n' -X GET http://{last}/kvs/lunch -d "{{\"causal-metadata\":$S2}}"
-  curl -s -w '\n' -X GET http://{last}/kvs/lunch -d "{{\"causal-metadata\":$S1}}"
-  curl -s -w '\n' -X GET http://{last}/kvs/lunch -H 'Prefer: wait=10' -d "{{\"causal-metadata\":$S2}}"
+  {curl} -s -w '\n' -X GET {paused}/kvs/lunch -d "{{\"causal-metadata\":$S2}}"
+  {curl} -s -w '\n' -X GET {paused}/kvs/lunch -d "{{\"causal-metadata\":$S1}}"
+  {curl} -s -w '\n' -X GET {paused}/kvs/lunch -H 'Prefer: wait=10' -d "{{\"causal-metadata\":$S2}}"
 
 The first read gets 503, "Causal dependencies not satisfied": you have seen a write that {last}
 has not, so retry later or at another replica. The second read returns the old value, because its

@@ -8,7 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::transcript::{LabelledMetadata, Step, Transcript};
 use crate::admin_client::{AdminClient, KeyRequest, KeyResponse};
-use crate::cli::cluster::process::{self, ReplicaProcess};
+use crate::cli::cluster::process::ReplicaProcess;
+use crate::cli::cluster::readiness::Prober;
 use crate::cli::output::{self, and_list};
 use crate::core::id::Address;
 
@@ -60,7 +61,7 @@ pub(super) async fn run(replicas: &[ReplicaProcess], is_paced: bool) -> Result<(
         .map_err(|error| format!("cannot pause C: {error}"))?;
     let others = [a.address, b.address];
     wait_until("A and B consider C down", async || {
-        process::see_only_each_other(&others).await
+        Prober::plain(&others).see_only_each_other().await
     })
     .await?;
     let cleo = story.question_and_reply(a.address, b.address).await?;
