@@ -18,10 +18,10 @@ RUN touch src/main.rs src/lib.rs clients/rust/src/lib.rs \
 
 FROM debian:bookworm-slim
 # Existing volumes belong to 999:999, so these IDs must never change. A new volume that is mounted at
-# /data inherits the owner of that directory.
+# /data or /credentials inherits the owner of that directory.
 RUN groupadd --system --gid 999 causet \
  && useradd --system --uid 999 --gid 999 --no-create-home --shell /usr/sbin/nologin causet \
- && install --directory --owner causet --group causet /data
+ && install --directory --owner causet --group causet /data /credentials
 COPY --from=build /build/target/release/causet /usr/local/bin/causet
 COPY LICENSE-MIT LICENSE-APACHE /usr/share/doc/causet/
 # Kubernetes can verify `runAsNonRoot` only for a numeric user.

@@ -2,7 +2,8 @@
 # 8084. Each stores its data in a volume, which survives `docker compose down`. `down --volumes`
 # deletes the data.
 #
-# The ports are published on loopback only, because causet has no authentication.
+# The ports are published on loopback only, because these replicas accept every client.
+# compose.secure.yaml adds encryption and tokens.
 
 x-replica: &replica
   image: causet

@@ -37,7 +37,10 @@ fn cargo_install_finds_exactly_one_package() {
 /// the local image must set `pull_policy: never`, or Compose tries to pull the image.
 #[test]
 fn compose_neither_warns_nor_contacts_a_registry() {
-    let file = fs::read_to_string(Path::new(ROOT).join("compose.yaml")).unwrap();
+    let files = ["compose.yaml", "compose.secure.yaml"];
+    let file = files
+        .map(|name| fs::read_to_string(Path::new(ROOT).join(name)).unwrap())
+        .concat();
     let lines: Vec<&str> = file.lines().collect();
     assert!(!lines.iter().any(|line| line.starts_with("version:")));
     let images = lines.iter().enumerate();
@@ -50,7 +53,11 @@ fn compose_neither_warns_nor_contacts_a_registry() {
 #[test]
 fn compose_and_the_examples_publish_ports_on_loopback_only() {
     let mut published = Vec::new();
-    for file in ["compose.yaml", "docs/guides/deploy.md"] {
+    for file in [
+        "compose.yaml",
+        "compose.secure.yaml",
+        "docs/guides/deploy.md",
+    ] {
         let text = fs::read_to_string(Path::new(ROOT).join(file)).unwrap();
         for start in ["ports: [\"", " -p "] {
             published.extend(

@@ -19,6 +19,7 @@ mod lost_writes;
 mod membership;
 mod partition;
 mod restart;
+mod secured;
 mod shards;
 mod single;
 mod tcp_only;
