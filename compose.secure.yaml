@@ -4,7 +4,7 @@
 #   export COMPOSE_FILE=compose.secure.yaml
 #   docker compose up -d
 #   docker compose exec -T alice cat /credentials/ca.pem > ca.pem
-#   docker compose run --rm -T admin token add shop --read shop/ --write shop/ > shop.token
+#   docker compose run --rm -T admin token add shop --read shop: --write shop: > shop.token
 #   docker compose run --rm admin status
 #
 # The credentials are in a volume, so that they belong to the image's user, 999:999. The replicas

@@ -97,7 +97,7 @@ fn a_secured_cluster_is_healthy_and_limits_a_token_to_its_prefix() {
     for service in NAMES {
         project.start(service);
     }
-    let token = project.admin("token add shop --read shop/ --write shop/");
+    let token = project.admin("token add shop --read shop: --write shop:");
     let containers = NAMES.map(|service| project.container(service));
     eventually(HEALTHY_TIMEOUT, "all are healthy", || {
         let is_healthy = |it: &String| docker::check(it, "{{.State.Health.Status}}", "healthy");
@@ -113,14 +113,14 @@ fn a_secured_cluster_is_healthy_and_limits_a_token_to_its_prefix() {
     let none = Metadata::none();
     let written = eventually(HEALTHY_TIMEOUT, "the token can write", || {
         alice
-            .request(&put("shop/cart", "1", &none))
+            .request(&put("shop:cart", "1", &none))
             .check_status(201)
     });
     eventually(HEALTHY_TIMEOUT, "the write has arrived", || {
-        bob.request(&get("shop/cart", &written.metadata()))
+        bob.request(&get("shop:cart", &written.metadata()))
             .check_status(200)
     });
-    bob.request(&put("bank/account", "1", &none))
+    bob.request(&put("bank:account", "1", &none))
         .expect_status(403);
     bob.without_token().fetch("/view").expect_status(401);
     let log = docker::logs(&containers[0]);
