@@ -1,3 +1,8 @@
 //! Secrets, certificates and tokens, tested against real replica processes.
+
 mod certificates;
+mod grants;
+mod routes;
 mod setup;
+mod tokens;
+mod tokens_file;

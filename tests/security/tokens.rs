@@ -85,7 +85,7 @@ fn a_refused_body_is_not_awaited_or_kept_and_its_sender_can_read_the_response() 
     let response = waiting.request(&head).unwrap().expect_error(401, UNKNOWN);
     assert_eq!(response.header("connection"), Some("close"));
     waiting.send(&vec![b' '; 500_000]).unwrap();
-    assert!(replica.gauge("causet_http_body_bytes") < 1.0);
+    assert!(replica.gauge("causet_request_body_bytes") < 1.0);
 
     // The body is larger than both the socket buffers and the limit for a body.
     let large = vec![b' '; 20 << 20];
@@ -166,6 +166,9 @@ fn a_removed_token_loses_its_open_connection_and_its_running_export() {
     export.set_read_timeout(Some(TIMEOUT)).unwrap();
     let request = Request::new("GET", "/internal/v1/export").header("Connection", "close");
     export.write_all(&open.encode(&request)).unwrap();
+    let mut start = [0; 12];
+    export.read_exact(&mut start).unwrap();
+    assert_eq!(String::from_utf8_lossy(&start), "HTTP/1.1 200");
     await_log(&replica, "with token backup to start an export: done");
 
     credentials.remove_token("backup");
@@ -175,7 +178,6 @@ fn a_removed_token_loses_its_open_connection_and_its_running_export() {
     let mut received = Vec::new();
     let _ = export.read_to_end(&mut received);
     let received = String::from_utf8_lossy(&received);
-    assert!(received.starts_with("HTTP/1.1 200"));
     assert!(!received.contains(r#"{"end":"#) && !received.ends_with("0\r\n\r\n"));
     await_log(&replica, "its token was revoked");
 }
@@ -194,7 +196,9 @@ fn admin_actions_are_logged_even_if_they_fail_or_their_sender_leaves() {
     node.request(&Request::new("PUT", "/shard/add-member/s9").json(&address));
     logged(&format!("add {name} to shard s9: failed: No such shard"));
     node.change_view("DELETE", forget);
-    logged(&format!("remove {forget} from the view: failed: View has no"));
+    logged(&format!(
+        "remove {forget} from the view: failed: View has no"
+    ));
     let body = json!({"socket-address": forget, "forget": true});
     node.request(&Request::new("DELETE", "/view").json(&body));
     logged(&format!("forget {forget}: "));
@@ -203,10 +207,9 @@ fn admin_actions_are_logged_even_if_they_fail_or_their_sender_leaves() {
     cluster[3].freeze();
     let mut client = node.connect();
     let reshard = Request::new("PUT", "/shard/reshard").json(&json!({"shard-count": 1}));
+    let reshard = reshard.header("Expect", "100-continue");
     client.send_request(&reshard).unwrap();
-    until(TIMEOUT, "the reshard has begun", || {
-        node.fetch("/shard/status").json()["settled"] == false
-    });
+    client.read_head().unwrap().expect_status(100);
     drop(client);
     logged("set the shard count to 1: outcome unknown");
 }

@@ -92,7 +92,10 @@ fn a_stored_file_works_in_any_encoding_and_stays_in_use_after_a_bad_edit() {
     };
     check_grants();
 
-    replace(&file.path, &STORED[..STORED.find(r#" write="cart"#).unwrap()]);
+    replace(
+        &file.path,
+        &STORED[..STORED.find(r#" write="cart"#).unwrap()],
+    );
     let warning = format!("{}, line 4: the line ends before", file.path);
     until(TIMEOUT, &warning, || replica.log().contains(&warning));
     check_grants();

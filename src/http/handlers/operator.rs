@@ -138,14 +138,25 @@ pub(in crate::http) async fn export(request: &Request<'_>) -> Result<HttpRespons
     // The last line holds the key count, so that the reader can detect a truncated export.
     let end = format!("{{\"end\":{}}}\n", snapshot.keys());
     let lines = report.into_iter().chain(snapshot.lines(CHUNK_BYTES));
-    let (caller, security) = (request.caller.clone(), request.shared().security.clone());
-    // An export can last for hours, so it must not outlive its token.
-    let chunks = lines.chain([end]).map(move |chunk| {
-        let is_granted = caller.refreshed(&security).may(Grants::may_administer);
-        let chunk = is_granted.then(|| Bytes::from(chunk));
-        chunk.ok_or("an export was ended because its token was revoked")
-    });
+    let chunks = while_granted(request, lines.chain([end]));
     Ok(HttpResponse::Ok()
         .content_type("application/jsonl")
         .streaming(stream::iter(chunks)))
+}
+
+/// Passes `chunks` on while the request's token keeps its grant, because an export can last for
+/// hours. The error makes actix-web break the connection off, so the export cannot seem complete.
+fn while_granted<I: Iterator<Item = String>>(
+    request: &Request<'_>,
+    chunks: I,
+) -> impl Iterator<Item = Result<Bytes, &'static str>> + use<I> {
+    let (caller, security) = (request.caller.clone(), request.shared().security.clone());
+    let sender = request.sender_name();
+    chunks.map(move |chunk| {
+        if caller.refreshed(&security).may(Grants::may_administer) {
+            return Ok(Bytes::from(chunk));
+        }
+        log::warn!("ended the export to {sender}, because its token was revoked");
+        Err("the token was revoked")
+    })
 }
