@@ -91,6 +91,8 @@ families! {
     certificate_expiry: IntGaugeVec("causet_certificate_expiry_timestamp_seconds", &[]);
     /// 1 while a file of credentials is invalid, so that its last good version is in use, by kind.
     credentials_outdated: IntGaugeVec("causet_credentials_outdated", &["kind"]);
+    /// Always 1; the label lists the entries of the secret file that is in use, as key IDs.
+    secrets: IntGaugeVec("causet_secrets_info", &["entries"]);
     /// Inbound connections that were refused because of their TLS handshake or secret, by reason.
     handshakes_failed: IntCounterVec("causet_handshakes_failed_total", &["reason"]);
     /// HTTP responses sent, by route, method and status.

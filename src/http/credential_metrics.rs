@@ -21,4 +21,10 @@ pub(super) fn report(security: &Security, metrics: &Metrics) {
         let gauge = metrics.certificate_expiry.with_label_values(&[] as &[&str]);
         gauge.set(as_gauge(certificate.current().expiry()));
     }
+    let secrets = security.secrets.current();
+    let entries = [secrets.summary()];
+    if secrets.is_from_file() && metrics.secrets.with_label_values(&entries).get() == 0 {
+        metrics.secrets.reset();
+        metrics.secrets.with_label_values(&entries).set(1);
+    }
 }

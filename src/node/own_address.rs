@@ -2,6 +2,9 @@
 //!
 //! Two nodes with the same address would each claim to be the latest run of the same member. They
 //! would keep displacing each other, and would lose acknowledged writes.
+//!
+//! Both checks use `GET /health` in plaintext. Every node answers that without credentials, so they
+//! also work between nodes whose security settings differ.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -14,11 +17,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::core::id::Address;
 use crate::transport::dial::Dialer;
-use crate::transport::http::HEALTH_BODY;
+use crate::transport::http::{DIRECTORY_HEADER, HEALTH_BODY};
 
 /// How long to wait for another node to respond. After a timeout, this node assumes that no other
 /// node exists, because it cannot tell a silent node from a broken network.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A probe reads no more of a response. The digest of a large cluster is the longest.
+const RESPONSE_MAX_BYTES: u64 = 64 << 20;
 
 /// True if another node responds at `address`, which should lead to this node's `listener`.
 ///
@@ -55,20 +61,32 @@ pub(super) async fn is_used_by_another(
     Ok(timeout(PROBE_TIMEOUT, is_used).await.unwrap_or(false))
 }
 
-/// True if a node responds at `address` and reports `directory` as the ID of its data directory.
+/// True if a node responds at `address` and confirms that its data directory has the ID `directory`.
 pub(super) async fn serves_directory(dialer: &Dialer, address: Address, directory: &str) -> bool {
+    let question = format!("{DIRECTORY_HEADER}: {directory}\r\n");
+    let Some(health) = get(dialer, address, "/health", &question).await else {
+        return false;
+    };
+    if let Some((_, answer)) = health.split_once(&format!("{DIRECTORY_HEADER}: ")) {
+        return answer.starts_with("true");
+    }
+    // A release without credentials ignores the header, but shows its digest to any client.
+    let digest = get(dialer, address, "/internal/v1/digest", "").await;
+    digest.is_some_and(|digest| digest.contains(&format!(r#""directory":"{directory}""#)))
+}
+
+/// Returns the whole response to a GET, or `None` if it does not arrive in time.
+async fn get(dialer: &Dialer, address: Address, path: &str, headers: &str) -> Option<String> {
     let request =
-        format!("GET /internal/v1/digest HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+        format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n{headers}Connection: close\r\n\r\n");
     let exchange = async {
         let mut stream = dialer.dial(address).await?;
         stream.write_all(request.as_bytes()).await?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).await?;
+        let (mut limited, mut response) = (stream.take(RESPONSE_MAX_BYTES), String::new());
+        limited.read_to_string(&mut response).await?;
         std::io::Result::Ok(response)
     };
-    let response = timeout(PROBE_TIMEOUT, exchange).await;
-    let expected = format!(r#""directory":"{directory}""#);
-    response.is_ok_and(|response| response.is_ok_and(|response| response.contains(&expected)))
+    timeout(PROBE_TIMEOUT, exchange).await.ok()?.ok()
 }
 
 /// Accepts connections on `listener` until one of them starts with the bytes of `request`.
@@ -149,6 +167,21 @@ mod tests {
                 .await
                 .unwrap()
         );
+        responded.join().unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_earlier_release_names_its_directory_in_its_digest() {
+        let (other, address) = listening();
+        let responded = std::thread::spawn(move || {
+            for body in [HEALTH_BODY, br#"{"directory":"a1"}"#] {
+                let (mut stream, _) = other.accept().unwrap();
+                assert!(stream.read(&mut [0; 500]).unwrap() > 0);
+                let response = [b"HTTP/1.1 200 OK\r\n\r\n", body].concat();
+                stream.write_all(&response).unwrap();
+            }
+        });
+        assert!(serves_directory(&Dialer::default(), address, "a1").await);
         responded.join().unwrap();
     }
 

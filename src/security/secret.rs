@@ -107,6 +107,16 @@ impl SecretList {
         self.accepts(None)
     }
 
+    /// Returns the entries in order, as key IDs or `none`, separated by commas. Operators compare
+    /// this text between nodes; it reveals no secret.
+    pub fn summary(&self) -> String {
+        let name = |entry: &Option<PeerKey>| match entry {
+            Some(key) => key.id().to_string(),
+            None => "none".to_owned(),
+        };
+        self.entries.iter().map(name).collect::<Vec<_>>().join(",")
+    }
+
     /// True if the operator has given this node a secret.
     pub fn has_shared_secret(&self) -> bool {
         self.is_from_file && self.entries.iter().any(Option::is_some)

@@ -363,7 +363,7 @@ impl NodeHandle {
         &self.identity
     }
 
-    pub(super) fn directory_id(&self) -> Option<Arc<str>> {
+    pub(crate) fn directory_id(&self) -> Option<Arc<str>> {
         self.parts.directory_id.clone()
     }
 

@@ -52,6 +52,10 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The body with which every release answers `GET /health`.
 pub const HEALTH_BODY: &[u8] = br#"{"status":"up"}"#;
 
+/// In a `GET /health`, the ID of a data directory. In the response, `true` if the node uses that
+/// directory, and otherwise `false`.
+pub const DIRECTORY_HEADER: &str = "causet-directory";
+
 /// The transport of one thread.
 pub struct HttpTransport {
     dialer: Dialer,

@@ -21,11 +21,22 @@ use crate::builders::{address, member, report};
 
 /// The end of the connection that the tested node holds.
 #[derive(Debug)]
-struct LocalEnd(DuplexStream, Arc<AtomicBool>);
+struct LocalEnd(DuplexStream, Arc<Flags>);
+
+/// The state that the test shares with the node's end.
+#[derive(Debug, Default)]
+struct Flags {
+    was_reset: AtomicBool,
+    is_outdated: AtomicBool,
+}
 
 impl LinkStream for LocalEnd {
     fn reset(self: Box<Self>) {
-        self.1.store(true, Ordering::Relaxed);
+        self.1.was_reset.store(true, Ordering::Relaxed);
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.1.is_outdated.load(Ordering::Relaxed)
     }
 }
 
@@ -63,7 +74,7 @@ pub(crate) struct RemoteEnd {
     stream: DuplexStream,
     decoder: FrameDecoder,
     is_closed: bool,
-    was_reset: Arc<AtomicBool>,
+    flags: Arc<Flags>,
 }
 
 /// Returns the two ends of a new connection.
@@ -73,9 +84,9 @@ pub(crate) fn connection() -> (Box<dyn LinkStream>, RemoteEnd) {
         stream,
         decoder: FrameDecoder::default(),
         is_closed: false,
-        was_reset: Arc::default(),
+        flags: Arc::default(),
     };
-    (Box::new(LocalEnd(local, remote.was_reset.clone())), remote)
+    (Box::new(LocalEnd(local, remote.flags.clone())), remote)
 }
 
 /// Returns a connection that `from` has opened to node 1, whose hello node 1 has read.
@@ -170,7 +181,12 @@ impl RemoteEnd {
 
     /// True if the other end has closed the connection and discarded its unsent bytes.
     pub(crate) fn was_reset(&self) -> bool {
-        self.was_reset.load(Ordering::Relaxed)
+        self.flags.was_reset.load(Ordering::Relaxed)
+    }
+
+    /// Acts as if the tested node's first secret had changed.
+    pub(crate) fn outdate(&self) {
+        self.flags.is_outdated.store(true, Ordering::Relaxed);
     }
 
     fn read_available(&mut self) {

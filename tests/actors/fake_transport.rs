@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use causet::core::id::Address;
 use causet::core::wire;
+use causet::transport::handshake::{HandshakeError, SecretMismatch};
 use causet::transport::{Call, CallError, LinkStream, PeerTransport};
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
@@ -23,6 +24,10 @@ pub(crate) struct FakeTransport {
     pub(crate) disconnects: RefCell<Vec<Address>>,
     pub(crate) last_response_bytes: Cell<Option<Instant>>,
     pub(crate) is_causet_node: Cell<bool>,
+    /// The time that the TLS handshake of a link takes.
+    pub(crate) securing_time: Cell<Duration>,
+    /// The result of that handshake, if it fails.
+    pub(crate) secret_mismatch: RefCell<Option<SecretMismatch>>,
     pending: RefCell<Vec<PendingCall>>,
     /// The dials that the test has not answered, oldest first.
     dials: RefCell<Vec<oneshot::Sender<DialResult>>>,
@@ -130,6 +135,22 @@ impl PeerTransport for FakeTransport {
         let (dial, result) = oneshot::channel();
         self.dials.borrow_mut().push(dial);
         Box::pin(async { result.await.map_err(io::Error::other)? })
+    }
+
+    fn secure(
+        &self,
+        stream: Box<dyn LinkStream>,
+    ) -> LocalBoxFuture<'static, Result<Box<dyn LinkStream>, HandshakeError>> {
+        let (time, mismatch) = (
+            self.securing_time.get(),
+            self.secret_mismatch.borrow().clone(),
+        );
+        Box::pin(async move {
+            if !time.is_zero() {
+                tokio::time::sleep(time).await;
+            }
+            mismatch.map_or(Ok(stream), |mismatch| Err(mismatch.into()))
+        })
     }
 
     fn last_response_bytes(&self, _: Address) -> Option<Instant> {

@@ -4,6 +4,7 @@ mod connections;
 mod link_state;
 mod pushes;
 mod repairs;
+mod secrets;
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -6,3 +6,5 @@ mod routes;
 mod setup;
 mod tokens;
 mod tokens_file;
+mod handshakes;
+mod peers;

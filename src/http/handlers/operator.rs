@@ -1,6 +1,7 @@
 //! Routes for operators, health probes and tools (contract §5).
 
 use actix_web::http::StatusCode;
+use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::{HttpRequest, HttpResponse};
 use bytes::Bytes;
 use futures::stream;
@@ -15,10 +16,19 @@ use crate::http::response::{self, CHUNK_BYTES};
 use crate::metrics::as_gauge;
 use crate::security::tokens::Grants;
 use crate::service::{ServiceError, admin, export};
+use crate::transport::http::DIRECTORY_HEADER;
 
 /// `GET /health`: succeeds whenever the process is running.
-pub(in crate::http) async fn health(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    Ok(up())
+pub(in crate::http) async fn health(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let mut response = up();
+    // A starting node asks whether its data directory is a copy of this node's.
+    if let Some(asked) = request.http.headers().get(DIRECTORY_HEADER) {
+        let is_own = (request.handle().directory_id()).is_some_and(|own| *asked == *own);
+        let answer = HeaderValue::from_static(if is_own { "true" } else { "false" });
+        let name = HeaderName::from_static(DIRECTORY_HEADER);
+        response.headers_mut().insert(name, answer);
+    }
+    Ok(response)
 }
 
 fn up() -> HttpResponse {

@@ -85,8 +85,9 @@ fn generated_secrets_are_valid_and_distinct() {
 }
 
 #[test]
-fn the_debug_output_shows_only_the_id_of_a_key() {
-    let list = parse(HEX, true).unwrap();
-    let expected = "[Some(PeerKey(3f0b443f1a9f4659))]";
+fn the_summary_and_the_debug_output_show_only_the_id_of_a_key() {
+    let list = parse(&format!("{HEX}, none"), true).unwrap();
+    assert_eq!(list.summary(), "3f0b443f1a9f4659,none");
+    let expected = "[Some(PeerKey(3f0b443f1a9f4659)), None]";
     assert_eq!(format!("{:?}", list.entries), expected);
 }
