@@ -176,7 +176,7 @@ fn add(file: &FileSource, name: &str, grants: &GrantArgs) -> Result<(), String> 
     let output = open_output(file).map_err(|cause| format!("{cause}; no token was added"))?;
     let print = |token: &str| print_token(&output, token).map_err(|error| error.to_string());
     tokens::add_and_deliver(file, name, grants.grants(), print).map_err(|it| it.to_string())?;
-    let mut prefixes = Vec::from_iter(grants.read.iter().chain(&grants.write));
+    let mut prefixes: Vec<_> = grants.read.iter().chain(&grants.write).collect();
     prefixes.sort();
     prefixes.dedup();
     for prefix in prefixes {
