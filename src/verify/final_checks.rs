@@ -54,10 +54,11 @@ impl FinalReads {
         };
         let served = count(|m| *m == RequestResult::Succeeded);
         let refused = count(|m| *m == RequestResult::Refused);
+        let denied = count(|m| *m == RequestResult::Denied);
         self.reads += results.len() as u64;
         self.served += served;
         self.behind += if served > 0 { refused } else { 0 };
-        self.stranded += u64::from(served == 0 && refused > 0);
+        self.stranded += u64::from(served == 0 && refused > 0 && denied == 0);
         self.no_response += count(|m| {
             matches!(
                 m,
@@ -216,5 +217,12 @@ mod tests {
             unexpected: 1,
         };
         assert_eq!(final_reads, expected);
+    }
+
+    #[test]
+    fn a_client_is_not_stranded_if_a_node_that_might_serve_it_denies_the_token() {
+        let mut final_reads = FinalReads::default();
+        final_reads.add(&[RequestResult::Refused, RequestResult::Denied]);
+        assert_eq!((final_reads.stranded, final_reads.no_response), (0, 1));
     }
 }

@@ -8,3 +8,5 @@ mod tokens;
 mod tokens_file;
 mod handshakes;
 mod peers;
+mod command_errors;
+mod commands;
