@@ -27,6 +27,8 @@ pub(crate) struct KeyRequest<'a> {
     pub(crate) value: Option<&'a str>,
     /// The time to live of a PUT, in seconds.
     pub(crate) ttl_s: Option<f64>,
+    /// The condition of a write, as JSON text.
+    pub(crate) if_unchanged: Option<&'a str>,
     /// The `causal-metadata` field of the body, as JSON text.
     pub(crate) metadata: Option<&'a str>,
     /// The `Causal-Metadata` header, as JSON text. The replica merges it with `metadata`.
@@ -43,6 +45,7 @@ impl<'a> KeyRequest<'a> {
             key,
             value: None,
             ttl_s: None,
+            if_unchanged: None,
             metadata: Some("null"),
             header_metadata: None,
             wait_s: None,
@@ -54,6 +57,8 @@ impl<'a> KeyRequest<'a> {
         let members = [
             self.value.map(|json| format!(r#""value":{json}"#)),
             self.ttl_s.map(|seconds| format!(r#""ttl":{seconds}"#)),
+            self.if_unchanged
+                .map(|json| format!(r#""if-unchanged":{json}"#)),
             self.metadata
                 .map(|json| format!(r#""causal-metadata":{json}"#)),
         ];

@@ -193,26 +193,26 @@ mod tests {
 
     #[test]
     fn the_flag_overrides_both_variables_which_exclude_each_other() {
-        let (none, node) = (CredentialArgs::default(), "https://a:1");
+        let (no_flags, node) = (CredentialArgs::default(), "https://a:1");
         let both = "CAUSET_TOKEN=t\0CAUSET_TOKEN_FILE=f\0";
         let flag = CredentialArgs {
             token_file: Some("flag".into()),
             ca_file: None,
         };
         assert_eq!(resolve(&flag, both, node).unwrap(), "flag");
-        assert!(resolve(&none, both, node).unwrap_err().contains("both"));
+        assert!(resolve(&no_flags, both, node).unwrap_err().contains("both"));
         let one_is_empty = "CAUSET_TOKEN=\0CAUSET_TOKEN_FILE=f\0";
-        assert_eq!(resolve(&none, one_is_empty, node).unwrap(), "f");
+        assert_eq!(resolve(&no_flags, one_is_empty, node).unwrap(), "f");
     }
 
     #[test]
     fn a_token_goes_to_no_plain_node_once_tls_was_requested() {
-        let (none, token) = (CredentialArgs::default(), "CAUSET_TOKEN=t\0");
+        let (no_flags, token) = (CredentialArgs::default(), "CAUSET_TOKEN=t\0");
         let ca_flag = CredentialArgs {
             token_file: None,
             ca_file: Some("ca.pem".into()),
         };
-        for (args, nodes) in [(&none, "https://a:1,b:1"), (&ca_flag, "b:1")] {
+        for (args, nodes) in [(&no_flags, "https://a:1,b:1"), (&ca_flag, "b:1")] {
             let error = resolve(args, token, nodes).unwrap_err();
             assert!(error.ends_with("write https://b:1"), "{error}");
             assert_eq!(resolve(args, "", nodes).unwrap(), "");
@@ -221,13 +221,13 @@ mod tests {
 
     #[test]
     fn a_token_is_exposed_only_by_plain_http_beyond_loopback() {
-        let (none, variables) = (CredentialArgs::default(), "CAUSET_TOKEN_FILE=f\0");
+        let (no_flags, variables) = (CredentialArgs::default(), "CAUSET_TOKEN_FILE=f\0");
         for (nodes, expected) in [
             ("localhost:1,a:1,b:1", "f a:1"),
             ("127.0.0.1:1", "f"),
             ("https://a:1", "f"),
         ] {
-            assert_eq!(resolve(&none, variables, nodes).unwrap(), expected);
+            assert_eq!(resolve(&no_flags, variables, nodes).unwrap(), expected);
         }
     }
 }

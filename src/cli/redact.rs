@@ -27,7 +27,8 @@ pub(super) fn tokens(text: &str) -> String {
 /// Returns an invalid argument in a form that is safe to quote: without tokens, secrets, and the
 /// user and password of a URL.
 pub(super) fn argument(text: &str) -> String {
-    if let Some((user, host)) = text.rsplit_once('@') {
+    // The JSON of a version has `@` in the names of its writers.
+    if let Some((user, host)) = text.rsplit_once('@').filter(|_| !text.starts_with('{')) {
         let scheme = user.find("://").map_or("", |at| &user[..at + "://".len()]);
         return tokens(&format!("{scheme}{HIDDEN}@{host}"));
     }
@@ -54,7 +55,7 @@ mod tests {
         ] {
             assert_eq!(argument(&text), expected);
         }
-        for text in ["", "http://a:1/path", "causet_face", "a\nb"] {
+        for text in ["", "http://a:1/path", "causet_face", "a\nb", r#"{"a:1@7":"#] {
             assert_eq!(argument(text), text);
         }
     }

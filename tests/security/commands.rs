@@ -137,9 +137,14 @@ fn a_member_that_denies_a_command_is_not_called_down() {
 fn an_import_lists_the_entries_outside_the_prefix_of_a_token_that_may_only_write() {
     let credentials = Credentials::new();
     let token = credentials.add_token("writer", &["--write", "app/"]);
-    let replica = Replica::builder().settings(&credentials.settings()).start();
-    // A value of this size exceeds the sockets' buffers, so the replica breaks off its PUT.
-    let (large, long) = ("x".repeat(24 << 20), format!("app/{}", "k".repeat(60)));
+    let settings = [
+        credentials.settings(),
+        vec![("body-max-bytes", "4096"), ("key-max-chars", "20")],
+    ]
+    .concat();
+    let replica = Replica::builder().settings(&settings).start();
+    // The replica breaks off a PUT of this size before the import has sent all of it.
+    let (large, long) = ("x".repeat(2 << 20), format!("app/{}", "k".repeat(20)));
     let entries = [
         ("app/a", ""),
         ("ap", ""),
@@ -153,7 +158,7 @@ fn an_import_lists_the_entries_outside_the_prefix_of_a_token_that_may_only_write
         let output = run_with_input(command, &lines.join("\n")).expect_code(1);
         for text in [
             r#"line 2: key "ap": the token does not grant write"#,
-            "Key is too long: it has 64 characters",
+            "Key is too long: it has 24 characters",
             r#"line 4: key "app/b": Value is too large"#,
             r#"line 5: key "b": the token does not grant write"#,
             "4 lines refused",

@@ -85,27 +85,14 @@ impl<'a> Predictor<'a> {
             Some(NOT_GRANTED.to_owned())
         } else if !self.body_bytes.allows(bytes, key, prober).await? {
             Some(value_too_large(entry))
-        } else if !self.allows_length_of(key).await? {
+        } else if !self
+            .key_chars
+            .allows(key.chars().count(), key, prober)
+            .await?
+        {
             Some(key_too_long(entry))
         } else {
             None
         })
-    }
-
-    async fn allows_length_of(&mut self, key: &str) -> Result<bool, ProbeError> {
-        let chars = key.chars().count();
-        match self.key_chars.allows(chars, key, &self.prober).await {
-            // The replica checks the length of a key last, so only a GET can test it harmlessly.
-            Err(error) if error.is_not_granted() => {
-                let default = Limits::default().key_max_chars;
-                KeyCounter::overwrite(&format!(
-                    "assuming the default limit of {default} characters in a key: only a token \
-                     that grants read can test it"
-                ));
-                self.key_chars.assume(default);
-                Ok(chars <= default)
-            }
-            result => result,
-        }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! The replica checks the token first, then the size of the body, then the value, and the length of
 //! the key last. A PUT without a value therefore tests the first two, and needs only the grant that
-//! the import itself needs. The length of a key takes a GET.
+//! the import itself needs. The length of a key takes a GET, or without the grant for that, a PUT
+//! whose condition cannot hold.
 
 use awc::http::Method;
 
@@ -12,6 +13,9 @@ use crate::admin_client::{
 
 /// A probe of this size fits into the socket's buffer, so its refusal always arrives.
 pub(super) const SMALL_PROBE_MAX: usize = 1_024;
+
+/// Metadata that is not the version of any key, present or absent (contract §2).
+const NO_VERSION: &str = r#"{"stamp":1,"clocks":{}}"#;
 
 /// The reason why a probe showed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -64,15 +68,28 @@ impl<'a> Prober<'a> {
         .await
     }
 
-    /// True if the replica allows a key of this length. The token must grant `read` on it.
+    /// True if the replica allows a key of this length.
     pub(super) async fn allows_key(&self, key: &str) -> Result<bool, ProbeError> {
-        let get = KeyRequest::new(Method::GET, key);
-        self.send(&get, |status| match status {
-            200 | 404 => Some(true),
+        let interpret = |status| match status {
+            200 | 404 | 409 => Some(true),
             400 => Some(false),
             _ => None,
-        })
-        .await
+        };
+        match self
+            .send(&KeyRequest::new(Method::GET, key), interpret)
+            .await
+        {
+            // An old version would ignore the condition, but every version with tokens checks it.
+            Err(error) if error.is_not_granted() => {
+                let put = KeyRequest {
+                    value: Some("0"),
+                    if_unchanged: Some(NO_VERSION),
+                    ..KeyRequest::new(Method::PUT, key)
+                };
+                self.send(&put, interpret).await
+            }
+            result => result,
+        }
     }
 
     /// Sends a probe, and returns what `interpret` makes of the status of the response.

@@ -18,7 +18,8 @@ const EXPIRY_WARNED_S: u64 = 14 * 86_400;
 const CREDENTIAL_KINDS: [&str; 3] = ["secret", "certificate", "tokens"];
 
 pub(super) fn problems(cluster: &ClusterSnapshot) -> Vec<Finding> {
-    let mut problems = denying_replicas(cluster);
+    let mut problems = Vec::from_iter(mismatched_secrets(cluster));
+    problems.extend(denying_replicas(cluster));
     problems.extend(expired_certificates(cluster));
     problems.extend(
         CREDENTIAL_KINDS
@@ -40,6 +41,32 @@ pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
 pub(super) fn has_encrypted_link(cluster: &ClusterSnapshot) -> bool {
     let mut links = cluster.replicas.iter().flat_map(|replica| &replica.links);
     links.any(|link| link.is_encrypted == Some(true))
+}
+
+/// Reports the pairs of nodes that cannot connect, because they accept no common secret.
+fn mismatched_secrets(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let mut pairs = BTreeSet::new();
+    for replica in &cluster.replicas {
+        let gauges = replica
+            .metrics
+            .by_peer::<u64>("causet_peer_secret_mismatch");
+        let peers = gauges.into_iter().filter(|(_, value)| *value == 1);
+        pairs.extend(peers.map(|(peer, _)| pair(replica.address, peer)));
+    }
+    let names = pairs
+        .iter()
+        .map(|(one, other)| format!("{one} with {other}"));
+    (!pairs.is_empty()).then(|| {
+        Finding::new(
+            format!("some nodes share no cluster secret: {}", short_list(names)),
+            "give all nodes the same --cluster-secret-file",
+        )
+    })
+}
+
+/// Orders two addresses, so that both ends of a link give the same pair.
+fn pair(one: Address, other: Address) -> (Address, Address) {
+    (one.min(other), one.max(other))
 }
 
 /// Returns the replicas that are up and that the command could not query. At the address of a
@@ -73,11 +100,7 @@ fn unlisted_addresses(cluster: &ClusterSnapshot) -> Option<Finding> {
     let unlisted = denials(cluster).filter(|(_, denial)| denial.kind == DenialKind::WrongName);
     let names = names(unlisted.map(|(address, _)| address))?;
     Some(Finding::new(
-        format!(
-            "the certificate at {names} does not list that address, so only the view of {} is \
-             shown",
-            cluster.selected
-        ),
+        format!("the certificate at {names} does not list that address, so figures are missing"),
         "add the host of each node's SOCKET_ADDRESS to its certificate",
     ))
 }
@@ -90,7 +113,7 @@ fn mixed_links(cluster: &ClusterSnapshot) -> Option<Finding> {
         let peers = links
             .filter(|it| it.is_encrypted == Some(false))
             .map(|it| it.peer);
-        plain.extend(peers.map(|peer| (replica.address.min(peer), replica.address.max(peer))));
+        plain.extend(peers.map(|peer| pair(replica.address, peer)));
     }
     let (one, other) = plain.first().filter(|_| has_encrypted_link(cluster))?;
     let (count, verb) = (

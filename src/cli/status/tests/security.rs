@@ -117,3 +117,14 @@ fn an_invalid_file_of_credentials_is_a_problem() {
     let what = only_problem(&cluster(&["", text])).what;
     assert!(what.starts_with("the tokens file of 10.0.0.2:1 is invalid"));
 }
+
+#[test]
+fn nodes_without_a_common_secret_are_named_before_either_is_called_down() {
+    let mismatch = |n| format!("causet_peer_secret_mismatch{{peer=\"{}\"}} 1\n", address(n));
+    let mut snapshot = cluster(&[&mismatch(1), &mismatch(0)]);
+    let problem = only_problem(&snapshot);
+    let what = "some nodes share no cluster secret: 10.0.0.1:1 with 10.0.0.2:1";
+    assert_eq!(problem.what, what);
+    snapshot.replicas[1].state = ReplicaState::Down;
+    assert_eq!(Diagnosis::of(&snapshot).problems[0], problem);
+}
