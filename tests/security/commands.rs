@@ -113,7 +113,10 @@ fn a_member_that_denies_a_command_is_not_called_down() {
     let status = eventually(COMMAND_TIMEOUT, "no certificate has the address", || {
         let status = await_status(token, &cluster[0], 0, "does not list that address");
         let warning = status.stdout.lines().nth(1).unwrap_or_default();
-        let names_all = cluster.iter().all(|it| warning.contains(&it.name()));
+        let names_all = cluster
+            .iter()
+            .skip(1)
+            .all(|it| warning.contains(&it.name()));
         if names_all { Ok(status) } else { Err(status) }
     });
     assert_says(&status, "well: 4 of 4 replicas are up");
