@@ -1,5 +1,7 @@
 //! Parses the operator's raw values, and checks that the resulting settings are consistent.
 
+mod security;
+
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -7,7 +9,7 @@ use std::path::PathBuf;
 use super::error::quoted;
 use super::{
     ANY_ORIGIN, LogFormat, NumberSetting, PlainHttp, SETTINGS, Setting, SettingKind, SettingSource,
-    Settings, SettingsError, SyncMode, Unit, is_ipv6, security,
+    Settings, SettingsError, SyncMode, Unit, is_ipv6,
 };
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Zone};

@@ -97,7 +97,7 @@ impl CredentialsDirectory {
         if is_missing(&self.secret) {
             self.write(&self.secret, &(secret::generate() + "\n"), PRIVATE)?;
         }
-        // A new authority beside any of these files would invalidate the clients' copies of the old.
+        // A new authority beside any of these files would not match the clients' copies.
         let tls = [
             &self.authority,
             &self.authority_key,
