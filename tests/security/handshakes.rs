@@ -1,11 +1,12 @@
-//! Connections that never complete a TLS handshake.
+//! Failed TLS handshakes, and the limits of connections under TLS.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use crate::support::credentials::{Authority, Credentials};
 use crate::support::http::Connection;
-use crate::support::waiting::{TIMEOUT, until};
+use crate::support::waiting::{TIMEOUT, sleep, until};
 use crate::support::{Replica, Request};
 
 fn open(replica: &Replica, start: &[u8]) -> TcpStream {
@@ -59,4 +60,23 @@ fn a_tls_client_fails_at_once_at_a_node_without_a_certificate_which_says_so_once
     let health = Request::new("GET", "/health");
     replica.request(&health).expect_status(200);
     assert_eq!(replica.log().matches("refused a connection").count(), 1);
+}
+
+#[test]
+fn the_reader_of_an_export_may_pause_for_longer_than_the_client_timeout() {
+    let credentials = Credentials::new();
+    let mut settings = credentials.tls_settings();
+    settings.push(("client-timeout-ms", "1000"));
+    let replica = Replica::builder().settings(&settings).start();
+    // The export must not fit into the buffers of the two sockets.
+    let value = format!("\"{}\"", "x".repeat(500_000));
+    for number in 0..24 {
+        replica.create(&format!("k{number}"), &value);
+    }
+    let mut reader = replica.connect();
+    let export = Request::new("GET", "/internal/v1/export");
+    reader.send_request(&export).unwrap();
+    sleep(Duration::from_secs(3));
+    let response = reader.read_response().unwrap();
+    assert!(response.text().ends_with("{\"end\":24}\n"));
 }
