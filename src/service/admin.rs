@@ -8,6 +8,7 @@ use crate::core::causality::clock::Clock;
 use crate::core::causality::watermark::Watermark;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, ShardId};
+use crate::core::membership::liveness::Contact;
 use crate::core::replication::replica::MemberProgress;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::StoreSummary;
@@ -195,15 +196,19 @@ pub async fn check_ready(handle: &NodeHandle) -> Result<(), ServiceError> {
 /// Explains why this node cannot finish starting by itself. Returns `None` if it can.
 pub async fn why_not_started(handle: &NodeHandle) -> Option<String> {
     let members = handle.member_progress().await.ok()?;
-    let reason = |has_other_secret: bool, cause: &str| {
+    let reason = |contact: Contact, cause: &str| {
         let blockers = members.iter().filter(|it| it.blocks_bootstrap);
-        let blockers = blockers.filter(|it| it.has_other_secret == has_other_secret);
+        let blockers = blockers.filter(|it| it.contact == contact);
         let blockers: Vec<String> = blockers.map(|it| it.member.to_string()).collect();
         let subject = "the members that may have this node's data";
         (!blockers.is_empty()).then(|| format!("{subject} {cause}: {}", blockers.join(", ")))
     };
-    reason(true, "do not share its cluster secret")
-        .or_else(|| reason(false, "run an incompatible protocol version"))
+    reason(Contact::OtherSecret, "do not share its cluster secret").or_else(|| {
+        reason(
+            Contact::Incompatible,
+            "run an incompatible protocol version",
+        )
+    })
 }
 
 /// A summary of the data that a node owns. Tools compare these to see whether replicas agree.

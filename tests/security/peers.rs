@@ -117,7 +117,9 @@ fn links_and_pools_leave_the_first_entry_when_it_changes_and_no_link_breaks() {
         until(TIMEOUT, "the idle connections for calls are closed", || {
             cluster.iter().all(|it| pooled(it) == Some(0.0))
         });
-        assert_eq!(total("link_encrypted"), 12.0);
+        for replica in cluster.iter() {
+            replica.await_gauge("causet_link_encrypted", 3);
+        }
     }
     credentials.set_secrets(&[b]);
     cluster.iter().for_each(|it| await_log(it, "reloaded", 4));

@@ -23,8 +23,8 @@ pub struct MemberProgress {
     pub ready: bool,
     /// True if this node cannot start because it cannot get a link to the member.
     pub blocks_bootstrap: bool,
-    /// True if the member does not share this node's cluster secret.
-    pub has_other_secret: bool,
+    /// Whether this node hears the member on its own link, and why not.
+    pub contact: Contact,
 }
 
 impl Replica {
@@ -96,7 +96,7 @@ impl Replica {
                 map,
                 ready,
                 blocks_bootstrap: self.bootstrap_blockers.contains(&member),
-                has_other_secret: self.link(member).contact == Contact::OtherSecret,
+                contact: self.link(member).contact,
             }
         };
         let is_listed = |member: &Member| *member == self.own || self.cluster.is_member(*member);
