@@ -56,6 +56,9 @@ class Credentials(unittest.TestCase):
             self.assertIn(cause, self.refusal("https://a:1", ca_file=self.file))
         causet.Session("http://a:1", ca_file=self.file)
 
+    def test_a_ca_file_with_an_address_without_a_scheme_is_refused(self) -> None:
+        self.assertIn("write https://a:1", self.refusal("a:1", ca_file=self.file))
+
     def test_a_changed_token_file_is_followed_without_a_denial(self) -> None:
         self.file.write_text("old")
         with Pretender(lambda _: FOUND) as node, mock.patch("causet.access_token.REREAD_AFTER_S", 0):

@@ -52,7 +52,8 @@ impl SessionBuilder {
     }
 
     /// Trusts only the certificates in this PEM file, instead of the system's. The file may hold
-    /// certificate authorities, or the nodes' own certificates.
+    /// certificate authorities, or the nodes' own certificates. Every node's address must then
+    /// have a scheme.
     ///
     /// The session reads the file again for each new connection to an `https://` node. If the file
     /// is then missing or invalid, its last valid contents stay in use.
@@ -69,5 +70,18 @@ impl SessionBuilder {
     pub fn build(self) -> Result<Session, Error> {
         let cluster = Cluster::new(self.nodes?, self.access_token?, self.ca_file.as_deref())?;
         Ok(Session::on(cluster))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ca_file_with_an_address_without_a_scheme_is_refused() {
+        let build = |node| SessionBuilder::new([node]).ca_file("ca.pem").build();
+        let error = build("a:1").unwrap_err().to_string();
+        assert!(error.contains("write https://a:1"), "{error}");
+        assert!(build("http://a:1").is_ok());
     }
 }

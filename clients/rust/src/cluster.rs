@@ -38,6 +38,13 @@ impl Cluster {
         access_token: Option<TokenSource>,
         ca_file: Option<&Path>,
     ) -> Result<Self, Error> {
+        // A forgotten scheme must not send the token and the data in plaintext.
+        if let Some(bare) = ca_file.and(addresses.iter().find(|it| !it.has_scheme)) {
+            let node = bare.as_str();
+            return Err(Error::Input(format!(
+                "a CA file was given, but {node} has no scheme; write https://{node}"
+            )));
+        }
         let uses_tls = addresses.iter().any(|address| address.is_https);
         let tls = uses_tls.then(|| TlsConnector::new(ca_file)).transpose()?;
         let node = |address: Address| Node {

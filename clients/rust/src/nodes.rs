@@ -20,6 +20,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) struct Address {
     authority: Authority,
     pub(crate) is_https: bool,
+    /// False if the address was written as `HOST:PORT` alone.
+    pub(crate) has_scheme: bool,
 }
 
 impl Address {
@@ -73,6 +75,7 @@ impl FromStr for Address {
             Some(_) => Ok(Self {
                 authority,
                 is_https,
+                has_scheme: text.contains("://"),
             }),
         }
     }

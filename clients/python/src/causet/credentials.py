@@ -20,6 +20,7 @@ class Credentials:
         self.access_token = access_token
         self._ca_file = ca_file
         self._context = context
+        self.has_trust = ca_file is not None or context is not None
 
     @functools.cached_property
     def tls(self) -> TlsConnector:

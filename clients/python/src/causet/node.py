@@ -76,6 +76,8 @@ class Node:
         self.host = parts["ipv6"] or parts["host"]
         self.port = int(parts["port"])
         authority = f"[{self.host}]:{self.port}" if parts["ipv6"] else f"{self.host}:{self.port}"
+        if credentials.has_trust and "://" not in address:  # A forgotten scheme must not mean plaintext.
+            raise ValueError(f"a CA file was given, but {authority} has no scheme; write https://{authority}")
         self.name = f"https://{authority}" if parts["tls"] else f"http://{authority}"
         self._tls = credentials.tls if parts["tls"] else None
         self._access_token = credentials.access_token
