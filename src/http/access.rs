@@ -26,8 +26,6 @@ enum Rule {
     Open,
     /// The sender is a node of this cluster.
     Peers,
-    /// The sender is a node of this cluster, or has a token with this right.
-    PeersOr(Right),
     /// The sender has a token with this right.
     Clients(Right),
 }
@@ -52,9 +50,8 @@ fn rule(route: Route) -> Rule {
         Route::ReadKey => Rule::Clients(Right::ReadKey),
         Route::WriteKey => Rule::Clients(Right::WriteKey),
         Route::ListKeys => Rule::Clients(Right::List),
-        // A starting node reads the digest to detect that another one uses its data directory.
-        Route::Digest => Rule::PeersOr(Right::Monitor),
         Route::Metrics
+        | Route::Digest
         | Route::ReadView
         | Route::ShardIds
         | Route::OwnShard
@@ -124,11 +121,11 @@ fn authorize_on(
     };
     let right = match route.map(rule) {
         Some(Rule::Open) => return Ok(identify().unwrap_or(Caller::Anonymous)),
-        Some(Rule::Peers | Rule::PeersOr(_)) if is_peer(channel, security) => {
+        Some(Rule::Peers) if is_peer(channel, security) => {
             return Ok(Caller::Unrestricted);
         }
         Some(Rule::Peers) => return Err(Refusal::PeersOnly),
-        Some(Rule::PeersOr(right) | Rule::Clients(right)) => Some(right),
+        Some(Rule::Clients(right)) => Some(right),
         None => None,
     };
     if channel == Channel::Plain && security.requires_tls {
@@ -226,7 +223,7 @@ mod tests {
 
     fn for_peers() -> Vec<Route> {
         let calls = [Call::Forward, Call::Write, Call::Join, Call::Report].map(Route::Peer);
-        [&calls[..], &[Route::Health, Route::Ready, Route::Digest]].concat()
+        [&calls[..], &[Route::Health, Route::Ready]].concat()
     }
 
     #[test]

@@ -60,10 +60,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::ReadKey => (GET, "/kvs/app1", READ),
         Route::ListKeys => (GET, "/kvs?prefix=app", READ),
         Route::WriteKey => ("PUT DELETE", "/kvs/app1", Allowed::Callers(&["writer"])),
-        Route::Digest => {
-            let allowed = Allowed::Callers(&["monitor", "admin", "peer"]);
-            (GET, "/internal/v1/digest", allowed)
-        }
+        Route::Digest => (GET, "/internal/v1/digest", MONITOR),
         Route::Metrics => (GET, "/metrics", MONITOR),
         Route::ReadView => (GET, "/view", MONITOR),
         Route::ShardIds => (GET, "/shard/ids", MONITOR),

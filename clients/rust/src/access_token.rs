@@ -15,8 +15,8 @@ use hyper::header::HeaderValue;
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::cluster::lock;
 use crate::credential_file::CredentialFile;
+use crate::lock::lock;
 
 /// While nodes accept the token, a change of its file takes effect within this time.
 const REREAD_AFTER: Duration = Duration::from_secs(1);

@@ -18,10 +18,11 @@ use std::sync::Mutex;
 use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, lock};
+use crate::cluster::Cluster;
 use crate::connection::Request;
 use crate::context::{CausalContext, Token};
 use crate::error::Fate;
+use crate::lock::lock;
 use crate::patience::Limits;
 use crate::request::{Operation, OperationKind, Probe, address};
 use crate::response::{Reply, Setback, classify};

@@ -26,15 +26,19 @@ pub struct SessionBuilder {
     ca_file: Option<PathBuf>,
 }
 
-impl SessionBuilder {
-    pub(crate) fn new<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> Self {
-        Self {
+impl Session {
+    /// Prepares a session that has an access token or a CA file. Nodes are given as for
+    /// [`Session::new`].
+    pub fn builder<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> SessionBuilder {
+        SessionBuilder {
             nodes: nodes.into_iter().map(|it| it.as_ref().parse()).collect(),
             access_token: Ok(None),
             ca_file: None,
         }
     }
+}
 
+impl SessionBuilder {
     /// Presents this access token to every node, in place of any given before. Surrounding
     /// whitespace and a leading `Bearer` are ignored.
     pub fn token(mut self, text: impl AsRef<str>) -> Self {
@@ -79,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_ca_file_with_an_address_without_a_scheme_is_refused() {
-        let build = |node| SessionBuilder::new([node]).ca_file("ca.pem").build();
+        let build = |node| Session::builder([node]).ca_file("ca.pem").build();
         let error = build("a:1").unwrap_err().to_string();
         assert!(error.contains("write https://a:1"), "{error}");
         assert!(build("http://a:1").is_ok());

@@ -7,10 +7,11 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::attempt::Attempt;
-use crate::cluster::{Cluster, lock};
+use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::Error;
 use crate::failures::Failures;
+use crate::lock::lock;
 use crate::patience::Limits;
 use crate::request::Operation;
 use crate::response::Reply;

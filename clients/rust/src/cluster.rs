@@ -1,7 +1,7 @@
 //! The nodes of a cluster, with the connection pools and failure records that sessions share.
 
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 
 use hyper::StatusCode;
 use hyper::header::AUTHORIZATION;
@@ -11,6 +11,7 @@ use crate::Error;
 use crate::access_token::TokenSource;
 use crate::connection::{Connection, Endpoint, Failure, FailureKind, RawResponse, Request};
 use crate::dialer::Dialer;
+use crate::lock::lock;
 use crate::nodes::{Address, NodeSelector};
 use crate::patience::Limits;
 use crate::tls::TlsConnector;
@@ -171,8 +172,4 @@ impl Cluster {
             _ => failure,
         })
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no code panics while holding the lock")
 }

@@ -74,6 +74,7 @@ mod entry;
 mod error;
 mod failures;
 mod list;
+mod lock;
 mod metered;
 mod nodes;
 mod patience;

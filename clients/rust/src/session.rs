@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
 use crate::request::{Operation, OperationKind};
-use crate::{Delete, Entry, Error, Keys, Put, SessionBuilder};
+use crate::{Delete, Entry, Error, Keys, Put};
 
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -32,13 +32,8 @@ impl Session {
     /// # Errors
     /// [`Error::Input`] if `nodes` is empty or an address is invalid.
     pub fn new<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> Result<Self, Error> {
-        Self::builder(nodes).build()
-    }
-
-    /// Prepares a session that has an access token or a CA file. Nodes are given as for
-    /// [`Session::new`].
-    pub fn builder<N: AsRef<str>>(nodes: impl IntoIterator<Item = N>) -> SessionBuilder {
-        SessionBuilder::new(nodes)
+        let nodes: Result<_, _> = nodes.into_iter().map(|it| it.as_ref().parse()).collect();
+        Cluster::new(nodes?, None, None).map(Self::on)
     }
 
     pub(crate) fn on(cluster: Cluster) -> Self {

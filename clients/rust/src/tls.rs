@@ -18,8 +18,8 @@ pub use tokio_rustls::client::TlsStream;
 
 use self::verifier::Verifier;
 use crate::Error;
-use crate::cluster::lock;
 use crate::credential_file::CredentialFile;
+use crate::lock::lock;
 
 /// Performs the client's side of TLS handshakes. Clones share the trusted certificates.
 #[derive(Clone)]
