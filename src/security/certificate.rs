@@ -89,7 +89,7 @@ impl Certificate {
         }
         if own.is_authority() {
             let cause = "this certificate is marked as an authority (CA:TRUE), so some clients \
-                         refuse it, among them causet's own commands";
+                         refuse it";
             causes.push((own.line, cause.to_owned()));
         }
         let describe = |(line, cause)| format!("{}, line {line}: {cause}", self.source);
