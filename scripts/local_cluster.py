@@ -11,6 +11,7 @@ import pathlib
 import random
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -58,14 +59,23 @@ def free_port(taken):
 class Client:
     """One kept-alive connection to one replica. Not for use by two threads at once."""
 
-    def __init__(self, address, timeout=5.0):
+    def __init__(self, address, timeout=5.0, credentials=None):
+        """`credentials` is a cluster's dictionary of that name."""
         host, port = address.rsplit(":", 1)
-        self.connection = http.client.HTTPConnection(host, int(port), timeout=timeout)
+        credentials = credentials or {}
+        self.token = credentials.get("CAUSET_TOKEN")
+        if "CAUSET_CA_FILE" in credentials:
+            context = ssl.create_default_context(cafile=credentials["CAUSET_CA_FILE"])
+            self.connection = http.client.HTTPSConnection(host, int(port), timeout=timeout, context=context)
+        else:
+            self.connection = http.client.HTTPConnection(host, int(port), timeout=timeout)
 
     def text(self, method, path, body=None):
         """(status, text). Raises OSError or http.client.HTTPException where no answer came."""
         encoded = None if body is None else json.dumps(body).encode()
         headers = {} if body is None else {"Content-Type": "application/json"}
+        if self.token:
+            headers["Authorization"] = f"Bearer {self.token}"
         try:
             self.connection.request(method, path, encoded, headers)
             answer = self.connection.getresponse()
@@ -190,6 +200,8 @@ class Cluster:
         self.directory = tempfile.TemporaryDirectory(prefix="causet-")
         self.sync = sync
         self.start_seconds = 10
+        # CAUSET_TOKEN and CAUSET_CA_FILE, as far as clients need them.
+        self.credentials = {}
         ports = []
         for _ in range(size):
             ports.append(free_port(ports))
@@ -230,8 +242,12 @@ class Cluster:
         self.await_full_views(10)
         return address
 
+    def url(self):
+        """The URL of the first replica."""
+        return f"{'https' if 'CAUSET_CA_FILE' in self.credentials else 'http'}://{self.addresses[0]}"
+
     def clients(self, timeout=5.0):
-        return [Client(address, timeout) for address in self.addresses]
+        return [Client(address, timeout, self.credentials) for address in self.addresses]
 
     def await_full_views(self, seconds):
         clients = self.clients(timeout=1.0)
@@ -256,14 +272,39 @@ class Cluster:
         return wait_until(seconds, "equal digests", equal, lambda: f"they are {seen}")
 
 
+def secured(program: pathlib.Path, cluster: Cluster, tls: bool) -> Cluster:
+    """Gives a cluster that has not started a secret and tokens. With `tls`, it also gets a certificate from openssl."""
+
+    def output(*command: object) -> str:
+        done = subprocess.run([str(part) for part in command], cwd=directory, text=True, capture_output=True)
+        if done.returncode:
+            raise Violation(f"{command[0]} {command[1]} has failed: {done.stderr}")
+        return done.stdout.strip()
+
+    directory, program = pathlib.Path(cluster.directory.name), program.resolve()
+    (directory / "secret").write_text(output(program, "secret"))
+    cluster.credentials["CAUSET_TOKEN"] = output(program, *"token add all --tokens-file tokens --read-all --write-all --admin".split())
+    files = {"CAUSET_CLUSTER_SECRET_FILE": "secret", "CAUSET_TOKENS_FILE": "tokens"}
+    if tls:
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc".split()
+        output(*request, *"-subj /CN=ca -keyout ca.key -out ca.pem -addext keyUsage=keyCertSign".split())
+        extensions = "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1".split()
+        output(*request, *"-subj /CN=node -keyout node.key -out node.pem -CA ca.pem -CAkey ca.key".split(), *extensions)
+        cluster.credentials["CAUSET_CA_FILE"] = str(directory / "ca.pem")
+        files |= {"CAUSET_TLS_CERT_FILE": "node.pem", "CAUSET_TLS_KEY_FILE": "node.key"}
+    for replica in cluster.replicas:
+        replica.environment |= {variable: str(directory / name) for variable, name in files.items()}
+    return cluster
+
+
 def key(number):
     return f"key-{number:016d}"
 
 
 def fill(program, cluster, keys):
     lines = "".join(f'{{"key":"{key(number)}","value":"{VALUE}"}}\n' for number in range(keys))
-    command = [program, "import", "--node", cluster.addresses[0]]
-    done = subprocess.run(command, input=lines, text=True, capture_output=True)
+    command = [program, "import", "--node", cluster.url()]
+    done = subprocess.run(command, input=lines, env=os.environ | cluster.credentials, text=True, capture_output=True)
     if done.returncode:
         raise Violation(f"the import has failed: {done.stderr}")
 

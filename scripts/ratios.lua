@@ -1,7 +1,9 @@
 -- The wrk script of scripts/ratios. Its arguments are the kind of request, the number of keys, and
--- the value to write.
+-- the value to write. It presents the token in CAUSET_TOKEN, if that is set.
 
 local HEADERS = { ["Content-Type"] = "application/json" }
+local TOKEN = os.getenv("CAUSET_TOKEN")
+HEADERS["Authorization"] = TOKEN and "Bearer " .. TOKEN
 
 function init(args)
   kind, keys, value = args[1], tonumber(args[2]), args[3]
@@ -16,7 +18,7 @@ function request()
   elseif kind == "get" then
     return wrk.format("GET", "/kvs/" .. key, HEADERS, '{"causal-metadata":' .. metadata .. "}")
   elseif kind == "list" then
-    return wrk.format("GET", "/kvs?limit=100&after=" .. key)
+    return wrk.format("GET", "/kvs?limit=100&after=" .. key, { Authorization = HEADERS["Authorization"] })
   end
   -- etcd expects base64. The key and the value qualify, because they have only digits and letters.
   return wrk.format("POST", "/v3/kv/put", HEADERS, string.format('{"key":"%020d","value":"%s"}', number, value))
