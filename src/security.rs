@@ -59,6 +59,9 @@ impl Security {
     /// # Errors
     /// [`FileError`] for the first file that is unreadable or invalid.
     pub fn load(settings: &SecuritySettings) -> Result<(Self, Reloader), FileError> {
+        if *settings != SecuritySettings::default() {
+            crypto::seed_generator();
+        }
         let mut reloader = Reloader::default();
         let has_tokens = settings.tokens_file.is_some();
         let secrets = match &settings.cluster_secret_file {
