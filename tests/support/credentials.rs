@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 
 use super::files::{TempDir, path_in, replace, temp_dir};
@@ -143,12 +143,6 @@ impl Credentials {
         run(causet(&arguments)).expect_code(0);
     }
 
-    /// Returns the variables that make a `causet` command trust the CA and present the token.
-    pub(crate) fn client_variables(&self) -> [(&str, &str); 2] {
-        let (ca, token) = (self.ca_file.as_str(), self.token());
-        [("CAUSET_CA_FILE", ca), ("CAUSET_TOKEN", token)]
-    }
-
     /// Returns the present contents of the key file.
     pub(crate) fn key_pem(&self) -> String {
         fs::read_to_string(&self.key_file).expect("a readable key file")
@@ -175,7 +169,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+        Self(CertifiedIssuer::self_signed(params, new_key()).unwrap())
     }
 
     /// Returns the CA's own certificate, which clients trust.
@@ -197,7 +191,7 @@ impl Authority {
         // Python's strict verification requires the key identifier.
         params.use_authority_key_identifier_extension = true;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         let certificate = params.signed_by(&key, &self.0).unwrap();
         Certificate {
             pem: certificate.pem(),
@@ -205,4 +199,8 @@ impl Authority {
             key_pem: key.serialize_pem(),
         }
     }
+}
+
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap()
 }
