@@ -91,9 +91,10 @@ impl Audit {
 
     /// Returns the collected lines that reveal a credential.
     fn leaks(&self) -> Vec<&String> {
-        let all = Vec::from_iter(self.lines.iter().map(String::as_str)).join("\n");
+        let lines: Vec<_> = self.lines.iter().map(String::as_str).collect();
+        let all = lines.join("\n");
         let needles = BTreeSet::from_iter(&self.needles);
-        let found = Vec::from_iter(needles.into_iter().filter(|it| all.contains(*it)));
+        let found: Vec<_> = needles.into_iter().filter(|it| all.contains(*it)).collect();
         let reveals = |line: &&String| found.iter().any(|needle| line.contains(*needle));
         self.lines.iter().filter(reveals).collect()
     }
@@ -349,7 +350,7 @@ fn a_secured_local_cluster_reveals_no_credential() {
     audit.watch_key(&read("key.pem"));
     audit.watch_key(&read("ca-key.pem"));
     let stdout = cluster.stdout();
-    let children = Vec::from_iter(stdout.split("(process ").skip(1));
+    let children: Vec<_> = stdout.split("(process ").skip(1).collect();
     assert_eq!(children.len(), 2, "{stdout}");
     for child in children {
         audit.collect_arguments(child.split([')', ',']).next().unwrap().parse().unwrap());

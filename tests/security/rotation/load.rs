@@ -70,7 +70,8 @@ impl Load {
             has_failed() || pairs.all(|(now, earlier)| now >= earlier + 2)
         });
         if has_failed() {
-            panic!("{step}: {}", self.join().err().unwrap_or_default());
+            let error = self.join().err().unwrap_or_default();
+            panic!("{step}: {error}");
         }
     }
 
