@@ -374,8 +374,13 @@ fn an_error_is_one_short_line_for_any_value() {
             continue;
         };
         let line = error.to_string();
+        // The value of a file setting may be a pasted key, so the error does not quote it.
+        let value = match setting.kind {
+            SettingKind::File(_) => "the value",
+            _ => "\"a\\u{7}b",
+        };
         assert!(
-            line.starts_with(&format!("{}: \"a\\u{{7}}b", setting.variable)),
+            line.starts_with(&format!("{}: {value}", setting.variable)),
             "{line}"
         );
         assert!(
