@@ -4,13 +4,18 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use crate::support::credentials::Credentials;
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually, secured_mode};
 
 const GUIDE: &str = include_str!("../../docs/guides/operate.md");
 
 /// Gauges that have a series only for a peer with that fault. Their own tests provoke the faults.
-const ONLY_WITH_A_FAULT: [&str; 2] = ["causet_peer_incompatible", "causet_peer_refused"];
+const ONLY_WITH_A_FAULT: [&str; 3] = [
+    "causet_peer_incompatible",
+    "causet_peer_refused",
+    "causet_peer_secret_mismatch",
+];
 
 /// Returns all series of the replica, each written as `name` or `name{labels}`.
 fn series(replica: &Replica) -> BTreeSet<String> {
@@ -38,9 +43,11 @@ fn selectors() -> Vec<(&'static str, Vec<&'static str>)> {
 #[cfg(target_os = "linux")]
 #[test]
 fn every_rule_of_the_guide_selects_series_that_a_healthy_node_exports() {
-    let dir = temp_dir();
-    let with_disk = Replica::builder().settings(&[("data-dir", &path_in(&dir, "data"))]);
-    let cluster = Cluster::spawn(vec![with_disk, Replica::builder()]);
+    secured_mode::without_security();
+    let (dir, credentials) = (temp_dir(), Credentials::new());
+    let secured = || Replica::builder().settings(&credentials.settings());
+    let with_disk = secured().settings(&[("data-dir", &path_in(&dir, "data"))]);
+    let cluster = Cluster::spawn(vec![with_disk, secured()]);
     cluster.await_ready();
     let mut selectors = selectors();
     assert!(selectors.len() > GUIDE.matches("- alert: ").count());

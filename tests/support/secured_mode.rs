@@ -29,7 +29,7 @@ pub(crate) fn is_on() -> bool {
 }
 
 /// Exempts the replicas of the calling test from this mode. Call it only if the test itself plays a
-/// peer.
+/// peer, or gives its replicas credentials of its own.
 pub(crate) fn without_security() {
     PROTECTION.set(Protection::None);
 }
