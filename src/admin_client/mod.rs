@@ -6,7 +6,7 @@
 //! running `actix_rt::System`.
 //!
 //! The client presents its [`Credentials`] on every request. A response with status 401 or 403
-//! never reaches a caller as a response: like a refused certificate, it becomes a [`Denial`].
+//! never reaches a caller as a response: like a refused certificate, it becomes a `Denial`.
 //!
 //! The key commands (`get`, `put`, `delete` and `list`) use the `causet-client` library instead,
 //! because they need its sessions and its failover.
