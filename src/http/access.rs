@@ -17,7 +17,7 @@ use super::error::Refusal;
 use super::route::Route;
 use super::target;
 use crate::security::Security;
-use crate::security::tokens::{self, Grants, Token, Tokens};
+use crate::security::tokens::{self, Grants, Token, TokenCache, Tokens};
 
 /// The condition on which a route is served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,7 +116,7 @@ fn authorize_on(
     security: &Security,
 ) -> Result<Caller, Refusal> {
     let identify = || match &security.tokens {
-        Some(tokens) => authenticate(request.headers(), &tokens.current()).map(Caller::Token),
+        Some(tokens) => authenticate(request, &tokens.current()).map(Caller::Token),
         None => Ok(Caller::Unrestricted),
     };
     let right = match route.map(rule) {
@@ -179,9 +179,13 @@ impl Right {
 }
 
 /// Returns the entry for the request's bearer token (RFC 6750, section 2.1).
-fn authenticate(headers: &HeaderMap, tokens: &Tokens) -> Result<Arc<Token>, Refusal> {
-    let presented = bearer_token(headers).map_err(Refusal::Unauthenticated)?;
-    tokens.find(presented).cloned().ok_or_else(|| {
+fn authenticate(request: &HttpRequest, tokens: &Tokens) -> Result<Arc<Token>, Refusal> {
+    let presented = bearer_token(request.headers()).map_err(Refusal::Unauthenticated)?;
+    let token = match request.conn_data::<TokenCache>() {
+        Some(cache) => cache.find(tokens, presented),
+        None => tokens.find(presented),
+    };
+    token.cloned().ok_or_else(|| {
         Refusal::Unauthenticated(if tokens::is_well_formed(presented) {
             "the token is not in this node's tokens file"
         } else {

@@ -21,6 +21,7 @@ use super::cors;
 use super::routes;
 use super::state::{SharedState, Worker};
 use crate::config::Settings;
+use crate::security::tokens::TokenCache;
 use crate::service::Router;
 use crate::transport::stream::Stream;
 
@@ -79,6 +80,7 @@ pub fn serve(
             .h1_allow_half_closed(false)
             .on_connect_ext(|connection: &Connection<Stream>, data| {
                 data.insert(connection.state());
+                data.insert(TokenCache::default());
             })
             .h1(app);
         fn_service(move |stream: TcpStream| {

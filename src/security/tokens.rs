@@ -10,6 +10,7 @@
 //! | `line` | the format of one line of the file |
 //! | `edit` | adding and removing lines |
 
+mod cache;
 mod edit;
 mod grants;
 mod line;
@@ -17,6 +18,7 @@ mod line;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+pub use self::cache::TokenCache;
 pub use self::edit::{add, add_and_deliver, remove};
 pub use self::grants::{Grant, Grants};
 use super::crypto;
@@ -136,6 +138,22 @@ mod tests {
     fn line(name: &str, token: &str) -> String {
         let hash = hex::encode(crypto::sha256(token.as_bytes()));
         format!("{name}: monitor sha256={hash}\n")
+    }
+
+    #[test]
+    fn a_cached_token_stands_for_no_other_and_follows_the_file() {
+        let [a, b] = ["a", "b"].map(|digit| format!("{TOKEN_PREFIX}{}", digit.repeat(64)));
+        let cache = TokenCache::default();
+        let name = |file: &str, presented: &str| {
+            let tokens = parse(file).unwrap();
+            let token = cache.find(&tokens, presented.as_bytes());
+            token.map(|it| it.name().to_owned()).unwrap_or_default()
+        };
+        let both = line("a", &a) + &line("b", &b);
+        let names = [&a[..], &a, &a[..70], "", &b, &a].map(|it| name(&both, it));
+        assert_eq!(names, ["a", "a", "", "", "b", "a"]);
+        assert_eq!(name(&line("renamed", &a), &a), "renamed");
+        assert_eq!(name(&line("b", &b), &a), "");
     }
 
     #[test]
