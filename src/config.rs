@@ -322,6 +322,12 @@ pub struct Limits {
     /// The maximum number of requests that may wait for their dependencies. Further requests get
     /// 503 at once.
     pub parked_max: usize,
+    /// The maximum number of open watches. Further ones get 503. Each takes one of the
+    /// `connections_max` connections, so the node lowers it to half of those.
+    pub watchers_max: usize,
+    /// The maximum number of keys that one watch may lag behind in one shard. Beyond it, the watch
+    /// is reset.
+    pub watch_due_max: usize,
     /// The longest wait that a client can request with `Prefer: wait=`; longer ones are shortened.
     pub wait_max_ms: u64,
     /// How long a request without `Prefer: wait=` may wait for its dependencies. 0 means no wait.
@@ -333,6 +339,13 @@ pub struct Limits {
     pub max_drift_ms: u64,
     /// The maximum number of messages in one actor's mailbox. Requests get 503 while it is full.
     pub mailbox_max: usize,
+}
+
+impl Limits {
+    /// Returns the limit on watches that is in force. It leaves half of the connections to requests.
+    pub fn watchers(&self) -> usize {
+        self.watchers_max.min(self.connections_max.div_ceil(2))
+    }
 }
 
 impl Default for Limits {
@@ -347,6 +360,8 @@ impl Default for Limits {
             tombstones_max: 1_000_000,
             replicas: 1,
             parked_max: 10_000,
+            watchers_max: 2_048,
+            watch_due_max: 20_000,
             wait_max_ms: 20_000,
             wait_default_ms: None,
             max_drift_ms: 60_000,

@@ -19,6 +19,7 @@ use prometheus::{
 pub use self::process::open_files;
 use self::process::{free_space, open_files_max, resident_memory, size_of_files};
 use crate::core::store::StoreSummary;
+use crate::core::watch::ResetReason;
 use crate::messages::mailbox::MailboxDepth;
 
 /// All metrics of one node. Clones refer to the same metrics.
@@ -130,6 +131,16 @@ families! {
     requests_parked: IntCounter("causet_requests_parked_total");
     /// Requests that are currently parked.
     parked_requests: IntGauge("causet_parked_requests");
+    /// Open watches of this node's clients.
+    watchers: IntGauge("causet_watchers");
+    /// Watches of this node's clients that had to discard their copy, by reason.
+    watch_resets: IntCounterVec("causet_watch_resets_total", &["reason"]);
+    /// Feeds that this replica holds for the watches at all nodes.
+    feeds: IntGauge("causet_watch_feeds");
+    /// Keys that are due in this replica's most delayed feed.
+    feed_backlog: IntGauge("causet_watch_due_keys");
+    /// Bytes of the record of recently collected tombstones, from which watches resume.
+    recent_deletes_bytes: IntGauge("causet_watch_deletes_bytes");
     /// Writes in the causal buffer.
     buffer_writes: IntGauge("causet_causal_buffer_writes");
     /// Bytes in the causal buffer.
@@ -249,12 +260,15 @@ impl Families {
             // Nothing counts `swim`, but dashboards for earlier releases may read it.
             (
                 &self.peer_messages_malformed,
-                "link write join forward report swim",
+                "link write join forward report feeds swim",
             ),
         ] {
             for value in values.split(' ') {
                 family.with_label_values(&[value]);
             }
+        }
+        for reason in ResetReason::ALL {
+            self.watch_resets.with_label_values(&[reason.name()]);
         }
     }
 }

@@ -23,7 +23,8 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, oneshot};
 
 use self::actor_config::{
-    cadence_rules, causality_config, connect_timeout_ms, membership_config, peer_link_config,
+    cadence_rules, causality_config, connect_timeout_ms, feed_limits, membership_config,
+    peer_link_config,
 };
 use self::graph::{Graph, Mailboxes};
 use self::initial_state::InitialState;
@@ -40,7 +41,7 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::NodeIdentity;
 use crate::core::membership::view::Membership;
 use crate::core::sharding::routing::Topology;
-use crate::core::store::PageLimits;
+use crate::core::store::{PageLimits, RecentDeletes};
 use crate::core::wire::envelope::EnvelopeIdentity;
 pub use crate::disk::is_volume_entry;
 use crate::disk::{Disk, RecoveredState};
@@ -105,6 +106,9 @@ impl Node {
         for (name, value) in settings.named_limits() {
             metrics.set_limit(name, value);
         }
+        metrics.set_limit("watchers-max", settings.limits.watchers());
+        metrics.set_limit("watch-feeds-max", feed_limits(&settings.limits).feeds);
+        metrics.set_limit("watch-deletes-max-bytes", RecentDeletes::BYTES_MAX);
         let uptime = Uptime::starting();
         let mut rng = ChaCha8Rng::seed_from_u64(environment.seed);
         let own = Member::new(settings.address);
@@ -154,6 +158,8 @@ impl Node {
             },
             bytes_max: limits.store_max_bytes,
             tombstones_max: limits.tombstones_max,
+            feed_limits: feed_limits(&limits),
+            first_feed_id: initial.generation.as_u64(),
             condition_confirmed: graph.to_causality(),
             store_full: graph.to_causality(),
             tombstones_full: graph.to_causality(),

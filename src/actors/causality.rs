@@ -23,6 +23,7 @@ mod persistence;
 mod repair;
 mod waiting;
 mod wall_time;
+mod watching;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,8 +48,9 @@ use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
-    AcknowledgePush, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage,
-    ComputeDigest, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
+    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot,
+    ReadSummary, ReleaseSlots,
 };
 use crate::messages::view::{BootstrapChanged, ForgetLongestDown, MapReady, ViewChanged};
 use crate::metrics::{Metrics, as_gauge};
@@ -89,6 +91,10 @@ pub struct CausalityEdges {
     pub check_condition: Edge<CheckCondition>,
     /// Has `Store` answer a list request.
     pub read_list: Edge<ReadList>,
+    /// Has `Store` open the feed of a watch.
+    pub open_feed: Edge<OpenFeed>,
+    /// Tells the feeds in `Store` of the replica's progress.
+    pub advance_feeds: Edge<AdvanceFeeds>,
     /// Has `Store` answer a peer's repair request.
     pub read_page: Edge<ReadPage>,
     /// Has `Store` answer an export with a snapshot.

@@ -5,9 +5,11 @@
 //! reads that may be served, in order. Replies go directly to the client or peer.
 //!
 //! If the node has a data directory, `Store` also persists the changes, and holds back the
-//! responses to writes until they are on disk; see the `persistence` module.
+//! responses to writes until they are on disk; see the `persistence` module. The `watching` module
+//! tells the feeds of watches about the changes.
 
 mod persistence;
+mod watching;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,10 +18,12 @@ use actix::{Actor, ActorContext, ActorFutureExt, AsyncContext, Context, Handler,
 use tokio::sync::oneshot;
 
 use self::persistence::AwaitingPersist;
+use self::watching::Watching;
 use crate::core::causality::metadata::read_token;
 use crate::core::causality::write::Version;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::store::{ApplyOutcome, PageLimits, Store as VersionStore};
+use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::wire::{Digest, RepairResponse};
 use crate::disk::Disk;
 use crate::messages::causality::{
@@ -52,6 +56,11 @@ pub struct StoreParts {
     /// The store notifies `Causality` when it holds this many tombstones or more. The cluster may
     /// then forget (stop waiting for) members that are down.
     pub tombstones_max: u64,
+    /// The limits of the feeds for watches.
+    pub feed_limits: FeedLimits,
+    /// The IDs of feeds and their readers count up from this. It must be far from the IDs of the
+    /// node's earlier runs.
+    pub first_feed_id: u64,
     /// To `Causality`: the condition of a delete or conditional write holds.
     pub condition_confirmed: Edge<ConditionConfirmed>,
     /// To `Causality`: the store or its disk has become full, or has space again.
@@ -75,6 +84,7 @@ pub struct Store {
     /// True if `Causality` was last told that the tombstone limit is reached.
     tombstones_full: bool,
     awaiting_persist: AwaitingPersist,
+    watching: Watching,
     parts: StoreParts,
 }
 
@@ -85,6 +95,7 @@ impl Store {
         Self {
             versions,
             awaiting_persist: AwaitingPersist::default(),
+            watching: Watching::new(Feeds::new(parts.feed_limits, parts.first_feed_id)),
             full: false,
             tombstones_full: false,
             parts,
@@ -150,6 +161,7 @@ impl Handler<Mail<ApplyWrites>> for Store {
         for write in self.open_mutation(mail).writes {
             self.versions.apply(write);
         }
+        self.serve_feeds();
         self.report_sizes();
     }
 }
@@ -159,7 +171,9 @@ impl Handler<Mail<ApplyPage>> for Store {
 
     fn handle(&mut self, mail: Mail<ApplyPage>, _: &mut Context<Self>) {
         let page = self.open_mutation(mail).page;
+        self.watching.feeds.note_merge(page.merge_mark);
         self.versions.apply_page(page);
+        self.serve_feeds();
         self.report_sizes();
     }
 }
@@ -178,6 +192,7 @@ impl Handler<Mail<ApplyLocalWrite>> for Store {
         self.report_sizes();
         let outcome = write_outcome(applied, version, reply.now());
         self.respond_when_persisted(reply, outcome);
+        self.serve_feeds();
     }
 }
 

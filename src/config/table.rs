@@ -271,6 +271,8 @@ pub static SETTINGS: &[Setting] = &[
     number!("tombstones-max", "TOMBSTONES_MAX", Count("deletes"), 1..=1_000 * MILLION, U64 limits.tombstones_max, "Most tombstones kept for members that are down; beyond this the member that has been down longest is forgotten, provided that more than half are up"),
     number!("replicas", "REPLICAS", Count("replicas"), 1..=1_000, Usize limits.replicas, "Replicas that must have a write before the response is sent, unless the request has `Prefer: replicas=`"),
     number!("parked-max", "PARKED_MAX", Count("requests"), 0..=1_000 * MILLION, Usize limits.parked_max, "Most requests that wait for their dependencies; further requests get 503 at once"),
+    number!("watchers-max", "WATCHERS_MAX", Count("watches"), 0..=MILLION, Usize limits.watchers_max, "Most open watches, and at most half of `--connections-max`; further watches get 503"),
+    number!("watch-due-max", "WATCH_DUE_MAX", Count("keys"), 1..=100 * MILLION, Usize limits.watch_due_max, "Most changed keys that wait for one slow watcher in one shard; beyond this the watcher gets a reset"),
     number!("wait-max-ms", "WAIT_MAX_MS", Millis, 0..=DAY_MS, U64 limits.wait_max_ms, "Longest wait that a client can request with `Prefer: wait=`"),
     number!("wait-default-ms", "WAIT_DEFAULT_MS", Millis, 0..=DAY_MS, OptionalU64 limits.wait_default_ms, "How long a request without `Prefer: wait=` waits for any missing dependency; 0 refuses it at once"),
     number!("max-drift-ms", "MAX_DRIFT_MS", Millis, 1..=DAY_MS, U64 limits.max_drift_ms, "How far a client's timestamp may be ahead of this node's clock before its write gets 503, unless this replica has already reached that timestamp"),

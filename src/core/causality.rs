@@ -13,6 +13,7 @@
 //! The rules that combine these types are in [`replication`](super::replication); see protocol §2,
 //! §3 and §7.
 
+pub(super) mod binary_metadata;
 pub mod buffer;
 pub mod clock;
 pub mod json_integer;

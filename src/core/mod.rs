@@ -12,6 +12,7 @@
 //! - [`causality`]: vector clocks, writes and client metadata.
 //! - [`membership`]: the cluster's members, and which of them are up.
 //! - [`store`]: the current version of each key.
+//! - [`watch`]: feeds of changed keys, and the cursors that resume them.
 //! - [`wire`]: the messages between nodes and their encoding.
 //! - [`replication`]: pushes, repairs, watermarks and checkpoints.
 
@@ -23,6 +24,7 @@ pub mod sharding;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod watch;
 pub mod wire;
 
 /// Milliseconds on a monotonic clock that starts at zero when the node starts.

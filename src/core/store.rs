@@ -15,6 +15,7 @@ mod expiry;
 mod interning;
 mod list;
 mod page;
+mod recent_deletes;
 pub mod slot_counters;
 mod snapshot;
 
@@ -28,6 +29,7 @@ pub use self::changes::{MalformedChanges, StoreChanges};
 use self::list::KeyIndex;
 pub use self::list::{ListQuery, ListResult};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
+pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::snapshot::StoreSnapshot;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{Content, Version, Write, fingerprint};
@@ -141,7 +143,10 @@ pub struct Store {
     /// tombstones that a peer collected before it repaired this store. A replica that has missed
     /// one of these deletes needs a full repair.
     collected: Clock,
-    /// The sorted key index for list requests. `None` until the store first starts to build it.
+    recent_deletes: RecentDeletes,
+    /// The keys that have changed since the caller last took them; `None` unless it tracks them.
+    changed_keys: Option<Vec<Key>>,
+    /// The sorted key index for lists and watches. `None` until the store first starts to build it.
     index: Option<KeyIndex>,
     interner: Interner,
     summary: StoreSummary,
@@ -156,6 +161,8 @@ impl Default for Store {
             tombstones: BTreeMap::new(),
             expiring: BTreeSet::new(),
             collected: Clock::default(),
+            recent_deletes: RecentDeletes::default(),
+            changed_keys: None,
             index: None,
             interner: Interner::new(),
             summary: StoreSummary::default(),
@@ -189,6 +196,7 @@ impl Store {
         if let Some(change_log) = &mut self.change_log {
             change_log.record_put(&write);
         }
+        self.note_changed(&write.key);
         let previous = old.as_ref().filter(|old| old.content.value().is_some());
         let previous_until = previous.map_or(Timestamp::ZERO, |version| {
             version.absent_from().unwrap_or(Timestamp::MAX)
@@ -214,11 +222,39 @@ impl Store {
                 break;
             }
             self.collected.raise(id.writer, id.timestamp);
-            let key = key.clone();
+            let (key, absent_from) = (key.clone(), *collectable_at);
             self.remove(&key);
+            self.recent_deletes.record(key, absent_from);
             collected += 1;
         }
         collected
+    }
+
+    /// Returns the keys of recently collected tombstones.
+    pub fn recent_deletes(&self) -> &RecentDeletes {
+        &self.recent_deletes
+    }
+
+    /// Like [`Store::recent_deletes`], for a caller that passes on the time.
+    pub fn recent_deletes_mut(&mut self) -> &mut RecentDeletes {
+        &mut self.recent_deletes
+    }
+
+    /// Starts or stops recording the keys that a write or a repair changes, and discards any record.
+    /// The expiry of a value, the collection of a tombstone and the release of a slot do not count.
+    pub fn track_changed_keys(&mut self, is_enabled: bool) {
+        self.changed_keys = is_enabled.then(Vec::new);
+    }
+
+    /// Returns the keys that have changed since the last call, in order.
+    pub fn drain_changed_keys(&mut self) -> impl Iterator<Item = Key> {
+        self.changed_keys.iter_mut().flat_map(|keys| keys.drain(..))
+    }
+
+    fn note_changed(&mut self, key: &Key) {
+        if let Some(keys) = &mut self.changed_keys {
+            keys.push(key.clone());
+        }
     }
 
     /// Restores the record of garbage-collected tombstones after a restart. `collected` holds the

@@ -8,6 +8,7 @@
 //! | [`WriteRequest`] | `Option<Write>` | fetch a large write that was announced (protocol §3) |
 //! | [`RepairRequest`] | [`RepairResponse`] | fetch missing writes (protocol §4) |
 //! | [`ForwardRequest`] | [`ForwardResponse`] | forward a client's request (protocol §9) |
+//! | `FeedPoll` | `PollResponse` | read the feeds of watches (protocol §19) |
 //!
 //! A call's message is one byte with the [`PROTOCOL`] version, followed by its fields in postcard
 //! format, in an [`envelope`] that names its sender and receiver. Postcard encodes fields and
@@ -38,7 +39,7 @@ pub use crate::core::store::{RepairPage, RepairPart};
 pub use self::forward::{ForwardRequest, ForwardResponse};
 
 /// The version of the peer protocol that this release speaks.
-pub const PROTOCOL: u8 = 6;
+pub const PROTOCOL: u8 = 7;
 
 /// The reason why received bytes were rejected; nothing was applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -118,6 +119,9 @@ pub struct Heartbeat {
     /// The latest hash of the sender's values, or `None` if the sender has no such hash. Peers
     /// compare it with their own to detect divergence.
     pub digest: Option<Digest>,
+    /// The latest time at which the sender found that old data had returned; zero if it never has.
+    /// The receiver resets the watches that may have missed that data.
+    pub merge_mark: Timestamp,
 }
 
 /// Identifies the set of writes that a [`Digest`] covers. If two digests have equal scopes but

@@ -49,7 +49,7 @@ fn rule(route: Route) -> Rule {
         Route::Peer(_) => Rule::Peers,
         Route::ReadKey => Rule::Clients(Right::ReadKey),
         Route::WriteKey => Rule::Clients(Right::WriteKey),
-        Route::ListKeys => Rule::Clients(Right::List),
+        Route::ListKeys | Route::Watch => Rule::Clients(Right::List),
         Route::Metrics
         | Route::Digest
         | Route::ReadView
@@ -171,7 +171,7 @@ impl Right {
         match self {
             Self::ReadKey => "a read grant for this key",
             Self::WriteKey => "a write grant for this key",
-            Self::List => "a read grant for the whole prefix of this list",
+            Self::List => "a read grant for the whole prefix of this request",
             Self::Monitor => "the monitor grant",
             Self::Admin => "the admin grant",
         }
@@ -226,7 +226,14 @@ mod tests {
     }
 
     fn for_peers() -> Vec<Route> {
-        let calls = [Call::Forward, Call::Write, Call::Join, Call::Report].map(Route::Peer);
+        let calls = [
+            Call::Forward,
+            Call::Write,
+            Call::Join,
+            Call::Report,
+            Call::Feeds,
+        ]
+        .map(Route::Peer);
         [&calls[..], &[Route::Health, Route::Ready]].concat()
     }
 

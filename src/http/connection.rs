@@ -60,7 +60,7 @@ struct Shared {
     channel: Channel,
     phase: Cell<(Phase, Instant)>,
     /// Set once the client may pause. The permit limits the number of such connections.
-    pause_permit: OnceCell<OwnedSemaphorePermit>,
+    pause_permit: OnceCell<Rc<OwnedSemaphorePermit>>,
 }
 
 /// The part of a request that the next incoming bytes belong to.
@@ -118,9 +118,9 @@ impl ConnectionState {
     }
 
     /// Lets the client stop reading for as long as it is alive, until the connection ends.
-    pub(super) fn allow_pauses(&self, permit: OwnedSemaphorePermit) {
+    pub(super) fn allow_pauses(&self, permit: impl Into<Rc<OwnedSemaphorePermit>>) {
         // A connection that already has a permit returns the second one.
-        let _ = self.0.pause_permit.set(permit);
+        let _ = self.0.pause_permit.set(permit.into());
     }
 
     fn allows_pauses(&self) -> bool {

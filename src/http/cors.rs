@@ -4,7 +4,7 @@ use actix_cors::Cors;
 use actix_web::http::Method;
 use actix_web::http::header::{AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 
-use super::request::PREFER;
+use super::request::{LAST_EVENT_ID, PREFER};
 use super::response::CAUSAL_METADATA;
 use crate::config::ANY_ORIGIN;
 
@@ -17,7 +17,13 @@ const MAX_AGE: usize = 3_600;
 pub(super) fn allowing(origins: &[String]) -> Cors {
     let cors = Cors::default()
         .allowed_methods([Method::GET, Method::HEAD, Method::PUT, Method::DELETE])
-        .allowed_headers([AUTHORIZATION, CONTENT_TYPE, CAUSAL_METADATA, PREFER])
+        .allowed_headers([
+            AUTHORIZATION,
+            CONTENT_TYPE,
+            CAUSAL_METADATA,
+            PREFER,
+            LAST_EVENT_ID,
+        ])
         .expose_headers([CAUSAL_METADATA, RETRY_AFTER, WWW_AUTHENTICATE])
         .max_age(MAX_AGE);
     if origins.iter().any(|origin| origin == ANY_ORIGIN) {

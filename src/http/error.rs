@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 
 use super::response;
 use crate::core::causality::metadata::deps_to_json;
+use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
 use crate::service::ServiceError;
 
@@ -36,6 +37,7 @@ pub(super) enum ApiError {
     /// The connection or the chunked framing broke in the middle of the body.
     BodyIncomplete(String),
     MalformedQuery(String),
+    MalformedCursor(#[from] MalformedCursor),
     /// The body has no valid node address. Holds an explanation only if the body is not a JSON
     /// object.
     MalformedAddress(Option<String>),
@@ -143,6 +145,7 @@ impl ApiError {
             Self::MalformedAddress(detail) | Self::MalformedShardCount(detail) => {
                 body.detail = detail;
             }
+            Self::MalformedCursor(error) => body.detail = Some(error.to_string()),
             Self::Service(error) => body.describe(error),
             Self::NoSuchRoute
             | Self::BodyBudgetExceeded
@@ -175,6 +178,7 @@ impl ApiError {
             ),
             Self::BodyIncomplete(_) => (BAD_REQUEST, "Request body broke off"),
             Self::MalformedQuery(_) => (BAD_REQUEST, "Query is malformed"),
+            Self::MalformedCursor(_) => (BAD_REQUEST, "Cursor is malformed"),
             Self::MalformedAddress(_) => (BAD_REQUEST, "socket-address is missing or malformed"),
             Self::MalformedShardCount(_) => (BAD_REQUEST, "shard-count is missing or malformed"),
             Self::MalformedForget => (BAD_REQUEST, "forget is malformed"),
@@ -214,6 +218,7 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
         ),
         ServiceError::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "Store is full"),
         ServiceError::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
+        ServiceError::TooManyWatchers => (UNAVAILABLE, "Too many watchers; try again later"),
         ServiceError::ActorStopped => (UNAVAILABLE, "Replica is stopping or has failed"),
         ServiceError::NoSuchShard => (NOT_FOUND, "No such shard"),
         ServiceError::NotInView => (NOT_FOUND, "View has no such replica"),

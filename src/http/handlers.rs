@@ -7,3 +7,4 @@ pub(super) mod operator;
 pub(super) mod peer;
 pub(super) mod shard;
 pub(super) mod view;
+pub(super) mod watch;

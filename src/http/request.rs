@@ -20,6 +20,9 @@ use crate::service::{NodeHandle, Router};
 /// The header for a client's preferences (RFC 7240).
 pub(super) const PREFER: HeaderName = HeaderName::from_static("prefer");
 
+/// The header in which a client of server-sent events names the last event that it has received.
+pub(super) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
 /// A request that was authorized, and whose body has been read completely.
 #[derive(Debug)]
 pub(super) struct Request<'a> {

@@ -1,6 +1,7 @@
 //! Builds JSON responses.
 
 mod chunks;
+pub(super) mod events;
 
 use actix_web::HttpResponse;
 use actix_web::body::MessageBody;

@@ -18,6 +18,8 @@ pub enum Route {
     Peer(Call),
     /// Lists keys.
     ListKeys,
+    /// Follows the changes of keys.
+    Watch,
     /// Lists the nodes that are up.
     ReadView,
     /// Adds a node to the view.
@@ -54,14 +56,16 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 25] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::Peer(Call::Forward),
         Self::Peer(Call::Write),
         Self::Peer(Call::Join),
         Self::Peer(Call::Report),
+        Self::Peer(Call::Feeds),
         Self::ListKeys,
+        Self::Watch,
         Self::ReadView,
         Self::AddToView,
         Self::RemoveFromView,
@@ -86,6 +90,7 @@ impl Route {
             Self::Peer(call) => return http::path(call),
             Self::ReadKey | Self::WriteKey => "/kvs/{key}",
             Self::ListKeys => "/kvs",
+            Self::Watch => "/watch",
             Self::ReadView | Self::AddToView | Self::RemoveFromView => "/view",
             Self::Health => "/health",
             Self::Ready => "/ready",
@@ -108,6 +113,7 @@ impl Route {
     pub fn methods(self) -> &'static [Method] {
         match self {
             Self::WriteKey => const { &[Method::PUT, Method::DELETE] },
+            Self::Watch => const { &[Method::GET] },
             Self::Peer(_) => const { &[Method::POST] },
             Self::AddToView | Self::Reshard | Self::AddMember => const { &[Method::PUT] },
             Self::RemoveFromView => const { &[Method::DELETE] },

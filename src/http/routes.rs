@@ -14,7 +14,7 @@ use actix_web::web::{self, Data, ServiceConfig};
 
 use super::endpoint::{BodyKind, Endpoint};
 use super::error::ApiError;
-use super::handlers::{keys, list, operator, peer, shard, view};
+use super::handlers::{keys, list, operator, peer, shard, view, watch};
 use super::request::Request;
 use super::route::Route;
 use super::state::{SharedState, Worker};
@@ -63,6 +63,7 @@ fn handler(route: Route) -> actix_web::Route {
             endpoint.to(async move |request: &Request<'_>| peer::call(request, call).await)
         }
         Route::ListKeys => endpoint.to(list::list),
+        Route::Watch => endpoint.to(watch::watch),
         Route::ReadView => endpoint.to(view::read),
         Route::AddToView => endpoint.to(view::add),
         Route::RemoveFromView => endpoint.to(view::remove),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use actix_web::http::Uri;
 use percent_encoding::{PercentDecode, percent_decode_str};
 
-/// The query parameter that limits a list to the keys that start with its value.
+/// The query parameter that limits a list or a watch to the keys that start with its value.
 pub(super) const PREFIX: &str = "prefix";
 
 /// Returns the last segment of the path, still percent-encoded. This avoids actix-web's `Path`
@@ -37,4 +37,13 @@ pub(super) fn parameters(query: &str) -> Result<BTreeMap<&str, String>, String> 
         }
     }
     Ok(parameters)
+}
+
+/// Parses the `values` parameter of a list or a watch.
+pub(super) fn values_flag(text: &str) -> Result<bool, String> {
+    match text.trim().to_lowercase().as_str() {
+        "true" | "1" | "" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(format!("values must be true or false, got {text:?}")),
+    }
 }

@@ -16,6 +16,7 @@ use crate::core::replication::replica::{Admission, AdmitError, MemberProgress, R
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{ListQuery, ListResult, StoreSnapshot, StoreSummary};
+use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 use crate::core::wire::forward::Wait;
 use crate::core::wire::{
     Digest, Heartbeat, ProgressReport, PushResponse, RepairRequest, RepairResponse, ServingStatus,
@@ -76,6 +77,11 @@ impl ClientReply {
         self.shard = shard;
     }
 
+    /// Returns the result of the dependency check.
+    pub fn admission(&self) -> &Admission {
+        &self.admitted
+    }
+
     /// Returns the time of the request, which decides whether a value counts as expired.
     pub fn now(&self) -> Timestamp {
         self.admitted.now
@@ -130,9 +136,24 @@ pub enum Operation {
         /// request is refused with [`ClientRefusal::Moved`].
         shard_range: ShardRange,
     },
+    /// Opens a feed of the changes in this replica's shard. The request's metadata must include the
+    /// dependencies of the cursor.
+    OpenFeed(Box<FeedStart>),
     /// Checks the request's causal dependencies and does nothing else. The service sends this for
     /// an invalid request, because the HTTP API must report unmet dependencies first.
     CheckDependencies,
+}
+
+/// The keys that a new feed follows, and the position at which it starts.
+#[derive(Debug, Clone)]
+pub struct FeedStart {
+    /// The keys to follow.
+    pub query: WatchQuery,
+    /// The position of the watch.
+    pub cursor: Cursor,
+    /// The shard range that the caller expects this replica to own. If it owns another one, the
+    /// request is refused with [`ClientRefusal::Moved`].
+    pub shard_range: ShardRange,
 }
 
 /// A client's PUT or DELETE.
@@ -174,7 +195,7 @@ impl Operation {
     pub fn subject(&self) -> RequestScope<'_> {
         match self {
             Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
-            Self::List { .. } => RequestScope::All,
+            Self::List { .. } | Self::OpenFeed(_) => RequestScope::All,
             Self::CheckDependencies => RequestScope::Any,
         }
     }
@@ -199,6 +220,10 @@ pub enum ClientOutcome {
     Conflict(Option<Arc<Version>>),
     /// A list request returned this page of keys.
     Listed(ListResult),
+    /// `Store` has opened this feed.
+    FeedOpened(FeedId),
+    /// The replica cannot continue from the cursor, and has opened no feed.
+    CursorRejected(ResetReason),
     /// The dependencies of an [`Operation::CheckDependencies`] are met.
     DependenciesMet,
     /// The request was refused; nothing was written.
@@ -218,6 +243,8 @@ impl ClientOutcome {
             Self::Absent(None)
             | Self::Conflict(None)
             | Self::Listed(_)
+            | Self::FeedOpened(_)
+            | Self::CursorRejected(_)
             | Self::DependenciesMet
             | Self::Refused(_) => None,
         }
@@ -235,7 +262,7 @@ pub enum ClientRefusal {
         on_their_way: bool,
     },
     /// The replica has not finished its initial copy of the data. A list request also gets this
-    /// refusal during a repair, or while the store builds its first key index.
+    /// refusal during a repair. Lists and feeds get it while the store builds its first key index.
     Starting,
     /// An operator has removed this replica from the view (the list of live nodes).
     Removed,
@@ -256,8 +283,8 @@ pub enum ClientRefusal {
     /// The store has reached its byte limit, or its disk is full. This refusal applies only to
     /// PUTs.
     StoreFull,
-    /// An actor's mailbox is full, or too many requests are waiting while the node checks its wall
-    /// clock against its peers' clocks.
+    /// An actor's mailbox is full, the replica has too many feeds, or too many requests are waiting
+    /// while the node checks its wall clock against its peers' clocks.
     Overloaded,
 }
 

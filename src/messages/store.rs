@@ -1,13 +1,14 @@
 //! Messages to `Store`, the actor that holds the current version of each key.
 //!
-//! Only `Causality` sends requests to `Store`, and they arrive in order. A read therefore sees
-//! every write that `Causality` had recorded as applied before it sent the read.
+//! `Causality` sends all requests to `Store`, apart from [`PollFeeds`], and they arrive in order. A
+//! read therefore sees every write that `Causality` had recorded as applied before it sent the read.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::causality::{ClientReply, ClientWrite, DigestReport};
 use super::mailbox::Reply;
+use crate::core::Millis;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::Write;
@@ -17,6 +18,7 @@ use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::replication::replica::ReplicaCheckpoint;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{ListQuery, PageQuery, StoreSnapshot};
+use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
 
 /// Applies writes that peers have pushed. A write is ignored if its key already has a version with
@@ -108,6 +110,39 @@ pub struct ReadList {
     pub stable_watermark: Arc<Watermark>,
     /// Delivers the page to the client.
     pub reply: ClientReply,
+}
+
+/// Opens a feed for a watch whose cursor `Causality` has admitted. `Store` drops the feed unless a
+/// [`PollFeeds`] wants it within ten seconds.
+#[derive(Debug)]
+pub struct OpenFeed {
+    /// The keys to follow.
+    pub query: WatchQuery,
+    /// The position at which the feed starts.
+    pub cursor: Cursor,
+    /// The replica's progress when it admitted the cursor.
+    pub progress: FeedProgress,
+    /// Delivers the outcome to the client.
+    pub reply: ClientReply,
+}
+
+/// Service → `Store`: asks for the updates of open feeds. `Store` responds once a wanted feed has an
+/// update, when the same reader polls again, or after a second.
+#[derive(Debug)]
+pub struct PollFeeds {
+    /// The reader and its feeds.
+    pub poll: FeedPoll,
+    /// Receives the updates. If it was dropped, `Store` drops the reader and its feeds.
+    pub reply: Reply<PollResponse>,
+}
+
+/// Tells the feeds of the replica's progress. `Causality` sends it before each [`CollectGarbage`].
+#[derive(Debug)]
+pub struct AdvanceFeeds {
+    /// The replica's progress.
+    pub progress: FeedProgress,
+    /// The node's monotonic time, by which the record of recent deletes ages.
+    pub uptime: Millis,
 }
 
 /// Reads one page of the writes that a peer lacks, in response to its repair request.

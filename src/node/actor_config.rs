@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use crate::actors::causality::CausalityConfig;
 use crate::actors::peer_link::PeerLinkConfig;
-use crate::config::{ReplicationSettings, Settings};
+use crate::config::{Limits, ReplicationSettings, Settings};
 use crate::core::causality::buffer::BufferLimits;
 use crate::core::membership::view::MembershipConfig;
 use crate::core::replication::cadence::CadenceRules;
 use crate::core::replication::link::LinkRules;
 use crate::core::replication::outbox::OutboxLimits;
 use crate::core::replication::replica::ReplicaConfig;
+use crate::core::watch::FeedLimits;
 
 /// The extra bytes that a peer message may need for encoding its writes. The estimate is generous.
 const FRAMING_BYTES: usize = 1 << 20;
@@ -86,6 +87,17 @@ pub(super) fn causality_config(settings: &Settings) -> CausalityConfig {
         wait_max_ms: limits.wait_max_ms,
         wait_default_ms: limits.wait_default_ms,
         heartbeat_ms: replication.heartbeat_ms,
+    }
+}
+
+/// An owner holds feeds for the watches at all nodes, so it accepts this many for each watch that it
+/// may serve itself.
+const FEEDS_PER_WATCHER: usize = 8;
+
+pub(super) fn feed_limits(limits: &Limits) -> FeedLimits {
+    FeedLimits {
+        feeds: FEEDS_PER_WATCHER * limits.watchers_max,
+        due_keys: limits.watch_due_max,
     }
 }
 

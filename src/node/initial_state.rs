@@ -34,7 +34,7 @@ impl InitialState {
         wall_ms: u64,
         random: u64,
     ) -> Self {
-        let Some(recovered) = recovered else {
+        let Some(mut recovered) = recovered else {
             return Self::empty(settings, Generation::new(wall_ms, random));
         };
         let own = Member::new(settings.address);
@@ -54,6 +54,8 @@ impl InitialState {
                     .record_address_change(old_member, old_generation, origin);
             }
             state.previous_identity = Some((old_member, old_generation));
+            let deletes = recovered.versions.recent_deletes_mut();
+            deletes.mark_incomplete_upto(checkpoint.collected_upto());
         }
         Self {
             checkpoint: recovered.checkpoint,

@@ -50,6 +50,9 @@ pub enum ServiceError {
     /// An actor's mailbox is full, or too many requests are already waiting.
     #[error("overloaded")]
     Overloaded,
+    /// This node serves as many watches as it may.
+    #[error("too many watchers")]
+    TooManyWatchers,
     /// No owner of the shard was reachable and serving.
     #[error("no owner of the shard is available")]
     NoOwnerAvailable,

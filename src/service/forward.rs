@@ -46,6 +46,16 @@ impl Deadline {
         Self { started_at, wait }
     }
 
+    /// Returns the deadline for a request with this preference, under this node's limits.
+    pub(super) fn granted(requested: Option<Wait>, handle: &NodeHandle) -> Self {
+        let limits = handle.limits();
+        Self::after(Wait::granted(
+            requested,
+            limits.wait_default_ms,
+            limits.wait_max_ms,
+        ))
+    }
+
     /// Returns the part of the wait that is left.
     pub(super) fn remaining(self) -> Wait {
         let limit = Duration::from_millis(self.wait.limit_ms());
@@ -338,6 +348,14 @@ impl Forwarder {
     }
 }
 
+/// Converts an owner's failed or unexpected response into the error for the client.
+pub(super) fn into_error(response: ForwardResponse) -> ServiceError {
+    match response {
+        ForwardResponse::Failed(error) => error.into(),
+        _ => ServiceError::NoOwnerAvailable,
+    }
+}
+
 fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
     let label = match &response {
         ForwardResponse::Abandoned => return ("unanswered", Attempt::Unknown),
@@ -345,6 +363,7 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
         ForwardResponse::Kvs(_)
         | ForwardResponse::KeyCount(_)
         | ForwardResponse::Listed(_)
+        | ForwardResponse::Feed(_)
         | ForwardResponse::Failed(_) => "answered",
         ForwardResponse::NotServing => "not_serving",
         ForwardResponse::NotOwner | ForwardResponse::OtherMap(_) => "other_map",
@@ -354,16 +373,16 @@ fn classify_response(response: ForwardResponse) -> (&'static str, Attempt) {
 
 /// Returns the next reachable owner that has not been tried, if there is one.
 ///
-/// Fails with [`ServiceError::Moved`] if the operation lists keys and the number of shards has
-/// changed since the client's request began.
+/// Fails with [`ServiceError::Moved`] if the operation reads a whole shard and the number of shards
+/// has changed since the client's request began.
 fn next_owner(
     operation: &ForwardedOperation,
     topology: &Topology,
     choice: OwnerChoice,
     tried: &BTreeSet<Address>,
 ) -> Result<Option<Address>, ServiceError> {
-    if let ForwardedOperation::List(list) = operation
-        && list.shard_range.shard_count() != topology.map.shard_count()
+    if let Some(range) = operation.shard_range()
+        && range.shard_count() != topology.map.shard_count()
     {
         return Err(ServiceError::Moved);
     }

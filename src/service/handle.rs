@@ -17,6 +17,7 @@ use crate::core::replication::replica::MemberProgress;
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::sharding::routing::{Distance, Topology};
 use crate::core::store::StoreSnapshot;
+use crate::core::watch::{FeedPoll, PollResponse};
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::forward::{Wait, WriteConcern};
 use crate::core::wire::{RepairRequest, RepairResponse, ServingStatus, WriteRequest};
@@ -28,11 +29,12 @@ use crate::messages::causality::{
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::ReadLargeWrite;
 use crate::messages::shared_value::SharedValue;
+use crate::messages::store::PollFeeds;
 use crate::messages::view::{
     AddMember, AddOutcome, ChangeMap, MapChange, MapLearned, MapOutcome, ReadView, RemoveMember,
     RemoveOutcome, SharedTopology,
 };
-use crate::metrics::Metrics;
+use crate::metrics::{Metrics, as_gauge};
 use crate::time::Uptime;
 use crate::transport::handshake::OfferedLink;
 use crate::transport::sealed::{SealedTransport, Sender};
@@ -54,6 +56,8 @@ pub(crate) struct HandleEdges {
     pub(crate) read_member_progress: Edge<ReadMemberProgress>,
     pub(crate) await_copies: Edge<AwaitCopies>,
     pub(crate) read_repair: Edge<ReadRepair>,
+    // To `Store`.
+    pub(crate) poll_feeds: Edge<PollFeeds>,
     // To `Broadcaster`.
     pub(crate) read_large_write: Edge<ReadLargeWrite>,
     // To `View`.
@@ -96,6 +100,7 @@ pub struct NodeHandle {
     is_stopping: SharedValue<bool>,
     identity: IdentityCheck,
     pausable_exports: Arc<Semaphore>,
+    watchers: Arc<Semaphore>,
 }
 
 /// Methods that send a message to an actor.
@@ -230,6 +235,14 @@ impl NodeHandle {
         }
     }
 
+    /// Waits for updates of this node's feeds. A full mailbox does not refuse the poll, because that
+    /// would end all watches of the reader, and a reader has at most two polls in flight.
+    pub(super) async fn poll_feeds(&self, poll: FeedPoll) -> Result<PollResponse, ServiceError> {
+        let (reply, response) = oneshot::channel();
+        self.parts.edges.poll_feeds.tell(PollFeeds { poll, reply });
+        response.await.map_err(|_| ServiceError::ActorStopped)
+    }
+
     pub(super) async fn read_large_write(
         &self,
         request: WriteRequest,
@@ -272,6 +285,7 @@ impl NodeHandle {
             is_stopping: SharedValue::new(false),
             identity: IdentityCheck::new(identity, metrics, parts.uptime),
             pausable_exports: Arc::new(Semaphore::new(PAUSABLE_EXPORTS_MAX)),
+            watchers: Arc::new(Semaphore::new(parts.limits.watchers())),
             parts,
         }
     }
@@ -343,8 +357,19 @@ impl NodeHandle {
         self.pausable_exports.clone().try_acquire_owned().ok()
     }
 
+    /// Returns the permit for one watch, which the caller must hold while its client is connected.
+    ///
+    /// # Errors
+    /// [`ServiceError::TooManyWatchers`] if all are in use.
+    pub fn permit_watch(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
+        let permit = self.watchers.clone().try_acquire_owned();
+        permit.map_err(|_| ServiceError::TooManyWatchers)
+    }
+
     /// Returns the node's metrics in the Prometheus text format.
     pub fn metrics_text(&self) -> String {
+        let watchers = self.limits().watchers() - self.watchers.available_permits();
+        self.parts.metrics.watchers.set(as_gauge(watchers));
         self.identity.update_gauge();
         self.parts.metrics.to_text()
     }

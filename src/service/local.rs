@@ -10,10 +10,12 @@ use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::replication::replica::Admission;
 use crate::core::wire::forward::{
-    KvsOperation, KvsOutcome, KvsRequest, KvsResponse, ListPage, ListRequest, LossReport,
-    StoredValue,
+    FeedOpening, FeedRequest, ForwardResponse, ForwardedOperation, KvsOperation, KvsOutcome,
+    KvsRequest, KvsResponse, ListPage, ListRequest, LossReport, StoredValue,
 };
-use crate::messages::causality::{ClientOutcome, ClientResponse, ClientWrite, Operation};
+use crate::messages::causality::{
+    ClientOutcome, ClientResponse, ClientWrite, FeedStart, Operation,
+};
 
 /// Executes a request for one key: [`submit`], then [`complete`].
 pub(super) async fn execute(
@@ -116,7 +118,11 @@ fn client_outcome(outcome: &ClientOutcome, now: Timestamp) -> Option<KvsOutcome>
             let live = version.as_ref().filter(|it| it.value_at(now).is_some());
             KvsOutcome::Conflict(live.and_then(|version| stored_value(version, now)))
         }
-        ClientOutcome::Listed(_) | ClientOutcome::DependenciesMet | ClientOutcome::Refused(_) => {
+        ClientOutcome::Listed(_)
+        | ClientOutcome::FeedOpened(_)
+        | ClientOutcome::CursorRejected(_)
+        | ClientOutcome::DependenciesMet
+        | ClientOutcome::Refused(_) => {
             return None;
         }
     })
@@ -140,10 +146,7 @@ fn loss_report(admission: &Admission, sent: &Metadata) -> LossReport {
 }
 
 /// Lists one page of the keys in this node's shard.
-pub(super) async fn list(
-    handle: &NodeHandle,
-    request: ListRequest,
-) -> Result<ListPage, ServiceError> {
+async fn list(handle: &NodeHandle, request: ListRequest) -> Result<ListPage, ServiceError> {
     let operation = Operation::List {
         query: request.query,
         shard_range: request.shard_range,
@@ -164,6 +167,49 @@ pub(super) async fn list(
         }),
         ClientOutcome::Refused(refusal) => Err(refusal.into()),
         _ => Err(UNEXPECTED_REPLY),
+    }
+}
+
+/// Opens a feed of the changes in this node's shard.
+async fn open_feed(handle: &NodeHandle, request: FeedRequest) -> Result<FeedOpening, ServiceError> {
+    let mut metadata = request.cursor.dependencies();
+    metadata.merge(&request.metadata);
+    let operation = Operation::OpenFeed(Box::new(FeedStart {
+        query: request.query,
+        cursor: request.cursor,
+        shard_range: request.shard_range,
+    }));
+    let response = handle.execute(operation, metadata, request.wait).await?;
+    match response.outcome {
+        ClientOutcome::FeedOpened(feed) => {
+            Ok(FeedOpening::Opened(handle.topology().own_address, feed))
+        }
+        ClientOutcome::CursorRejected(reason) => Ok(FeedOpening::Reset(reason)),
+        ClientOutcome::Refused(refusal) => Err(refusal.into()),
+        _ => Err(UNEXPECTED_REPLY),
+    }
+}
+
+/// Executes an operation of the kind that other nodes forward.
+pub(super) async fn respond(
+    handle: &NodeHandle,
+    operation: ForwardedOperation,
+) -> Result<ForwardResponse, ServiceError> {
+    match operation {
+        ForwardedOperation::Kvs(request) => {
+            execute(handle, request).await.map(ForwardResponse::Kvs)
+        }
+        ForwardedOperation::List(request) => {
+            list(handle, request).await.map(ForwardResponse::Listed)
+        }
+        ForwardedOperation::OpenFeed(request) => {
+            open_feed(handle, request).await.map(ForwardResponse::Feed)
+        }
+        ForwardedOperation::KeyCount(shard) => Ok(match key_count(handle, shard).await {
+            Ok(Some(count)) => ForwardResponse::KeyCount(count),
+            Ok(None) => ForwardResponse::OtherMap(handle.topology().map.clone()),
+            Err(_) => ForwardResponse::NotServing,
+        }),
     }
 }
 

@@ -13,16 +13,19 @@
 //! | `error` | [`ServiceError`] and [`PeerError`] |
 //! | `log_limit`, `identity` | rate-limited warnings; the envelope check on peer messages |
 //! | `handle` | [`NodeHandle`]: one method for each actor message |
-//! | `local` | get, put, delete, list and count on this node |
+//! | `local` | get, put, delete, list, count and open a feed on this node |
 //! | `forward` | chooses an owner of a shard, and retries on the others |
 //! | [`export`] | snapshots, and surveys of the members' writes |
-//! | `router` | [`Router`]: local or remote execution; scatter-gather for lists |
+//! | `scatter` | runs an operation at one owner of every shard |
+//! | `feed_reader`, `watch` | polls the feeds at one node; [`Watch`] merges one feed of each shard |
+//! | `router` | [`Router`]: local or remote execution; merges the pages of a list |
 //! | [`admin`] | view changes, resharding and status reports |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub mod admin;
 mod error;
 pub mod export;
+mod feed_reader;
 mod forward;
 mod handle;
 mod identity;
@@ -30,11 +33,14 @@ mod local;
 mod log_limit;
 pub mod peer;
 mod router;
+mod scatter;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 pub use self::error::{PeerError, ServiceError};
 pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
 pub use self::router::Router;
+pub use self::watch::{Watch, WatchRequest};

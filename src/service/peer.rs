@@ -1,7 +1,7 @@
 //! Handles calls from other nodes. It checks that a call is addressed to this node, decodes the
 //! message, and encodes the response.
 //!
-//! Requests for repair pages, large writes and reports go straight to an actor. A forwarded client
+//! Requests for repair pages, large writes, reports and feeds go straight to an actor. A forwarded client
 //! request is executed on this node or refused; it is never forwarded again.
 
 use bytes::Bytes;
@@ -13,9 +13,7 @@ use super::{export, local};
 use crate::core::id::Address;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::Topology;
-use crate::core::wire::forward::{
-    ForwardRequest, ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, OwnerError,
-};
+use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, OwnerError};
 use crate::core::wire::{self, ServingStatus, WireError};
 use crate::transport::Call;
 
@@ -55,6 +53,10 @@ pub async fn handle_call(
             let request = decode(handle, call, payload)?;
             wire::encode(&handle_forward(handle, request).await)
         }
+        Call::Feeds => {
+            let poll = decode(handle, call, payload)?;
+            wire::encode(&handle.poll_feeds(poll).await?)
+        }
         Call::Report => {
             decode::<()>(handle, call, payload)?;
             wire::encode(&export::report(handle).await?)
@@ -76,19 +78,7 @@ async fn handle_forward(handle: &NodeHandle, request: ForwardRequest) -> Forward
     if let Some(refusal) = find_refusal(handle, &request).await {
         return refusal;
     }
-    let result = match request.operation {
-        ForwardedOperation::Kvs(kvs) => execute_for(handle, request.from, kvs)
-            .await
-            .map(ForwardResponse::Kvs),
-        ForwardedOperation::List(list) => {
-            local::list(handle, list).await.map(ForwardResponse::Listed)
-        }
-        ForwardedOperation::KeyCount(shard) => Ok(match local::key_count(handle, shard).await {
-            Ok(Some(count)) => ForwardResponse::KeyCount(count),
-            Ok(None) => ForwardResponse::OtherMap(handle.topology().map.clone()),
-            Err(_) => ForwardResponse::NotServing,
-        }),
-    };
+    let result = execute_for(handle, request.from, request.operation).await;
     match result {
         Ok(response) => response,
         Err(error) => error_response(handle, error, request.map).await,
@@ -136,17 +126,17 @@ async fn find_refusal(handle: &NodeHandle, request: &ForwardRequest) -> Option<F
     }
 }
 
-/// Executes a request for one key that the node `sender` has forwarded. Abandons an unfinished
+/// Executes an operation that the node `sender` has forwarded. Abandons an unfinished
 /// write if `sender` becomes unreachable, because `sender` then reports a failure to the client.
 async fn execute_for(
     handle: &NodeHandle,
     sender: Address,
-    request: KvsRequest,
-) -> Result<KvsResponse, ServiceError> {
-    let is_write = request.operation.is_write();
+    operation: ForwardedOperation,
+) -> Result<ForwardResponse, ServiceError> {
+    let is_write = !operation.is_repeatable();
     tokio::select! {
         biased;
-        result = local::execute(handle, request) => result,
+        result = local::respond(handle, operation) => result,
         () = handle.await_topology(|topology| !topology.is_reachable(sender)), if is_write => {
             Err(ServiceError::ForwardUnanswered)
         }

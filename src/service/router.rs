@@ -1,17 +1,14 @@
 //! Decides where a client's request runs: on this node, on another owner, or on every shard.
 
 use std::rc::Rc;
-use std::time::Duration;
-
-use futures::future::try_join_all;
 
 use super::error::ServiceError;
-use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX};
+use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
-use super::{export, local};
+use super::watch::{FeedSource, Watch, WatchRequest};
+use super::{export, local, scatter};
 use crate::core::causality::metadata::Metadata;
 use crate::core::id::ShardId;
-use crate::core::id::writer::ShardRange;
 use crate::core::replication::survey::Survey;
 use crate::core::store::ListQuery;
 use crate::core::wire::ServingStatus;
@@ -30,15 +27,13 @@ const CONDITIONAL_WAIT_MS: u64 = 100;
 /// wait time.
 const WRITE_CONCERN_TIMEOUT_MS: u64 = 1_000;
 
-/// The pause before a list request tries a shard again, if none of the shard's owners was serving.
-const LIST_RETRY_MS: u64 = 50;
-
 /// Executes client requests for any key, whichever node owns it. Each thread has its own router,
 /// because the connections to peers belong to one thread.
 #[derive(Debug)]
 pub struct Router {
     handle: NodeHandle,
     forwarder: Forwarder,
+    feeds: Rc<FeedSource>,
     transport: Rc<dyn PeerTransport>,
 }
 
@@ -48,6 +43,7 @@ impl Router {
     pub fn new(handle: NodeHandle, transport: Rc<dyn PeerTransport>) -> Self {
         let forwarder = Forwarder::new(handle.clone(), transport.clone());
         Self {
+            feeds: Rc::new(FeedSource::new(handle.clone(), transport.clone())),
             handle,
             forwarder,
             transport,
@@ -89,7 +85,7 @@ impl Router {
     /// # Errors
     /// The owner's refusal, or the reason why no owner returned a result.
     pub async fn kvs(&self, mut request: KvsRequest) -> Result<KvsResponse, ServiceError> {
-        let deadline = self.deadline(request.wait);
+        let deadline = Deadline::granted(request.wait, &self.handle);
         let has_stated_wait = request.wait.is_some();
         let mut is_bootstrapping = false;
         for _ in 0..MAP_CHANGES_MAX {
@@ -192,83 +188,31 @@ impl Router {
         metadata: &Metadata,
         wait_ms: Option<u64>,
     ) -> Result<ListPage, ServiceError> {
-        let deadline = self.deadline(wait_ms.map(Wait::Stated));
-        for _ in 0..MAP_CHANGES_MAX {
-            let topology = self.handle.topology();
-            let map = &topology.map;
-            let ranges = map
-                .shards()
-                .filter_map(|shard| ShardRange::new(shard, map.shard_count()));
-            let requests = ranges.map(|shard_range| ListRequest {
+        let deadline = Deadline::granted(wait_ms.map(Wait::Stated), &self.handle);
+        let list_shard = async |shard_range| {
+            let operation = ForwardedOperation::List(ListRequest {
                 shard_range,
                 query: query.clone(),
                 metadata: metadata.clone(),
                 wait: None,
             });
-            match try_join_all(requests.map(|request| self.list_shard(request, deadline))).await {
-                Ok(pages) => return Ok(merge_pages(pages, query.limit)),
-                Err(ServiceError::Moved) => self.handle.await_map_after(map.id()).await,
-                Err(error) => return Err(error),
+            match scatter::at_one_owner(&self.handle, &self.forwarder, &operation, deadline).await?
+            {
+                ForwardResponse::Listed(page) => Ok(page),
+                other => Err(into_error(other)),
             }
-        }
-        Err(ServiceError::NoOwnerAvailable)
+        };
+        let pages = scatter::for_all_shards(&self.handle, list_shard).await?;
+        Ok(merge_pages(pages, query.limit))
     }
 
-    /// Lists one page of the keys in one shard. If none of the shard's owners is serving, retries
-    /// until `deadline`, unless the request has only the short wait.
-    async fn list_shard(
-        &self,
-        request: ListRequest,
-        deadline: Deadline,
-    ) -> Result<ListPage, ServiceError> {
-        loop {
-            let topology = self.handle.topology();
-            let is_owner = topology.owns(request.shard_range.shard());
-            if is_owner {
-                let request = ListRequest {
-                    wait: Some(deadline.remaining()),
-                    ..request.clone()
-                };
-                match local::list(&self.handle, request).await {
-                    Err(ServiceError::Starting) => {}
-                    result => return result,
-                }
-            }
-            if topology.map.is_sharded() || !is_owner {
-                let operation = ForwardedOperation::List(request.clone());
-                match self.forwarder.to_any_owner(&operation, deadline).await {
-                    Ok(ForwardResponse::Listed(page)) => return Ok(page),
-                    Ok(other) => return Err(into_error(other)),
-                    Err(ServiceError::NoOwnerAvailable) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            if !matches!(deadline.remaining(), Wait::Stated(LIST_RETRY_MS..)) {
-                return Err(if is_owner {
-                    ServiceError::Starting
-                } else {
-                    ServiceError::NoOwnerAvailable
-                });
-            }
-            tokio::time::sleep(Duration::from_millis(LIST_RETRY_MS)).await;
-        }
-    }
-
-    fn deadline(&self, requested: Option<Wait>) -> Deadline {
-        let limits = self.handle.limits();
-        Deadline::after(Wait::granted(
-            requested,
-            limits.wait_default_ms,
-            limits.wait_max_ms,
-        ))
-    }
-}
-
-/// Converts an owner's failed or unexpected response into the error for the client.
-fn into_error(response: ForwardResponse) -> ServiceError {
-    match response {
-        ForwardResponse::Failed(error) => error.into(),
-        _ => ServiceError::NoOwnerAvailable,
+    /// Opens a watch, with one feed at one owner of each shard. It begins with a reset if the cursor
+    /// is the start, or if an owner cannot continue from it.
+    ///
+    /// # Errors
+    /// The error of the first shard that fails.
+    pub async fn watch(&self, request: WatchRequest) -> Result<Watch, ServiceError> {
+        Watch::open(self.feeds.clone(), request).await
     }
 }
 

@@ -153,6 +153,7 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
         export_snapshot: stub(actors, |_, _| {}),
         read_member_progress: stub(actors, |_, _| {}),
         read_repair: stub(actors, |_, _| {}),
+        poll_feeds: stub(actors, |_, _| {}),
         read_large_write: stub(actors, |_, _| {}),
         read_view: stub(actors, |_, _| {}),
         add_member: stub(actors, |_, _| {}),

@@ -39,11 +39,19 @@ pub enum Call {
     Forward,
     /// The writes that the peer has, for an export.
     Report,
+    /// The updates of the feeds that the peer holds for this node's watches.
+    Feeds,
 }
 
 impl Call {
     /// All of them.
-    pub const ALL: [Self; 4] = [Self::Write, Self::Join, Self::Forward, Self::Report];
+    pub const ALL: [Self; 5] = [
+        Self::Write,
+        Self::Join,
+        Self::Forward,
+        Self::Report,
+        Self::Feeds,
+    ];
 
     /// Its route's last segment, also its metric label.
     pub fn name(self) -> &'static str {
@@ -52,6 +60,7 @@ impl Call {
             Self::Join => "join",
             Self::Forward => "forward",
             Self::Report => "report",
+            Self::Feeds => "feeds",
         }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
+use causet::core::id::timestamp::Timestamp;
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::replication::session::Announcement;
 use causet::core::sharding::map::ShardMap;
@@ -116,6 +117,7 @@ pub(crate) fn heartbeat(from: NodeIdentity, wall_ms: u64) -> Heartbeat {
         )),
         report: report(wall_ms),
         raw_wall_ms: wall_ms,
+        merge_mark: Timestamp::ZERO,
         digest: None,
     }
 }

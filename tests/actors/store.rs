@@ -17,6 +17,7 @@ use causet::core::replication::replica::Admission;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
 use causet::core::store::{ListQuery, PageLimits, Store as VersionStore};
+use causet::core::watch::FeedLimits;
 use causet::disk::Disk;
 use causet::messages::causality::{
     ClientOutcome, ClientReply, ClientResponse, DigestComputed, Persisted, StoreLimitCrossed,
@@ -84,6 +85,11 @@ impl Fixture {
             },
             bytes_max: setup.bytes_max,
             tombstones_max: setup.tombstones_max,
+            feed_limits: FeedLimits {
+                feeds: 4,
+                due_keys: 8,
+            },
+            first_feed_id: 0,
             condition_confirmed: condition_met,
             store_full,
             tombstones_full,

@@ -13,6 +13,7 @@ use actix::Actor;
 use causet::actors::view::{View, ViewParts};
 use causet::core::Millis;
 use causet::core::id::Address;
+use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member};
 use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::liveness::{Contact, LinkStatus};
@@ -248,6 +249,7 @@ fn heartbeat(from: NodeIdentity, cluster: ClusterState) -> Heartbeat {
         cluster: Arc::new(cluster),
         report: report(WALL_MS),
         raw_wall_ms: WALL_MS,
+        merge_mark: Timestamp::ZERO,
         digest: None,
     }
 }

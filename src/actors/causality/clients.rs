@@ -63,7 +63,8 @@ impl Causality {
             mut reply,
             ..
         } = request;
-        if admission.has_losses() {
+        // A feed that depends on lost writes resets its watch, and reports no loss.
+        if admission.has_losses() && !matches!(operation, Operation::OpenFeed(_)) {
             self.parts.metrics.responses_with_losses.inc();
             log::info!("a client depends on lost writes");
         }
@@ -94,11 +95,12 @@ impl Causality {
                 stable_watermark: self.replica.stable().clone(),
                 reply,
             }),
+            Operation::OpenFeed(start) => self.open_feed(*start, reply, wall),
             Operation::CheckDependencies => reply.send(ClientOutcome::DependenciesMet),
         }
     }
 
-    fn owns_range(&self, range: ShardRange) -> bool {
+    pub(super) fn owns_range(&self, range: ShardRange) -> bool {
         let writer = self.replica.writer();
         writer.is_some_and(|writer| writer.range == range)
     }

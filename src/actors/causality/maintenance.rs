@@ -35,6 +35,7 @@ impl Causality {
             handoff_copies,
             activate_map,
         } = self.replica.tick(self.now(), wall);
+        self.advance_feeds(wall);
         let edges = &self.parts.edges;
         self.gc_horizon = self.gc_horizon.max(collect_upto);
         edges.collect_garbage.tell(CollectGarbage {

@@ -42,6 +42,11 @@ impl Key {
         Self("-".into())
     }
 
+    /// Returns the key that sorts before all others.
+    pub fn least() -> Self {
+        Self("\0".into())
+    }
+
     /// Returns the key as a string.
     pub fn as_str(&self) -> &str {
         &self.0

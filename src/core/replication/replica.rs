@@ -33,6 +33,7 @@ mod stable_clocks;
 #[cfg(test)]
 mod tests;
 mod time;
+mod watching;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +44,7 @@ use self::lag::Lag;
 use self::repair::is_current;
 use self::requests::Requests;
 use self::stable_clocks::StableClocks;
+use self::watching::WatchHistory;
 use crate::core::Millis;
 use crate::core::causality::buffer::{BufferLimits, CausalBuffer};
 use crate::core::causality::range_state::{RangeState, RangeStates};
@@ -161,6 +163,7 @@ pub struct Replica {
     /// if the node has no data directory.
     persisted_report: Option<Arc<ProgressReport>>,
     slot_counters: SlotCounters,
+    watch_history: WatchHistory,
     config: ReplicaConfig,
 }
 
@@ -208,6 +211,7 @@ impl Replica {
             slot_counters: SlotCounters::new(
                 u32::try_from(generation.wall_ms() & 0xffff_ffff).unwrap_or(0),
             ),
+            watch_history: WatchHistory::default(),
             config,
             cluster,
         };
@@ -249,6 +253,7 @@ impl Replica {
         if self.cluster == cluster {
             return;
         }
+        self.record_ended_runs(&cluster);
         let agreed = self.cluster.agrees_with(&cluster);
         self.comparisons.prune(self.own, &self.cluster, &cluster);
         // A peer that has restarted may have lost the writes that it acknowledged.
@@ -286,6 +291,7 @@ impl Replica {
         let agrees = is_resolved && self.stability.agrees(&heartbeat, &self.cluster);
         let from = heartbeat.from.member;
         self.clock_vote.record(from, heartbeat.raw_wall_ms, now);
+        self.watch_history.record_merge_mark(heartbeat.merge_mark);
         if let Some(digest) = heartbeat.digest {
             self.compare(from, digest, now);
         }

@@ -53,6 +53,18 @@ impl Store {
         }
     }
 
+    /// Iterates over the keys whose values have a deadline after `after` and at most `upto`. It may
+    /// include keys of slots that the store has removed.
+    pub fn expiring_between(
+        &self,
+        after: Timestamp,
+        upto: Timestamp,
+    ) -> impl Iterator<Item = &Key> {
+        let later = self.expiring.range((after.next(), Key::least())..);
+        let due = later.take_while(move |(deadline, _)| *deadline <= upto);
+        due.map(|(_, key)| key)
+    }
+
     /// Returns the number of values in `slots` that have expired by `now` but are not removed yet.
     pub fn hidden_count(&self, slots: &SlotSet, now: Timestamp) -> u64 {
         self.expiring_before(now.next(), slots).count() as u64

@@ -83,6 +83,20 @@ impl KeyIndex {
         self.keys.remove(key);
     }
 
+    fn keys_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &str,
+    ) -> impl Iterator<Item = &'a Key> + use<'a> {
+        let first = if after < prefix {
+            Bound::Included(prefix)
+        } else {
+            Bound::Excluded(after)
+        };
+        let keys = self.keys.range::<str, _>((first, Bound::Unbounded));
+        keys.take_while(move |key| key.as_str().starts_with(prefix))
+    }
+
     fn record_change(&mut self, key: &Key) {
         if let Some((_, changed)) = &mut self.build {
             changed.push(key.clone());
@@ -133,6 +147,22 @@ impl Store {
         replaced
     }
 
+    /// True once the first key index is installed.
+    pub fn has_index(&self) -> bool {
+        self.index.as_ref().is_some_and(|index| index.is_ready)
+    }
+
+    /// Iterates in byte order over the indexed keys that start with `prefix` and sort after `after`.
+    /// These include keys with a tombstone, and may include keys of slots that the store has removed.
+    pub fn keys_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: Option<&'a Key>,
+    ) -> impl Iterator<Item = &'a Key> {
+        let after = after.map_or("", Key::as_str);
+        (self.index.iter()).flat_map(move |index| index.keys_after(prefix, after))
+    }
+
     /// Returns a page of the keys in `range` that have a value at `now`. Returns `None` until a key
     /// index is installed. The page's metadata omits the writes at or below the watermark `stable`,
     /// because no member is still waiting to receive them.
@@ -145,13 +175,7 @@ impl Store {
     ) -> Option<ListResult> {
         let index = self.index.as_ref().filter(|index| index.is_ready)?;
         let is_exact = index.build.is_none();
-        let first = if query.after < query.prefix {
-            Bound::Included(query.prefix.as_str())
-        } else {
-            Bound::Excluded(query.after.as_str())
-        };
-        let keys = index.keys.range::<str, _>((first, Bound::Unbounded));
-        let keys = keys.take_while(|key| key.as_str().starts_with(&query.prefix));
+        let keys = index.keys_after(&query.prefix, &query.after);
         let stable_upto = stable.lowest();
         let (mut page, mut bytes, mut last) = (ListResult::default(), 0, None::<&Key>);
         let mut key_bytes = 0;

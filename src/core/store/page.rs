@@ -10,6 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Store;
+use super::recent_deletes::CopiedDeletes;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::vector_clock::VectorClock;
@@ -38,6 +39,8 @@ pub struct RepairPage {
     /// merge mark is the time at which a replica found that it had missed old writes or deletes. It
     /// triggers full repairs.
     pub merge_mark: Timestamp,
+    /// The recently collected tombstones of the slots in which the requester has missed some.
+    pub deletes: CopiedDeletes,
 }
 
 /// A group of slots in a [`RepairPage`]. The responding peer has one vector clock and one watermark
@@ -147,6 +150,10 @@ impl Store {
                     .range_state
                     .slots
                     .intersection(&SlotSet::between(0, last));
+                let slots = &part.range_state.slots;
+                if part.has_collected_beyond(&query.peer_clock, slots) {
+                    self.recent_deletes.copy_to(slots, &mut page.deletes);
+                }
                 page.parts.push(part);
             }
         }
@@ -199,9 +206,11 @@ impl Store {
                 let deleted: Vec<Write> = self.slot_writes(slot).filter(is_deleted).collect();
                 for write in deleted {
                     self.remove(&write.key);
+                    self.note_changed(&write.key);
                 }
             }
         }
+        self.recent_deletes.merge(page.deletes);
         for write in page.writes {
             self.apply(write);
         }

@@ -7,8 +7,6 @@
 mod kvs;
 mod wait;
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 pub use self::kvs::{
@@ -16,6 +14,7 @@ pub use self::kvs::{
     WriteConcern,
 };
 pub use self::wait::{SHORT_WAIT_MAX_MS, Wait};
+use crate::core::causality::binary_metadata::MetadataFields;
 use crate::core::causality::losses::LostWrites;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::{Dependencies, Value};
@@ -24,6 +23,7 @@ use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::store::ListQuery;
+use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
 
 /// A client's request on its way to an owner of its shard. The receiver never forwards it again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +45,8 @@ pub enum ForwardedOperation {
     KeyCount(ShardId),
     /// Lists one page of a shard's keys.
     List(ListRequest),
+    /// Opens a feed of a shard's changes.
+    OpenFeed(FeedRequest),
 }
 
 impl ForwardedOperation {
@@ -53,7 +55,7 @@ impl ForwardedOperation {
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Kvs(request) => !request.operation.is_write(),
-            Self::KeyCount(_) | Self::List(_) => true,
+            Self::KeyCount(_) | Self::List(_) | Self::OpenFeed(_) => true,
         }
     }
 
@@ -68,16 +70,25 @@ impl ForwardedOperation {
         match self {
             Self::Kvs(request) => request.operation.key().map(|key| map.shard_of(key)),
             Self::KeyCount(shard) => Some(*shard),
-            Self::List(request) => Some(request.shard_range.shard()),
+            Self::List(_) | Self::OpenFeed(_) => self.shard_range().map(ShardRange::shard),
+        }
+    }
+
+    /// Returns the shard range that the operation reads as a whole, if it does.
+    pub fn shard_range(&self) -> Option<ShardRange> {
+        match self {
+            Self::List(ListRequest { shard_range, .. })
+            | Self::OpenFeed(FeedRequest { shard_range, .. }) => Some(*shard_range),
+            Self::Kvs(_) | Self::KeyCount(_) => None,
         }
     }
 
     /// Returns the longest time that the owner may wait for dependencies, in milliseconds.
     pub fn wait_ms(&self) -> u64 {
         match self {
-            Self::Kvs(KvsRequest { wait, .. }) | Self::List(ListRequest { wait, .. }) => {
-                wait.map_or(0, Wait::limit_ms)
-            }
+            Self::Kvs(KvsRequest { wait, .. })
+            | Self::List(ListRequest { wait, .. })
+            | Self::OpenFeed(FeedRequest { wait, .. }) => wait.map_or(0, Wait::limit_ms),
             Self::KeyCount(_) => 0,
         }
     }
@@ -87,7 +98,9 @@ impl ForwardedOperation {
     pub fn with_wait(&self, allowed: Wait) -> Self {
         let mut copy = self.clone();
         match &mut copy {
-            Self::Kvs(KvsRequest { wait, .. }) | Self::List(ListRequest { wait, .. }) => {
+            Self::Kvs(KvsRequest { wait, .. })
+            | Self::List(ListRequest { wait, .. })
+            | Self::OpenFeed(FeedRequest { wait, .. }) => {
                 *wait = Some(allowed);
             }
             Self::KeyCount(_) => {}
@@ -108,6 +121,31 @@ pub struct ListRequest {
     pub metadata: Metadata,
     /// The wait for missing dependencies. `None` selects the owner's default.
     pub wait: Option<Wait>,
+}
+
+/// A request to one shard for the feed of a watch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeedRequest {
+    /// The shard to follow. The request is refused if the owner's map has a different shard count.
+    pub shard_range: ShardRange,
+    /// The keys to follow.
+    pub query: WatchQuery,
+    /// The position at which the feed starts.
+    pub cursor: Cursor,
+    /// The client's causal metadata. The owner must satisfy it in addition to the cursor.
+    #[serde(with = "MetadataFields")]
+    pub metadata: Metadata,
+    /// The wait for missing dependencies. `None` selects the owner's default.
+    pub wait: Option<Wait>,
+}
+
+/// An owner's result for a [`FeedRequest`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FeedOpening {
+    /// The node at this address has opened the feed.
+    Opened(Address, FeedId),
+    /// The owner cannot continue from the cursor, and has opened no feed.
+    Reset(ResetReason),
 }
 
 /// One page of keys, from one shard or merged from all shards.
@@ -158,6 +196,8 @@ pub enum ForwardResponse {
     KeyCount(u64),
     /// The result of [`ForwardedOperation::List`].
     Listed(ListPage),
+    /// The result of [`ForwardedOperation::OpenFeed`].
+    Feed(FeedOpening),
     /// The owner is serving but rejected this request. Nothing was applied.
     Failed(OwnerError),
     /// The receiver is starting, removed or stopping. Nothing was applied.
@@ -223,14 +263,4 @@ impl OwnerError {
             Self::Invalid(_) => false,
         }
     }
-}
-
-/// The binary form in which nodes send [`Metadata`] to each other. Clients get a different, JSON
-/// form. `Metadata` itself does not implement serde's traits, so code cannot mix up the two forms.
-#[derive(Serialize, Deserialize)]
-#[serde(remote = "Metadata")]
-struct MetadataFields {
-    timestamp: Timestamp,
-    deps: Arc<Dependencies>,
-    read_token: u64,
 }

@@ -77,7 +77,7 @@ fn parse_query(query: &str) -> Result<ListQuery, String> {
     let mut take = |name| parameters.remove(name);
     let query = ListQuery {
         limit: take("limit").map_or(Ok(LIMIT_DEFAULT), |text| parse_limit(&text))?,
-        values: take("values").map_or(Ok(false), |text| parse_values_flag(&text))?,
+        values: take("values").map_or(Ok(false), |text| target::values_flag(&text))?,
         prefix: take(target::PREFIX).unwrap_or_default(),
         after: take("after").unwrap_or_default(),
     };
@@ -95,14 +95,6 @@ fn parse_limit(text: &str) -> Result<usize, String> {
         _ => Err(format!(
             "limit must be a number from 1 to {LIMIT_MAX}, got {text:?}"
         )),
-    }
-}
-
-fn parse_values_flag(text: &str) -> Result<bool, String> {
-    match text.trim().to_lowercase().as_str() {
-        "true" | "1" | "" => Ok(true),
-        "false" | "0" => Ok(false),
-        _ => Err(format!("values must be true or false, got {text:?}")),
     }
 }
 

@@ -15,6 +15,7 @@ fn last_wait(node: &Fixture) -> Option<Wait> {
     match &node.peers.calls.borrow().last()?.1.operation {
         ForwardedOperation::Kvs(request) => request.wait,
         ForwardedOperation::List(request) => request.wait,
+        ForwardedOperation::OpenFeed(request) => request.wait,
         ForwardedOperation::KeyCount(_) => None,
     }
 }

@@ -31,8 +31,9 @@ use causet::messages::causality::{
 use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
-    AcknowledgePush, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition, CollectGarbage,
-    ComputeDigest, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots,
+    AcknowledgePush, AdvanceFeeds, ApplyLocalWrite, ApplyPage, ApplyWrites, CheckCondition,
+    CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot,
+    ReadSummary, ReleaseSlots,
 };
 use causet::messages::view::{BootstrapChanged, ForgetLongestDown, MapReady, ViewChanged};
 use causet::metrics::Metrics;
@@ -45,13 +46,13 @@ use crate::support::{Mailbox, Probe, Received, pass, probe, probe_of_many, sum_o
 sum_of_messages! {
     /// The messages to `Store`.
     ToStore: ApplyLocalWrite, ApplyWrites, AcknowledgePush, ApplyPage, ReadKey, CheckCondition,
-    ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist
+    ReadList, ReadPage, ReadSnapshot, ReadSummary, ReleaseSlots, Persist, OpenFeed
 }
 
 sum_of_messages! {
     /// The messages that the actor sends to `Store` on heartbeat ticks. They are recorded
     /// separately, so that tests can assert the exact sequence of the other messages to `Store`.
-    Periodic: CollectGarbage, ComputeDigest
+    Periodic: AdvanceFeeds, CollectGarbage, ComputeDigest
 }
 
 sum_of_messages! {
@@ -154,6 +155,8 @@ impl Setup {
             read_key: store_mailbox.edge(),
             check_condition: store_mailbox.edge(),
             read_list: store_mailbox.edge(),
+            open_feed: store_mailbox.edge(),
+            advance_feeds: periodic_mailbox.edge(),
             read_page: store_mailbox.edge(),
             read_snapshot: store_mailbox.edge(),
             read_summary: store_mailbox.edge(),
@@ -400,6 +403,7 @@ impl Harness {
             },
             cluster: Arc::new(self.cluster.clone()),
             raw_wall_ms: report.wall_ms,
+            merge_mark: Timestamp::ZERO,
             report: Arc::new(report),
             digest: None,
         }

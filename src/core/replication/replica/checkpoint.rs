@@ -41,6 +41,18 @@ pub struct ReplicaCheckpoint {
     pub merge_marks: MergeMarks,
 }
 
+impl ReplicaCheckpoint {
+    /// Returns the timestamp up to which the persisted store may lack collected tombstones.
+    pub fn collected_upto(&self) -> Timestamp {
+        let horizons = self
+            .report
+            .range_states
+            .iter()
+            .map(|it| it.gc_horizon.highest());
+        horizons.max().unwrap_or_default()
+    }
+}
+
 impl Replica {
     /// Restores a replica from a checkpoint. The replica takes a new generation (run ID), so it
     /// cannot reuse the ID of a write that was not persisted.
@@ -69,6 +81,7 @@ impl Replica {
         replica.stability = StabilityTracker::resumed(Watermark::clone(&checkpoint.stable));
         replica.merge_marks = checkpoint.merge_marks;
         replica.persisted_report = Some(checkpoint.report.clone());
+        replica.record_ended_run(checkpoint.generation);
         replica
     }
 

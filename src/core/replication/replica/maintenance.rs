@@ -169,7 +169,7 @@ impl Replica {
 
     /// Returns the timestamp up to which tombstones can be collected. All owners have all writes up
     /// to it, so no member has an older write that could restore a deleted key.
-    fn gc_horizon(&self) -> Timestamp {
+    pub(super) fn gc_horizon(&self) -> Timestamp {
         let horizons = self.held_states().flat_map(|range_state| {
             self.cluster
                 .members()
@@ -263,6 +263,7 @@ impl Replica {
             report: Arc::new(report),
             raw_wall_ms: wall.raw_ms,
             digest: self.comparisons.own_digest(),
+            merge_mark: self.merge_marks.latest,
         }
     }
 

@@ -266,6 +266,8 @@ impl Replica {
         let timestamps = page.writes.iter().map(|write| write.id().timestamp);
         self.hlc = timestamps.fold(self.hlc, Timestamp::max);
         self.update_merge_mark(&page, now);
+        // The store resets its watches before it applies returning data.
+        page.merge_mark = self.merge_marks.latest;
         let mut repaired = SlotSet::empty();
         for part in &page.parts {
             self.range_states.merge(&part.range_state);

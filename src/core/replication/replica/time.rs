@@ -43,15 +43,20 @@ impl Replica {
     /// `max_drift_ms` ahead of it. Any two majorities overlap, so such a timestamp must come from a
     /// wrong clock.
     pub fn time_for(&self, metadata: &Metadata, wall: WallTime) -> Timestamp {
-        let limit = match wall.support {
+        let limit = self.time_limit(wall);
+        let seen = [self.hlc, self.closed_timestamp, metadata.timestamp].into_iter();
+        let plausible = seen.filter(|timestamp| *timestamp <= limit);
+        plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
+    }
+
+    /// Returns the latest timestamp that a correct clock can have produced.
+    pub(super) fn time_limit(&self, wall: WallTime) -> Timestamp {
+        match wall.support {
             TimeSupport::Majority => {
                 Timestamp::from_ms(wall.ms.saturating_add(2 * self.config.max_drift_ms))
             }
             TimeSupport::OwnClock | TimeSupport::Pending => Timestamp::MAX,
-        };
-        let seen = [self.hlc, self.closed_timestamp, metadata.timestamp].into_iter();
-        let plausible = seen.filter(|timestamp| *timestamp <= limit);
-        plausible.fold(Timestamp::from_ms(wall.ms), Timestamp::max)
+        }
     }
 
     /// Advances the closed timestamp as far as the clocks and the links allow. This node makes no

@@ -53,6 +53,7 @@ struct PackedHeartbeat {
     range_states: Vec<PackedRangeState>,
     ready: bool,
     digest: Option<Digest>,
+    merge_mark: Timestamp,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -131,6 +132,7 @@ impl ClusterTable {
             range_states: report.range_states.iter().map(pack_state).collect(),
             ready: report.ready,
             digest: heartbeat.digest,
+            merge_mark: heartbeat.merge_mark,
         };
         EncodedHeartbeat {
             from: heartbeat.from,
@@ -164,6 +166,7 @@ impl ClusterTable {
             report: Arc::new(report),
             raw_wall_ms: packed.raw_wall_ms,
             digest: packed.digest,
+            merge_mark: packed.merge_mark,
         })
     }
 

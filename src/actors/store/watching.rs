@@ -1,0 +1,147 @@
+//! Tells the feeds of watches about changes, and answers their readers' polls.
+//!
+//! The rules are in [`Feeds`]. This module holds the polls that wait, and runs the pulse. While no
+//! watch is open, the store tracks no changes and runs no timer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use actix::{AsyncContext, Context, Handler};
+
+use super::Store;
+use crate::core::watch::{Feeds, OpenError, PULSE_MS, PollResponse, ReaderId};
+use crate::messages::causality::{ClientOutcome, ClientRefusal};
+use crate::messages::mailbox::{Mail, Reply};
+use crate::messages::store::{AdvanceFeeds, OpenFeed, PollFeeds};
+use crate::metrics::as_gauge;
+
+/// The feeds, and the polls that wait for their updates.
+#[derive(Debug)]
+pub(super) struct Watching {
+    pub(super) feeds: Feeds,
+    polls: BTreeMap<ReaderId, Reply<PollResponse>>,
+    /// True while the pulse runs and the store tracks its changes.
+    is_active: bool,
+}
+
+impl Watching {
+    pub(super) fn new(feeds: Feeds) -> Self {
+        Self {
+            feeds,
+            polls: BTreeMap::new(),
+            is_active: false,
+        }
+    }
+}
+
+impl Store {
+    /// Passes the changed keys to the feeds, and answers the polls that have updates. Call it after
+    /// every change.
+    pub(super) fn serve_feeds(&mut self) {
+        if !self.watching.is_active {
+            return;
+        }
+        let Watching { feeds, polls, .. } = &mut self.watching;
+        for key in self.versions.drain_changed_keys() {
+            feeds.note_change(&key);
+        }
+        let due = polls.keys().filter(|reader| feeds.is_answer_due(**reader));
+        for reader in due.copied().collect::<Vec<_>>() {
+            self.answer_poll(reader);
+        }
+    }
+
+    /// Answers the waiting poll of `reader`, if there is one.
+    fn answer_poll(&mut self, reader: ReaderId) {
+        let Watching { feeds, polls, .. } = &mut self.watching;
+        if let Some(reply) = polls.remove(&reader) {
+            let updates = feeds.take_updates(reader, &self.versions);
+            if reply.send(PollResponse::Updates(reader, updates)).is_err() {
+                feeds.drop_reader(reader);
+            }
+        }
+    }
+
+    /// Starts the pulse and the tracking of changes, if there are feeds or readers. Only the pulse
+    /// stops both, so there is never a second timer.
+    fn start_pulse(&mut self, ctx: &mut Context<Self>) {
+        if !self.watching.is_active && !self.watching.feeds.is_idle() {
+            self.watching.is_active = true;
+            self.versions.track_changed_keys(true);
+            ctx.run_later(Duration::from_millis(PULSE_MS), Self::pulse);
+        }
+    }
+
+    fn pulse(&mut self, ctx: &mut Context<Self>) {
+        self.watching.feeds.pulse();
+        self.serve_feeds();
+        let (feeds, metrics) = (&self.watching.feeds, &self.parts.metrics);
+        metrics.feeds.set(as_gauge(feeds.count()));
+        metrics.feed_backlog.set(as_gauge(feeds.longest_backlog()));
+        self.watching.is_active = false;
+        self.versions.track_changed_keys(false);
+        self.start_pulse(ctx);
+    }
+
+    fn open_feed(&mut self, open: OpenFeed) {
+        let feeds = &mut self.watching.feeds;
+        feeds.advance(open.progress, &self.versions);
+        let outcome = match feeds.open(open.query, &open.cursor, &self.versions) {
+            Ok(feed) => ClientOutcome::FeedOpened(feed),
+            Err(OpenError::Reset(reason)) => ClientOutcome::CursorRejected(reason),
+            Err(OpenError::NotReady) => ClientOutcome::Refused(ClientRefusal::Starting),
+            Err(OpenError::Full) => ClientOutcome::Refused(ClientRefusal::Overloaded),
+        };
+        open.reply.send(outcome);
+    }
+
+    fn hold_poll(&mut self, PollFeeds { poll, reply }: PollFeeds) {
+        // The previous poll has no updates: it would have been answered when they arose.
+        if let Some(reader) = poll.reader {
+            self.answer_poll(reader);
+        }
+        let Some(reader) = self.watching.feeds.poll(&poll) else {
+            let _ = reply.send(PollResponse::UnknownReader);
+            return;
+        };
+        self.watching.polls.insert(reader, reply);
+        // A new reader cannot poll for further feeds before it has its ID.
+        if poll.reader.is_none() {
+            self.answer_poll(reader);
+        }
+    }
+}
+
+impl Handler<Mail<OpenFeed>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<OpenFeed>, ctx: &mut Context<Self>) {
+        self.open_feed(mail.open());
+        self.start_pulse(ctx);
+        self.serve_feeds();
+    }
+}
+
+impl Handler<Mail<PollFeeds>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<PollFeeds>, ctx: &mut Context<Self>) {
+        self.hold_poll(mail.open());
+        self.start_pulse(ctx);
+        self.serve_feeds();
+    }
+}
+
+impl Handler<Mail<AdvanceFeeds>> for Store {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<AdvanceFeeds>, _: &mut Context<Self>) {
+        let AdvanceFeeds { progress, uptime } = mail.open();
+        self.watching.feeds.advance(progress, &self.versions);
+        self.serve_feeds();
+        let deletes = self.versions.recent_deletes_mut();
+        deletes.advance(uptime);
+        let gauge = &self.parts.metrics.recent_deletes_bytes;
+        gauge.set(as_gauge(deletes.bytes()));
+    }
+}

@@ -1,0 +1,339 @@
+//! All feeds of one replica, and the readers that poll them.
+//!
+//! The caller reports each changed key, the replica's progress, and a *pulse* every [`PULSE_MS`]. It
+//! holds each reader's poll until [`Feeds::is_answer_due`]. A change costs one lookup for each
+//! distinct length of a watched prefix, whatever the number of feeds.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::cursor::{Cursor, WatchQuery};
+use super::feed::{Feed, FeedProgress};
+use super::update::{FeedId, FeedPoll, FeedUpdate, ReaderId, ResetReason};
+use crate::core::Millis;
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::store::Store;
+
+/// The time between two calls of [`Feeds::pulse`].
+pub const PULSE_MS: Millis = 100;
+/// Each feed sends a checkpoint, and each poll is answered, once in this many pulses. The feeds take
+/// turns, so that many idle watches cause no burst of work.
+const CHECKPOINT_PULSES: u64 = 10;
+/// A reader that has not polled for this many pulses is dropped with its feeds, and so is a feed
+/// that no reader has claimed.
+const LEASE_PULSES: u64 = 100;
+/// A response takes no further batch once the cost of its batches has reached this.
+const RESPONSE_COST_MAX: usize = 512 << 10;
+
+/// The limits of a replica's feeds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FeedLimits {
+    /// The most feeds at once. Further ones are refused.
+    pub feeds: usize,
+    /// The most due keys of one feed. A feed with more resets its watch.
+    pub due_keys: usize,
+}
+
+/// The reason why no feed was opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OpenError {
+    /// The replica cannot continue from the cursor. It would open a feed from the start.
+    Reset(ResetReason),
+    /// The replica serves no shard, or has not built its key index yet.
+    NotReady,
+    /// The replica has as many feeds as it may have.
+    Full,
+}
+
+#[derive(Debug)]
+struct Subscription {
+    feed: Feed,
+    opened_at: u64,
+    /// `None` until a poll has wanted the feed.
+    reader: Option<ReaderId>,
+    /// True if the feed may send an update, and is not in its reader's queue yet.
+    is_wanted: bool,
+}
+
+#[derive(Debug)]
+struct Reader {
+    /// The wanted feeds that have an update, or have ended.
+    ready: VecDeque<FeedId>,
+    polled_at: u64,
+}
+
+type Readers = BTreeMap<ReaderId, Reader>;
+
+/// The feeds of one replica.
+#[derive(Debug)]
+pub struct Feeds {
+    subscriptions: BTreeMap<FeedId, Subscription>,
+    /// The feeds by the length of their prefix, and by the prefix.
+    by_prefix: BTreeMap<usize, BTreeMap<String, BTreeSet<FeedId>>>,
+    readers: Readers,
+    /// `None` until the first call of [`Feeds::advance`]. Its `now` and `merge_mark` never decrease,
+    /// except that a wrong clock's time is taken back.
+    progress: Option<FeedProgress>,
+    pulses: u64,
+    last_id: u64,
+    limits: FeedLimits,
+}
+
+impl Feeds {
+    /// Returns an empty set. IDs count up from `first_id`, which must be far from those of the
+    /// node's earlier runs.
+    pub fn new(limits: FeedLimits, first_id: u64) -> Self {
+        Self {
+            subscriptions: BTreeMap::new(),
+            by_prefix: BTreeMap::new(),
+            readers: Readers::new(),
+            progress: None,
+            pulses: 0,
+            last_id: first_id,
+            limits,
+        }
+    }
+
+    /// True if there is neither a feed nor a reader, so that changes and pulses have no effect.
+    pub fn is_idle(&self) -> bool {
+        self.subscriptions.is_empty() && self.readers.is_empty()
+    }
+
+    /// Returns the number of open feeds.
+    pub fn count(&self) -> usize {
+        self.subscriptions.len()
+    }
+
+    /// Returns the number of due keys of the feed that has the most.
+    pub fn longest_backlog(&self) -> usize {
+        let backlogs = self.subscriptions.values().map(|it| it.feed.due_keys());
+        backlogs.max().unwrap_or_default()
+    }
+
+    /// Adopts the replica's progress. Makes the keys due that have expired since the last call, so
+    /// call it before `store` removes expired values.
+    pub fn advance(&mut self, mut progress: FeedProgress, store: &Store) {
+        self.note_merge(progress.merge_mark);
+        if let Some(previous) = self.progress.take() {
+            if previous.writer != progress.writer {
+                self.close_where(|_| true);
+            }
+            if previous.now > progress.time_limit {
+                self.reset_all(ResetReason::WrongClock);
+            } else {
+                progress.now = progress.now.max(previous.now);
+            }
+            progress.merge_mark = previous.merge_mark;
+            if !self.subscriptions.is_empty() {
+                for key in store.expiring_between(previous.now, progress.now) {
+                    self.note_change(key);
+                }
+            }
+        }
+        self.progress = Some(progress);
+    }
+
+    /// Resets all feeds if `mark` shows that old data has returned. Returning data can undo a delete,
+    /// so call this before the store applies it.
+    pub fn note_merge(&mut self, mark: Timestamp) {
+        if let Some(progress) = self.progress.as_mut().filter(|it| mark > it.merge_mark) {
+            progress.merge_mark = mark;
+            self.reset_all(ResetReason::Merge);
+        }
+    }
+
+    /// Makes `key` due in the feeds that follow it.
+    pub fn note_change(&mut self, key: &Key) {
+        let text = key.as_str();
+        for (length, prefixes) in self.by_prefix.range(..=text.len()) {
+            let followers = text.get(..*length).and_then(|start| prefixes.get(start));
+            for id in followers.into_iter().flatten() {
+                if let Some(subscription) = self.subscriptions.get_mut(id) {
+                    subscription.feed.make_due(key);
+                    subscription.enqueue_if_ready(*id, &mut self.readers);
+                }
+            }
+        }
+    }
+
+    /// Opens a feed for the replica's shard. The replica must have admitted the cursor's
+    /// [dependencies](Cursor::dependencies).
+    ///
+    /// # Errors
+    /// [`OpenError`] if no feed was opened.
+    pub fn open(
+        &mut self,
+        query: WatchQuery,
+        cursor: &Cursor,
+        store: &Store,
+    ) -> Result<FeedId, OpenError> {
+        let progress = self.progress.as_ref().filter(|_| store.has_index());
+        let serving = progress.and_then(|it| Some((it, it.writer?.range)));
+        let (progress, range) = serving.ok_or(OpenError::NotReady)?;
+        if let Some(reason) = reset_reason(cursor, progress, store) {
+            return Err(OpenError::Reset(reason));
+        }
+        if self.count() >= self.limits.feeds {
+            return Err(OpenError::Full);
+        }
+        let id = FeedId(self.next_id());
+        let prefixes = self.by_prefix.entry(query.prefix.len()).or_default();
+        prefixes.entry(query.prefix.clone()).or_default().insert(id);
+        let subscription = Subscription {
+            feed: Feed::new(query, range, cursor, self.limits.due_keys),
+            opened_at: self.pulses,
+            reader: None,
+            is_wanted: false,
+        };
+        self.subscriptions.insert(id, subscription);
+        Ok(id)
+    }
+
+    /// Records a poll, and returns its reader. Returns `None` if the reader is unknown.
+    pub fn poll(&mut self, poll: &FeedPoll) -> Option<ReaderId> {
+        let reader = poll.reader.unwrap_or_else(|| self.add_reader());
+        self.readers.get_mut(&reader)?.polled_at = self.pulses;
+        for id in &poll.closed {
+            self.remove(*id);
+        }
+        for id in &poll.wanted {
+            if let Some(subscription) = self.subscriptions.get_mut(id) {
+                (subscription.reader, subscription.is_wanted) = (Some(reader), true);
+                subscription.enqueue_if_ready(*id, &mut self.readers);
+            } else {
+                enqueue(*id, Some(reader), &mut self.readers);
+            }
+        }
+        Some(reader)
+    }
+
+    /// True if the reader has updates, or its poll has waited for a second.
+    pub fn is_answer_due(&self, reader: ReaderId) -> bool {
+        self.readers.get(&reader).is_none_or(|reader| {
+            !reader.ready.is_empty() || self.pulses - reader.polled_at >= CHECKPOINT_PULSES
+        })
+    }
+
+    /// Returns updates of the reader's wanted feeds, as many as fit into one response.
+    pub fn take_updates(&mut self, reader: ReaderId, store: &Store) -> Vec<(FeedId, FeedUpdate)> {
+        let (mut updates, mut total_cost) = (Vec::new(), 0);
+        while total_cost < RESPONSE_COST_MAX
+            && let Some(id) = (self.readers.get_mut(&reader)).and_then(|it| it.ready.pop_front())
+        {
+            let open = self.subscriptions.get_mut(&id).zip(self.progress.as_ref());
+            let update = match open.map(|(it, progress)| it.feed.take_batch(store, progress)) {
+                Some(Ok((batch, cost))) => {
+                    total_cost += cost;
+                    FeedUpdate::Batch(batch)
+                }
+                Some(Err(reason)) => {
+                    self.remove(id);
+                    FeedUpdate::Reset(reason)
+                }
+                None => FeedUpdate::Ended,
+            };
+            updates.push((id, update));
+        }
+        updates
+    }
+
+    /// Drops a reader and its feeds. Call it if a response did not reach the reader.
+    pub fn drop_reader(&mut self, reader: ReaderId) {
+        self.readers.remove(&reader);
+        self.close_where(|subscription| subscription.reader == Some(reader));
+    }
+
+    /// Asks a tenth of the feeds for a checkpoint, and drops abandoned readers and feeds.
+    pub fn pulse(&mut self) {
+        self.pulses += 1;
+        let turn = self.pulses % CHECKPOINT_PULSES;
+        for (id, subscription) in &mut self.subscriptions {
+            if id.0 % CHECKPOINT_PULSES == turn {
+                subscription.feed.request_checkpoint();
+                subscription.enqueue_if_ready(*id, &mut self.readers);
+            }
+        }
+        let Some(expired) = self.pulses.checked_sub(LEASE_PULSES).filter(|_| turn == 0) else {
+            return;
+        };
+        let silent = self.readers.iter().filter(|it| it.1.polled_at <= expired);
+        for reader in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.drop_reader(reader);
+        }
+        self.close_where(|it| it.reader.is_none() && it.opened_at <= expired);
+    }
+
+    fn next_id(&mut self) -> u64 {
+        self.last_id = self.last_id.wrapping_add(1);
+        self.last_id
+    }
+
+    fn add_reader(&mut self) -> ReaderId {
+        let id = ReaderId(self.next_id());
+        let (ready, polled_at) = (VecDeque::new(), self.pulses);
+        self.readers.insert(id, Reader { ready, polled_at });
+        id
+    }
+
+    fn reset_all(&mut self, reason: ResetReason) {
+        for (id, subscription) in &mut self.subscriptions {
+            subscription.feed.reset(reason);
+            subscription.enqueue_if_ready(*id, &mut self.readers);
+        }
+    }
+
+    /// Removes feeds. A reader learns of the end when it wants the feed.
+    fn close_where(&mut self, condition: impl Fn(&Subscription) -> bool) {
+        let matching = self.subscriptions.iter().filter(|it| condition(it.1));
+        for id in matching.map(|(id, _)| *id).collect::<Vec<_>>() {
+            if let Some(closed) = self.remove(id).filter(|closed| closed.is_wanted) {
+                enqueue(id, closed.reader, &mut self.readers);
+            }
+        }
+    }
+
+    fn remove(&mut self, id: FeedId) -> Option<Subscription> {
+        let subscription = self.subscriptions.remove(&id)?;
+        let prefix = subscription.feed.prefix();
+        let prefixes = self.by_prefix.get_mut(&prefix.len())?;
+        let followers = prefixes.get_mut(prefix)?;
+        followers.remove(&id);
+        if followers.is_empty() {
+            prefixes.remove(prefix);
+        }
+        if prefixes.is_empty() {
+            self.by_prefix.remove(&prefix.len());
+        }
+        Some(subscription)
+    }
+}
+
+impl Subscription {
+    fn enqueue_if_ready(&mut self, id: FeedId, readers: &mut Readers) {
+        if self.is_wanted && self.feed.has_update() {
+            self.is_wanted = false;
+            enqueue(id, self.reader, readers);
+        }
+    }
+}
+
+fn enqueue(feed: FeedId, reader: Option<ReaderId>, readers: &mut Readers) {
+    if let Some(reader) = reader.and_then(|reader| readers.get_mut(&reader)) {
+        reader.ready.push_back(feed);
+    }
+}
+
+/// Returns the reason why a scan of `store` would miss changes that the cursor's client lacks.
+fn reset_reason(cursor: &Cursor, progress: &FeedProgress, store: &Store) -> Option<ResetReason> {
+    if cursor.is_start() {
+        None
+    } else if cursor.since < progress.merge_mark {
+        Some(ResetReason::Merge)
+    } else if cursor.sent.expired_upto.max(cursor.since) > progress.time_limit {
+        Some(ResetReason::WrongClock)
+    } else if cursor.since < store.recent_deletes().complete_after() {
+        Some(ResetReason::Old)
+    } else {
+        None
+    }
+}

@@ -1,0 +1,94 @@
+//! `GET /watch`: the changes to the keys with a prefix, as server-sent events.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::rc::Rc;
+
+use actix_web::HttpResponse;
+use actix_web::http::header::CACHE_CONTROL;
+use futures::{StreamExt, stream};
+
+use crate::core::watch::{Cursor, MalformedCursor, WatchQuery};
+use crate::core::wire::forward::InvalidRequest;
+use crate::http::connection::ConnectionState;
+use crate::http::error::ApiError;
+use crate::http::request::{ClientBody, LAST_EVENT_ID, Request};
+use crate::http::response::events;
+use crate::http::target;
+use crate::service::WatchRequest;
+
+/// Opens a watch, and streams its events until it ends or the token loses its grant.
+pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    let watch_request = parse(request)?;
+    let is_granted = grant_check(request, watch_request.query.prefix.clone());
+    let permit = Rc::new(request.handle().permit_watch()?);
+    let watch = request.router().watch(watch_request).await?;
+    // A client that stops reading keeps its connection, and so it keeps counting as a watcher.
+    if let Some(connection) = request.http.conn_data::<ConnectionState>() {
+        connection.allow_pauses(permit.clone());
+    }
+    let updates = stream::unfold((watch, permit), async |(mut watch, permit)| {
+        Some((watch.next().await?, (watch, permit)))
+    });
+    let pieces = updates
+        .take_while(move |_| ready(is_granted()))
+        .flat_map(|update| stream::iter(events::render(update)));
+    Ok(HttpResponse::Ok()
+        .content_type("text/event-stream")
+        // Proxies must neither cache, compress nor buffer the stream. nginx needs its own header.
+        .insert_header((CACHE_CONTROL, "no-store, no-transform"))
+        .insert_header(("x-accel-buffering", "no"))
+        .force_close()
+        .streaming(pieces.map(Ok::<_, Infallible>)))
+}
+
+/// Returns a function that tells whether the request's token may still read `prefix`.
+fn grant_check(request: &Request<'_>, prefix: String) -> impl Fn() -> bool + use<> {
+    let (caller, security) = (request.caller.clone(), request.shared().security.clone());
+    let sender = request.sender_name();
+    move || {
+        let is_granted = caller.refreshed(&security).may(|it| it.may_read(&prefix));
+        if !is_granted {
+            log::warn!("ended a watch of {sender}, because its token was revoked");
+        }
+        is_granted
+    }
+}
+
+fn parse(request: &Request<'_>) -> Result<WatchRequest, ApiError> {
+    let body = ClientBody::parse(&request.body).map_err(InvalidRequest::UnreadableBody)?;
+    let metadata = request.metadata(&body)?;
+    let parsed = parse_query(request.http.query_string());
+    let (query, parameter) = parsed.map_err(ApiError::MalformedQuery)?;
+    // A browser reconnects to the same URL, so the header is newer than the parameter.
+    let header = request.http.headers().get(LAST_EVENT_ID);
+    let header = header.map(|value| value.to_str().map_err(|_| MalformedCursor));
+    let texts = [header.transpose()?.unwrap_or_default(), &parameter];
+    let cursor = match texts.map(str::trim).into_iter().find(|it| !it.is_empty()) {
+        Some(text) => Cursor::decode(text, &query)?,
+        None => Cursor::default(),
+    };
+    Ok(WatchRequest {
+        query,
+        cursor,
+        metadata,
+        wait_ms: request.preferred_wait_ms(),
+    })
+}
+
+/// Returns the query and the text of the cursor. The error tells the client which parameter is wrong.
+fn parse_query(query: &str) -> Result<(WatchQuery, String), String> {
+    let mut parameters = target::parameters(query)?;
+    let mut take = |name| parameters.remove(name);
+    let query = WatchQuery {
+        prefix: take(target::PREFIX).unwrap_or_default(),
+        values: take("values").map_or(Ok(false), |text| target::values_flag(&text))?,
+    };
+    let cursor = take("cursor").unwrap_or_default();
+    match parameters.keys().next() {
+        Some(name) => Err(format!(
+            "unknown parameter {name:?}; expected prefix, values or cursor"
+        )),
+        None => Ok((query, cursor)),
+    }
+}

@@ -1,0 +1,61 @@
+//! Writes the events of a watch as server-sent events (WHATWG HTML, section 9.2).
+//!
+//! Each event has exactly one `data` line, which holds JSON. JSON escapes the line breaks inside
+//! strings, and those between tokens become spaces. No key or value can therefore end the line.
+
+use std::iter::once;
+
+use bytes::Bytes;
+
+use super::chunks::CHUNK_BYTES;
+use crate::core::watch::{KeyChange, KeyState, WatchEvent, WatchUpdate};
+
+/// A comment, which tells the client that the watch is alive.
+const KEEP_ALIVE: &str = ":\n\n";
+
+/// Returns the text of an update in pieces. A piece is created only when the connection has room for
+/// it, so a slow client holds no copy of a large value.
+pub(in crate::http) fn render(update: WatchUpdate) -> Box<dyn Iterator<Item = Bytes>> {
+    let WatchUpdate { event, cursor } = update;
+    let text = match event {
+        WatchEvent::Reset => format!("event: reset\nid: {cursor}\ndata: {{}}\n\n"),
+        WatchEvent::Synced { unreachable } => {
+            format!("event: synced\nid: {cursor}\ndata: {{\"unreachable\":{unreachable}}}\n\n")
+        }
+        WatchEvent::Changes(changes) if changes.is_empty() => KEEP_ALIVE.to_owned(),
+        WatchEvent::Changes(changes) => {
+            let changes = changes.into_iter();
+            return Box::new(changes.flat_map(move |change| render_change(change, &cursor)));
+        }
+    };
+    Box::new(once(text.into()))
+}
+
+fn render_change(change: KeyChange, cursor: &str) -> impl Iterator<Item = Bytes> + use<> {
+    let (name, value) = match change.state {
+        KeyState::Present(value) => ("put", value),
+        KeyState::Absent => ("delete", None),
+    };
+    let key = serde_json::Value::from(change.key.as_str());
+    let member = value.as_ref().map_or("", |_| r#","value":"#);
+    let head = format!("event: {name}\nid: {cursor}\ndata: {{\"key\":{key}{member}");
+    let tail = format!(",\"causal-metadata\":{}}}\n\n", change.metadata.to_json());
+    let mut rest = value.map(Bytes::from_owner).unwrap_or_default();
+    let (mut head, mut tail) = (head.into_bytes(), Some(tail));
+    std::iter::from_fn(move || {
+        tail.as_ref()?;
+        let (mut piece, part) = (std::mem::take(&mut head), rest.len().min(CHUNK_BYTES));
+        let on_one_line = |byte| {
+            if matches!(byte, b'\n' | b'\r') {
+                b' '
+            } else {
+                byte
+            }
+        };
+        piece.extend(rest.split_to(part).iter().copied().map(on_one_line));
+        if let Some(tail) = tail.take_if(|_| rest.is_empty()) {
+            piece.extend_from_slice(tail.as_bytes());
+        }
+        Some(piece.into())
+    })
+}
