@@ -9,17 +9,18 @@
 //!   rejects with a known error only if the content arrives.
 //!
 //! A read can be repeated, so it hopes for the echo. A write does so only if the node's last
-//! response had one.
+//! response had one. A watch has only the header, and always probes it.
 //!
 //! "Token" in this module means a metadata token. [`Cluster`] adds the access token.
 
 use std::sync::Mutex;
 
+use hyper::header::{ACCEPT, HeaderValue};
 use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
-use crate::connection::Request;
+use crate::connection::{Connection, EVENT_STREAM, RawResponse, Request};
 use crate::context::{CausalContext, Token};
 use crate::error::Fate;
 use crate::lock::lock;
@@ -27,6 +28,30 @@ use crate::patience::Limits;
 use crate::request::{Operation, OperationKind, Probe, address};
 use crate::response::{Reply, Setback, classify};
 use crate::route::{Envelope, Route};
+
+/// The work of a call, which the caller attempts at one node after another.
+pub(crate) trait Job: Sync {
+    type Output: Send;
+
+    fn kind(&self) -> OperationKind;
+
+    fn run(
+        &self,
+        attempt: &mut Attempt<'_>,
+    ) -> impl Future<Output = Result<Self::Output, Setback>> + Send;
+}
+
+impl Job for Operation {
+    type Output = Reply;
+
+    fn kind(&self) -> OperationKind {
+        self.kind
+    }
+
+    async fn run(&self, attempt: &mut Attempt<'_>) -> Result<Reply, Setback> {
+        attempt.run(self).await
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Attempt<'a> {
@@ -42,7 +67,7 @@ pub(crate) struct Attempt<'a> {
 
 impl Attempt<'_> {
     /// Executes the operation. First merges the needed tokens until they fit into one request.
-    pub(crate) async fn run(&mut self, operation: &Operation) -> Result<Reply, Setback> {
+    async fn run(&mut self, operation: &Operation) -> Result<Reply, Setback> {
         loop {
             if self.loses_body(operation) {
                 return Err(Setback::Undeliverable(self.route.obstacle()));
@@ -56,6 +81,65 @@ impl Attempt<'_> {
                 return Ok(reply);
             }
         }
+    }
+
+    /// Opens the event stream of `watch` with the needed tokens. If they do not fit into the header,
+    /// first merges them by the read `merging`.
+    pub(crate) async fn open_in_session(
+        &mut self,
+        watch: &Operation,
+        merging: &Operation,
+    ) -> Result<Box<Connection>, Setback> {
+        loop {
+            let Some(envelope) = self.route.pack_header(self.needed.tokens()) else {
+                self.merge_by(merging).await?;
+                continue;
+            };
+            match self.probe_and_open(watch, &envelope).await {
+                Ok(Some(stream)) => return Ok(stream),
+                Ok(None) => self.route.header_removed(),
+                Err(Setback::Refused(refusal))
+                    if refusal.may_concern_header() && !envelope.header.is_empty() =>
+                {
+                    self.route.header_rejected(&envelope, refusal.status);
+                }
+                Err(setback) => return Err(setback),
+            }
+        }
+    }
+
+    /// Returns `None` if the header does not reach the node.
+    async fn probe_and_open(
+        &mut self,
+        watch: &Operation,
+        envelope: &Envelope,
+    ) -> Result<Option<Box<Connection>>, Setback> {
+        if !envelope.header.is_empty() && !self.arrives(watch, Probe::Header(envelope)).await? {
+            return Ok(None);
+        }
+        self.open(watch, envelope).await.map(Some)
+    }
+
+    /// Opens the event stream of `watch`, on a new connection.
+    pub(crate) async fn open(
+        &mut self,
+        watch: &Operation,
+        envelope: &Envelope,
+    ) -> Result<Box<Connection>, Setback> {
+        let request = watch.request(envelope).map(|mut request| {
+            let events = HeaderValue::from_static(EVENT_STREAM);
+            request.headers_mut().insert(ACCEPT, events);
+            request
+        });
+        let mut response = self.transmit(request, true).await?;
+        if let Some(stream) = response.stream.take() {
+            return Ok(stream);
+        }
+        let status = classify(&response)?.status.as_u16();
+        Err(Setback::Transient {
+            write: Fate::DidNotHappen,
+            reason: format!("{status} without an event stream"),
+        })
     }
 
     /// Replaces several tokens by one, with a dry run of the operation: the metadata of a response
@@ -144,8 +228,13 @@ impl Attempt<'_> {
 
     /// True if the malformed content of the probe reaches the node.
     async fn arrives(&mut self, operation: &Operation, probe: Probe<'_>) -> Result<bool, Setback> {
-        match self.send(operation.probe(probe), OperationKind::Read).await {
-            Ok(_) => Ok(false),
+        let response = self.transmit(operation.probe(probe), false).await;
+        let served = response.and_then(|response| match response.stream {
+            Some(_) => Ok(()),
+            None => classify(&response).map(drop),
+        });
+        match served {
+            Ok(()) => Ok(false),
             Err(Setback::Refused(refusal))
                 if refusal.is_from_node && refusal.status == StatusCode::BAD_REQUEST =>
             {
@@ -160,12 +249,20 @@ impl Attempt<'_> {
         request: hyper::http::Result<Request>,
         kind: OperationKind,
     ) -> Result<Reply, Setback> {
-        let mut request = request.map_err(|error| Setback::Unsendable(error.to_string()))?;
-        let time_left = self.limits.deadline - Instant::now();
-        address(&mut request, self.cluster.address(self.node), time_left);
         // The node may be closing an idle connection right now, which would leave the outcome
         // unknown. A conditional write cannot be retried after that.
         let new_connection = kind == OperationKind::ConditionalWrite;
+        classify(&self.transmit(request, new_connection).await?)
+    }
+
+    async fn transmit(
+        &mut self,
+        request: hyper::http::Result<Request>,
+        new_connection: bool,
+    ) -> Result<RawResponse, Setback> {
+        let mut request = request.map_err(|error| Setback::Unsendable(error.to_string()))?;
+        let time_left = self.limits.deadline - Instant::now();
+        address(&mut request, self.cluster.address(self.node), time_left);
         let is_cacheable = request.method() == Method::GET;
         let sent = self
             .cluster
@@ -184,7 +281,7 @@ impl Attempt<'_> {
                 reason: format!("{status} from a cache, {age_s} s old"),
             });
         }
-        classify(&response)
+        Ok(response)
     }
 
     fn learn(&mut self, covered: &[Token], reply: &Reply) {

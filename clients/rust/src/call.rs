@@ -6,15 +6,13 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::attempt::Attempt;
+use crate::attempt::{Attempt, Job};
 use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::Error;
 use crate::failures::Failures;
 use crate::lock::lock;
 use crate::patience::Limits;
-use crate::request::Operation;
-use crate::response::Reply;
 use crate::route::Route;
 
 /// The maximum number of concurrent calls per session; further calls wait. Each concurrent call may
@@ -66,10 +64,14 @@ impl Caller {
         lock(&self.state.context)
     }
 
-    /// Executes an operation, with retries, within the deadline.
-    pub(crate) async fn call(&self, operation: &Operation) -> Result<Reply, Error> {
+    pub(crate) fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// Executes a job, with retries, within the deadline.
+    pub(crate) async fn call<J: Job>(&self, job: &J) -> Result<J::Output, Error> {
         let (cluster, deadline) = (&*self.cluster, Instant::now() + self.deadline);
-        let mut failures = Failures::new(cluster, operation.kind);
+        let mut failures = Failures::new(cluster, job.kind());
         let Ok(_permit) = timeout_at(deadline, self.state.permits.acquire()).await else {
             return Err(failures.into_error());
         };
@@ -92,16 +94,34 @@ impl Caller {
                 session: &self.state.context,
                 needed: &mut needed,
             };
-            match attempt.run(operation).await {
-                Ok(reply) => {
+            match job.run(&mut attempt).await {
+                Ok(output) => {
                     failures.served_by(node);
-                    return Ok(reply);
+                    return Ok(output);
                 }
                 Err(setback) => failures.record(node, setback, Instant::now() >= deadline)?,
             }
             margin = RETRY_MARGIN;
         }
         Err(failures.into_error())
+    }
+
+    /// Makes one attempt at an optional job. A failure does not count against the node.
+    pub(crate) async fn try_at<J: Job>(&self, node: usize, job: &J) -> Option<J::Output> {
+        let mut needed = self.context().clone();
+        let mut attempt = Attempt {
+            cluster: &self.cluster,
+            node,
+            route: &mut Route::default(),
+            limits: Limits {
+                step: ATTEMPT_TIMEOUT,
+                deadline: Instant::now() + self.deadline,
+                has_alternative: true,
+            },
+            session: &self.state.context,
+            needed: &mut needed,
+        };
+        job.run(&mut attempt).await.ok()
     }
 }
 

@@ -156,6 +156,10 @@ impl Cluster {
             None => Connection::open(endpoint, limits).await?,
         };
         let result = connection.send(request, limits).await;
+        if connection.is_streaming() {
+            let stream = Some(Box::new(connection));
+            return result.map(|response| RawResponse { stream, ..response });
+        }
         let mut idle = lock(idle);
         match result {
             Ok(RawResponse {

@@ -1,21 +1,21 @@
 //! An HTTP/1 connection to one node.
 //!
 //! No background task drives the connection: it makes progress only while the caller awaits a
-//! request. Cancelling the request drops the connection.
+//! request or the next part of an event stream. Cancelling the request drops the connection.
 
 use std::error::Error;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::{fmt, io};
 
 use http_body_util::{BodyExt, Full};
 use hyper::StatusCode;
-use hyper::body::Bytes;
+use hyper::body::{Body, Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{AGE, CONNECTION, RETRY_AFTER};
+use hyper::header::{AGE, CONNECTION, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -33,6 +33,9 @@ pub(crate) type Request = hyper::Request<Full<Bytes>>;
 /// The header that carries metadata tokens, separated by commas.
 pub(crate) const CAUSAL_METADATA: &str = "causal-metadata";
 
+/// The media type of server-sent events.
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";
+
 /// An HTTP response whose body has not been parsed.
 #[derive(Debug, Default)]
 pub(crate) struct RawResponse {
@@ -46,7 +49,10 @@ pub(crate) struct RawResponse {
     pub(crate) age_s: u64,
     /// True if the node closes the connection after this response.
     pub(crate) will_close: bool,
+    /// Empty for an event stream.
     pub(crate) body: Vec<u8>,
+    /// The connection, if the response is an event stream and therefore still arriving.
+    pub(crate) stream: Option<Box<Connection>>,
 }
 
 /// A node's address, and the means to connect to it.
@@ -67,7 +73,11 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     driver: http1::Connection<TokioIo<Box<dyn Stream>>, Full<Bytes>>,
+    /// True once `driver` has completed.
+    has_ended: bool,
     traffic: Arc<Traffic>,
+    /// The body of the response, if that is an event stream.
+    events: Option<Incoming>,
 }
 
 // The buffers of the stream stay out, because they may hold an access token.
@@ -144,11 +154,14 @@ impl Connection {
         Ok(Self {
             sender,
             driver,
+            has_ended: false,
             traffic,
+            events: None,
         })
     }
 
-    /// Sends a request and waits for the whole response, for as long as [`Patience`] allows.
+    /// Sends a request and waits for the whole response, for as long as [`Patience`] allows. Of an
+    /// event stream, it awaits only the head.
     pub(crate) async fn send(
         &mut self,
         request: Request,
@@ -158,12 +171,14 @@ impl Connection {
             return Err(Failure::timeout(Fate::DidNotHappen));
         }
         let has_succeeded = AtomicBool::new(false);
-        let mut exchange = pin!(exchange(&mut self.sender, request, &has_succeeded));
+        let (sender, events) = (&mut self.sender, &mut self.events);
+        let mut exchange = pin!(exchange(sender, request, &has_succeeded, events));
         let (mut driver, traffic) = (Some(&mut self.driver), &self.traffic);
         let mut patience = Patience::new(limits, Instant::now());
         let mut timer = pin!(sleep_until(patience.expires()));
         poll_fn(|context| {
             driver.take_if(|open| Pin::new(&mut **open).poll(context).is_ready());
+            self.has_ended = driver.is_none();
             let (sent, received) = traffic.take();
             if let Poll::Ready(result) = exchange.as_mut().poll(context) {
                 return Poll::Ready(result);
@@ -175,6 +190,29 @@ impl Connection {
             timer.as_mut().poll(context).map(timed_out)
         })
         .await
+    }
+
+    /// True if the last response is an event stream. The connection then takes no further request.
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.events.is_some()
+    }
+
+    /// Polls for the next bytes of the event stream. Returns `None` at its end, clean or not.
+    pub(crate) fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        self.has_ended = self.has_ended || Pin::new(&mut self.driver).poll(context).is_ready();
+        let Some(events) = &mut self.events else {
+            return Poll::Ready(None);
+        };
+        match Pin::new(events).poll_frame(context) {
+            Poll::Ready(Some(Ok(frame))) => Poll::Ready(frame.into_data().ok()),
+            Poll::Pending if !self.has_ended => Poll::Pending,
+            _ => Poll::Ready(None),
+        }
+    }
+
+    /// True if any byte has arrived since the last call, even a part of a TLS record.
+    pub(crate) fn has_received(&self) -> bool {
+        self.traffic.take().1 > 0
     }
 }
 
@@ -212,10 +250,12 @@ fn fate_once_sent(has_succeeded: &AtomicBool) -> Fate {
 }
 
 /// Sends a request and reads its response. Sets `has_succeeded` as soon as a 2xx status arrives.
+/// Leaves the body of an event stream unread, in `events`.
 async fn exchange(
     sender: &mut SendRequest<Full<Bytes>>,
     request: Request,
     has_succeeded: &AtomicBool,
+    events: &mut Option<Incoming>,
 ) -> Result<RawResponse, Failure> {
     let ready = sender.ready().await;
     ready.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
@@ -230,8 +270,14 @@ async fn exchange(
     })?;
     let (head, body) = response.into_parts();
     has_succeeded.store(head.status.is_success(), Ordering::Relaxed);
-    let body = body.collect().await;
-    let body = body.map_err(|error| Failure::broken(fate_once_sent(has_succeeded), &error))?;
+    let body = if head.status == StatusCode::OK && is_event_stream(&head.headers) {
+        *events = Some(body);
+        Vec::new()
+    } else {
+        let body = body.collect().await;
+        let body = body.map_err(|error| Failure::broken(fate_once_sent(has_succeeded), &error))?;
+        body.to_bytes().into()
+    };
     let age = head.headers.get(AGE).and_then(|age| age.to_str().ok());
     let connection = head.headers.get(CONNECTION);
     Ok(RawResponse {
@@ -240,6 +286,13 @@ async fn exchange(
         has_echo: head.headers.contains_key(CAUSAL_METADATA),
         age_s: age.and_then(|age| age.parse().ok()).unwrap_or(0),
         will_close: connection.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"close")),
-        body: body.to_bytes().into(),
+        body,
+        stream: None,
     })
+}
+
+fn is_event_stream(headers: &HeaderMap) -> bool {
+    let content_type = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    let media_type = content_type.and_then(|it| it.split(';').next());
+    media_type.is_some_and(|it| it.trim().eq_ignore_ascii_case(EVENT_STREAM))
 }

@@ -39,6 +39,21 @@
 //! # }
 //! ```
 //!
+//! # Following changes
+//!
+//! [`Session::watch`] returns the changes of the keys with a prefix, and resumes at another node
+//! when its node fails. [`Session::mirror`] uses a watch to keep a copy of these keys in memory:
+//!
+//! ```no_run
+//! # async fn example(session: causet_client::Session) -> Result<(), causet_client::Error> {
+//! let mut settings = session.mirror("settings/").await?;
+//! loop {
+//!     println!("{:?}", settings.get::<u32>("settings/workers")?);
+//!     settings.changed().await?;
+//! }
+//! # }
+//! ```
+//!
 //! # Passing causal context to another session
 //!
 //! A program that learns of a write outside the store, for example through a message queue, may
@@ -57,9 +72,9 @@
 //! writes are retried until the deadline. A write with `if_unchanged` is retried only if the failed
 //! attempt is known to have had no effect.
 //!
-//! The client needs a tokio runtime of either flavor with I/O and time enabled. It spawns no tasks.
-//! It looks up host names on short-lived threads, which hold up neither a call's deadline nor the
-//! shutdown of the runtime.
+//! The client needs a tokio runtime of either flavor with I/O and time enabled. Only a mirror
+//! spawns a task. The client looks up host names on short-lived threads, which hold up neither a
+//! call's deadline nor the shutdown of the runtime.
 
 mod access_token;
 mod attempt;
@@ -76,6 +91,7 @@ mod failures;
 mod list;
 mod lock;
 mod metered;
+mod mirror;
 mod nodes;
 mod patience;
 mod request;
@@ -85,14 +101,17 @@ mod session;
 #[cfg_attr(not(feature = "tls"), path = "no_tls.rs")]
 mod tls;
 mod version;
+mod watch;
 mod write;
 
 pub use builder::SessionBuilder;
 pub use entry::Entry;
 pub use error::{Changed, Error, Fate};
 pub use list::{Entries, Keys};
+pub use mirror::Mirror;
 pub use session::Session;
 pub use version::Version;
+pub use watch::{Event, Update, Watch};
 pub use write::{Delete, Put};
 
 // Shared with the `causet` command; not part of the supported API.

@@ -80,6 +80,15 @@ impl Operation {
 
     /// Creates a list operation with these query parameters.
     pub(crate) fn list(query: &[(&str, &str)]) -> Self {
+        Self::query("/kvs", query)
+    }
+
+    /// Creates the operation that opens a watch with these query parameters.
+    pub(crate) fn watch(query: &[(&str, &str)]) -> Self {
+        Self::query("/watch", query)
+    }
+
+    fn query(path: &str, query: &[(&str, &str)]) -> Self {
         let query = query.iter();
         let query: Vec<String> = query
             .map(|(name, value)| format!("{name}={}", encoded(value)))
@@ -87,7 +96,7 @@ impl Operation {
         Self::new(
             OperationKind::Read,
             Method::GET,
-            format!("/kvs?{}", query.join("&")),
+            format!("{path}?{}", query.join("&")),
         )
     }
 

@@ -34,7 +34,7 @@ impl ResponseBody {
 }
 
 /// Deserializes JSON `null` as `Some`, because `null` is a valid value of a key.
-fn present_even_if_null<'de, D: Deserializer<'de>>(
+pub(crate) fn present_even_if_null<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Box<RawValue>>, D::Error> {
     Box::<RawValue>::deserialize(deserializer).map(Some)

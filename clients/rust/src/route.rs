@@ -77,6 +77,14 @@ impl Route {
         Envelope { body, header }
     }
 
+    /// Packs all `tokens` into the header. Returns `None` if they do not fit.
+    pub(crate) fn pack_header(&self, tokens: &[Token]) -> Option<Envelope> {
+        (self.fitting(tokens) == tokens.len()).then(|| Envelope {
+            body: None,
+            header: tokens.to_vec(),
+        })
+    }
+
     /// Returns how many of the first tokens fit into the header.
     fn fitting(&self, tokens: &[Token]) -> usize {
         let mut bytes = 0;

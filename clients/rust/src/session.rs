@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::context::CausalContext;
 use crate::error::parse_value;
 use crate::request::{Operation, OperationKind};
-use crate::{Delete, Entry, Error, Keys, Put};
+use crate::{Delete, Entry, Error, Keys, Mirror, Put, Watch};
 
 const DEFAULT_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -81,6 +81,22 @@ impl Session {
     /// on demand.
     pub fn list(&self, prefix: &str) -> Keys {
         Keys::new(&self.0, prefix)
+    }
+
+    /// Returns a watch of the keys that start with `prefix`: first their present state, then their
+    /// changes. Nothing is sent before the first call of [`Watch::next`].
+    pub fn watch(&self, prefix: &str) -> Watch {
+        Watch::new(&self.0, prefix)
+    }
+
+    /// Copies the keys that start with `prefix` into memory, and spawns a task that keeps the copy
+    /// current. Returns when the copy is complete. It has every write that the session has seen.
+    ///
+    /// # Errors
+    /// The errors of [`Watch::next`]. [`Error::NoAnswer`] also if the copying is interrupted, and
+    /// no node continues it within the deadline.
+    pub async fn mirror(&self, prefix: &str) -> Result<Mirror, Error> {
+        Mirror::start(self.watch(prefix), self.0.deadline).await
     }
 
     /// Adds the other session's current causal context to this one, so that later calls see

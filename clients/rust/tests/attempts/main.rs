@@ -2,7 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod watch;
+
 use std::collections::VecDeque;
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -23,9 +26,13 @@ enum Behavior {
     HangsUp,
     /// Keeps the connection open and never responds.
     Silent,
+    /// Sends these server-sent events, then breaks the connection.
+    Events(&'static str),
+    /// Sends the first text as server-sent events, then the second one again and again.
+    Streams(&'static str, &'static str),
 }
 
-use Behavior::{HangsUp, Respond, RetryAfter, Silent, Truncated};
+use Behavior::{Events, HangsUp, Respond, RetryAfter, Silent, Streams, Truncated};
 
 const FOUND: Behavior = Respond(
     200,
@@ -98,11 +105,28 @@ async fn serve(
             Truncated => "HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\n{".to_owned(),
             HangsUp => return,
             Silent => std::future::pending().await,
+            Events(events) => return drop(send_events(&mut stream, events, None).await),
+            Streams(first, then) => return drop(send_events(&mut stream, first, Some(then)).await),
         };
         stream.write_all(text.as_bytes()).await.unwrap();
         if matches!(behavior, Truncated) {
             return;
         }
+    }
+}
+
+async fn send_events(stream: &mut TcpStream, first: &str, then: Option<&str>) -> io::Result<()> {
+    let chunk = |text: &str| match text.len() {
+        0 => String::new(),
+        length => format!("{length:x}\r\n{text}\r\n"),
+    };
+    let fields = "Content-Type: text/event-stream; charset=utf-8\r\nTransfer-Encoding: chunked";
+    let start = format!("HTTP/1.1 200 OK\r\n{fields}\r\n\r\n{}", chunk(first));
+    stream.write_all(start.as_bytes()).await?;
+    let Some(then) = then else { return Ok(()) };
+    loop {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        stream.write_all(chunk(then).as_bytes()).await?;
     }
 }
 
