@@ -1,9 +1,10 @@
-//! `causet get`, `put`, `delete` and `list`: read and write keys through the `causet-client`
-//! library.
+//! `causet get`, `put`, `delete`, `list` and `watch`: read and write keys through the
+//! `causet-client` library.
 
 mod invocation;
 mod session_file;
 mod value;
+pub(super) mod watch;
 
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -31,7 +32,7 @@ const CHANGED: u8 = 4;
 /// The maximum number of keys that `list` fetches in one request.
 const PAGE_SIZE: usize = 100;
 
-/// The flags that `get`, `put`, `delete` and `list` share.
+/// The flags that the key commands share.
 #[derive(Debug, clap::Args)]
 struct CommonArgs {
     #[arg(
@@ -325,7 +326,9 @@ impl CommonArgs {
             Err(KeyError::Client(error)) => self.report_error(&error, token_origin.as_deref()),
             Err(KeyError::Output(error)) => exit_after(Err(error), ExitCode::SUCCESS),
             Err(error @ KeyError::Absent(_)) => fail(ABSENT, &error),
-            Err(error @ (KeyError::NotSaved(_) | KeyError::ContainsNul(_))) => fail(FAILED, &error),
+            Err(
+                error @ (KeyError::NotSaved(_) | KeyError::ContainsNul(_) | KeyError::NoWatches(_)),
+            ) => fail(FAILED, &error),
         }
     }
 
@@ -394,9 +397,13 @@ impl<'a> JsonLine<'a> {
     }
 
     fn text(&self) -> String {
-        let json = serde_json::to_string(self).expect("strings and raw JSON always serialize");
-        escape::json(&json) + "\n"
+        json_line(self)
     }
+}
+
+fn json_line(line: &impl Serialize) -> String {
+    let json = serde_json::to_string(line).expect("strings and raw JSON always serialize");
+    escape::json(&json) + "\n"
 }
 
 fn version_json(version: &Version) -> Option<Box<RawValue>> {

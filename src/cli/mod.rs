@@ -96,6 +96,7 @@ enum Command {
     Put(keys::PutArgs),
     Delete(keys::DeleteArgs),
     List(keys::ListArgs),
+    Watch(keys::watch::WatchArgs),
 }
 
 /// Parses this process's arguments, runs the selected command, and returns its exit code.
@@ -116,6 +117,7 @@ pub fn run() -> ExitCode {
         Command::Put(args) => keys::put(&args, &variables),
         Command::Delete(args) => keys::delete(&args, &variables),
         Command::List(args) => keys::list(&args, &variables),
+        Command::Watch(args) => keys::watch::run(&args, &variables),
         Command::Demo(args) => cluster::run_demo(&args),
         Command::Status(args) => status::run(&args, &variables),
         Command::View(args) => view::run(&args, &variables),

@@ -2,6 +2,10 @@
 
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
 
 use super::escape;
 use super::variables::Variables;
@@ -31,6 +35,19 @@ impl From<io::Error> for OutputError {
 pub(super) fn print(text: &str) -> Result<(), OutputError> {
     let mut out = io::stdout().lock();
     Ok(out.write_all(text.as_bytes()).and_then(|()| out.flush())?)
+}
+
+/// Completes when standard output is a pipe whose reader has closed it. Otherwise, or if the system
+/// does not report this, it never completes, and the next write fails instead.
+pub(super) async fn closed() {
+    // The checked constructor would make standard output non-blocking.
+    let descriptor = io::stdout().as_fd().try_clone_to_owned();
+    if let Ok(pipe) = descriptor.and_then(pipe::Sender::from_owned_fd_unchecked)
+        && pipe.ready(Interest::ERROR).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending::<()>().await;
 }
 
 /// Writes `line` and a line break to standard error, and ignores errors. Control characters are

@@ -2,8 +2,9 @@
 //!
 //! The process may be PID 1 of a container, where the kernel ignores signals that have no handler.
 
-use std::io;
+use std::{io, process, thread};
 
+use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Receives SIGINT and SIGTERM.
@@ -29,6 +30,18 @@ impl Signals {
             _ = self.terminate.recv() => "SIGTERM",
         }
     }
+}
+
+/// Makes SIGINT and SIGTERM end the process with exit code 0. A thread of its own waits for them, so
+/// they also end a command that is blocked on a full pipe.
+pub(super) fn exit_on_stop() -> io::Result<()> {
+    let runtime = Builder::new_current_thread().enable_io().build()?;
+    let mut signals = runtime.block_on(async { Signals::listen() })?;
+    thread::Builder::new().spawn(move || {
+        runtime.block_on(signals.next());
+        process::exit(0);
+    })?;
+    Ok(())
 }
 
 /// Keeps two signals from terminating the process.

@@ -44,7 +44,7 @@ fn help_lists_the_commands_and_the_defaults_of_cluster() {
     for arguments in [["--help"], ["-h"]] {
         let help = run(causet(&arguments));
         assert_eq!(help.code, Some(0));
-        for command in ["replica", "cluster", "health", "forget", "verify"] {
+        for command in ["replica", "cluster", "health", "forget", "verify", "watch"] {
             assert!(
                 help.stdout.contains(&format!("\n  {command} ")),
                 "{}",

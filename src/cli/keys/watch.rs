@@ -1,0 +1,253 @@
+//! `causet watch`: prints the changes of keys until it is stopped.
+//!
+//! Events that have arrived together are printed together, because the session file is saved before
+//! each write to standard output.
+
+use std::pin::pin;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use causet_client::{Error, Event, Update, Watch};
+use futures::FutureExt;
+use futures::future::{Either, select};
+use serde::Serialize;
+use serde_json::value::RawValue;
+use tokio::time::timeout;
+
+use super::invocation::{Invocation, KeyError};
+use super::{CommonArgs, JsonLine, version_json};
+use crate::cli::output::{self, OutputError, eprint_line, pluralize};
+use crate::cli::variables::Variables;
+use crate::cli::{FAILED, escape, fail, redact, signals};
+
+/// After this time without an event, the command reports that it is reconnecting, if it is.
+const RECONNECT_NOTICE_AFTER: Duration = Duration::from_secs(5);
+/// Output is written once it has this size, even if more events have arrived.
+const BATCH_BYTES: usize = 64 << 10;
+
+/// Print the keys that start with a prefix, and then their changes, until Ctrl-C.
+///
+/// Each line has "put" or "delete", a tab, and the key as list prints it. Changes in quick
+/// succession may be printed as one, and a line may be repeated. If a replica fails, the command
+/// continues at another one without a gap. With --json, it prints every event, including "reset"
+/// and "synced", with its "cursor".
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = AFTER_HELP)]
+pub(in crate::cli) struct WatchArgs {
+    /// The prefix [default: all keys]
+    #[arg(default_value = "", hide_default_value = true)]
+    prefix: String,
+    /// Also print each value as JSON, after a tab
+    #[arg(long)]
+    values: bool,
+    /// Continue after the event that had this "cursor", as printed by --json with the same prefix
+    /// and --values
+    #[arg(long, allow_hyphen_values = true)]
+    cursor: Option<String>,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+const AFTER_HELP: &str = "\
+Examples:
+
+  causet watch user/ --values
+  causet watch user/ --json --cursor \"$(tail -n 1 events.jsonl | jq -r .cursor)\" >> events.jsonl
+
+A token needs the grant read on the prefix, or on a shorter one.
+
+Exit codes: 0 stopped by Ctrl-C, SIGTERM or a closed pipe, 1 failure, 2 bad arguments.";
+
+/// Prints changes until a signal arrives, standard output is closed, or a node rejects the watch.
+pub(in crate::cli) fn run(args: &WatchArgs, variables: &Variables) -> ExitCode {
+    if let Err(error) = signals::exit_on_stop() {
+        return fail(FAILED, &format_args!("cannot handle signals: {error}"));
+    }
+    args.common.run(variables, async |invocation| {
+        let (printing, closed) = (pin!(args.follow(invocation)), pin!(output::closed()));
+        match select(printing, closed).await {
+            Either::Left((result, _)) => result,
+            Either::Right(((), _)) => Err(OutputError::Closed.into()),
+        }
+    })
+}
+
+impl WatchArgs {
+    async fn follow(&self, invocation: &Invocation) -> Result<(), KeyError> {
+        let watch = invocation.session.watch(&self.prefix);
+        let mut watch = watch.after(self.cursor.as_deref().unwrap_or_default());
+        if !self.values {
+            watch = watch.without_values();
+        }
+        let mut notices = Notices::new(watch.cursor().is_some());
+        loop {
+            let mut next = Some(next_event(&mut watch, &mut notices).await);
+            let (mut batch, mut notice) = (String::new(), None);
+            while let Some(Ok(event)) = next.take_if(|next| next.is_ok()) {
+                batch += &self.line(&event, watch.cursor())?;
+                notice = notices.after(&event);
+                if notice.is_none() && batch.len() < BATCH_BYTES {
+                    next = watch.next().now_or_never();
+                }
+            }
+            if let Some(Err(error)) = next {
+                // The error matters more than a failure to print.
+                let _ = invocation.print(&batch);
+                return Err(explained(error));
+            }
+            invocation.print(&batch)?;
+            notify(notice);
+        }
+    }
+
+    /// Formats an event, including its line break. Text has no line for `reset` and `synced`.
+    fn line(&self, event: &Event, cursor: Option<&str>) -> Result<String, Error> {
+        let (name, update, unreachable) = match event {
+            Event::Reset => ("reset", None, None),
+            Event::Put(update) => ("put", Some(update), None),
+            Event::Delete(update) => ("delete", Some(update), None),
+            Event::Synced { unreachable } => ("synced", None, Some(*unreachable)),
+            _ => return Ok(String::new()),
+        };
+        let change = update.map(change).transpose()?;
+        if !self.common.json {
+            return Ok(change.map_or_else(String::new, |change| text_line(name, &change)));
+        }
+        let line = EventLine {
+            event: name,
+            change,
+            unreachable,
+            cursor,
+        };
+        Ok(super::json_line(&line))
+    }
+}
+
+/// Waits for the next event, and reports a long interruption meanwhile.
+async fn next_event(watch: &mut Watch, notices: &mut Notices) -> Result<Event, Error> {
+    loop {
+        if let Ok(next) = timeout(RECONNECT_NOTICE_AFTER, watch.next()).await {
+            return next;
+        }
+        notify(watch.interruption().and_then(|it| notices.interrupted(&it)));
+    }
+}
+
+fn explained(error: Error) -> KeyError {
+    match error {
+        Error::Refused { status: 404, .. } => KeyError::NoWatches(error),
+        _ => error.into(),
+    }
+}
+
+/// One line of `--json` output.
+#[derive(Debug, Serialize)]
+struct EventLine<'a> {
+    event: &'a str,
+    #[serde(flatten)]
+    change: Option<JsonLine<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unreachable: Option<u64>,
+    cursor: Option<&'a str>,
+}
+
+fn change(update: &Update) -> Result<JsonLine<'_>, Error> {
+    Ok(JsonLine {
+        value: update.value::<Box<RawValue>>()?,
+        version: version_json(&update.version),
+        ..JsonLine::new(&update.key)
+    })
+}
+
+fn text_line(name: &str, change: &JsonLine<'_>) -> String {
+    let key = escape::key(change.key);
+    match &change.value {
+        Some(value) => format!("{name}\t{key}\t{}\n", escape::json(value.get())),
+        None => format!("{name}\t{key}\n"),
+    }
+}
+
+fn notify(notice: Option<String>) {
+    if let Some(notice) = notice {
+        eprint_line(&format!(
+            "causet: {}",
+            escape::line(&redact::tokens(&notice))
+        ));
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Freshness {
+    Current,
+    Stale,
+    Reconnecting,
+}
+
+/// Chooses the notices for standard error: one for each change of state.
+#[derive(Debug)]
+struct Notices {
+    freshness: Freshness,
+    /// False while a reset would discard nothing: at the start, and right after another reset.
+    has_keys: bool,
+}
+
+impl Notices {
+    fn new(has_cursor: bool) -> Self {
+        Self {
+            freshness: Freshness::Current,
+            has_keys: has_cursor,
+        }
+    }
+
+    fn after(&mut self, event: &Event) -> Option<String> {
+        let had_keys = std::mem::replace(&mut self.has_keys, !matches!(event, Event::Reset));
+        match *event {
+            Event::Reset if had_keys => {
+                Some("reset: discard the keys so far; all existing keys follow".to_owned())
+            }
+            Event::Synced { unreachable: 0 } => self.enter(Freshness::Current, "current again"),
+            Event::Synced { unreachable } => {
+                let replicas = pluralize(unreachable, "replica");
+                let notice = format!("stale: {replicas} cannot be reached; changes may be missing");
+                self.enter(Freshness::Stale, &notice)
+            }
+            _ => None,
+        }
+    }
+
+    fn interrupted(&mut self, cause: &Error) -> Option<String> {
+        self.enter(Freshness::Reconnecting, &format!("reconnecting: {cause}"))
+    }
+
+    fn enter(&mut self, freshness: Freshness, notice: &str) -> Option<String> {
+        let previous = std::mem::replace(&mut self.freshness, freshness);
+        (previous != freshness).then(|| notice.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_change_of_state_gives_one_notice() {
+        let mut notices = Notices::new(false);
+        let synced = |unreachable| Event::Synced { unreachable };
+        let cause = Error::Input("cause".to_owned());
+        let given = [
+            notices.after(&Event::Reset),
+            notices.after(&synced(0)),
+            notices.after(&synced(1)),
+            notices.after(&synced(2)),
+            notices.interrupted(&cause),
+            notices.interrupted(&cause),
+            notices.after(&Event::Reset),
+            notices.after(&Event::Reset),
+            notices.after(&synced(0)),
+            notices.after(&synced(0)),
+        ];
+        let given = given.iter().flatten();
+        let kinds: Vec<&str> = given.filter_map(|it| it.split(':').next()).collect();
+        assert_eq!(kinds, ["stale", "reconnecting", "reset", "current again"]);
+    }
+}
