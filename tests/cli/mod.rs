@@ -25,6 +25,7 @@ mod settings;
 mod status;
 mod status_at_distance;
 mod view_and_shards;
+mod watch;
 
 use crate::support::process::COMMAND_TIMEOUT;
 use crate::support::{Finished, Replica, eventually};

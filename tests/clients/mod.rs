@@ -5,5 +5,6 @@ mod cases;
 mod python;
 mod rust;
 mod rust_driver;
+mod rust_watch;
 mod secured;
 mod tls_front;

@@ -29,6 +29,9 @@ use crate::lock::lock;
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
+/// The next event, and the follower that continues after it.
+type Advanced = Result<(Event, Box<Follower>), Error>;
+
 /// The changes of the keys that start with a prefix. Dropping the watch closes its connections.
 ///
 /// The final state of each key arrives at least once, and between resets no key goes back to an
@@ -61,7 +64,7 @@ pub struct Watch {
     /// Its cursor is that of the last event returned.
     subscription: Subscription,
     /// `None` before the first call and after an error.
-    next: Option<BoxFuture<Result<(Event, Box<Follower>), Error>>>,
+    next: Option<BoxFuture<Advanced>>,
     interruption: Interruption,
     has_failed: bool,
 }
@@ -136,7 +139,7 @@ impl Watch {
     }
 }
 
-async fn advance(mut follower: Box<Follower>) -> Result<(Event, Box<Follower>), Error> {
+async fn advance(mut follower: Box<Follower>) -> Advanced {
     Ok((follower.next().await?, follower))
 }
 

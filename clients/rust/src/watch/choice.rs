@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn during_a_long_outage_the_pause_between_surveys_grows_to_a_limit() {
         let expected = [1, 32, 93, 214, 455, 936, 1_537, 2_138];
-        assert_eq!(surveys([1; 2_200]), expected);
+        assert_eq!(surveys(vec![1; 2_200]), expected);
     }
 
     #[test]
