@@ -3,6 +3,7 @@
 
 mod cases;
 mod python;
+mod python_watch;
 mod rust;
 mod rust_driver;
 mod rust_watch;

@@ -13,14 +13,14 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(240);
 /// The deadline for clients to make progress after a replica fails.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn addresses(cluster: &Cluster) -> Vec<String> {
+pub(super) fn addresses(cluster: &Cluster) -> Vec<String> {
     let addresses = cluster.iter().map(Replica::client_address);
     addresses.map(|address| address.to_string()).collect()
 }
 
 /// Asserts that a `unittest` command runs at least one test and passes.
 #[track_caller]
-fn assert_passes(tests: Command) {
+pub(super) fn assert_passes(tests: Command) {
     let output = Process::spawn(tests).finish_within(RUN_TIMEOUT);
     let report = output.expect_code(0).stderr;
     let ran_tests = report.contains("\nRan ") && !report.contains("\nRan 0 tests");

@@ -9,18 +9,24 @@ A `Session` is never shown anything older than what it has seen, whichever node 
 """
 
 from .errors import Denied, Error, Happened, KeyChanged, Refused, TlsError, Unavailable, Undecodable
+from .events import Event
+from .mirror import Mirror
 from .session import ANYHOW, Entry, Session
+from .watch import Watch
 
 __all__ = [
     "ANYHOW",
     "Denied",
     "Entry",
     "Error",
+    "Event",
     "Happened",
     "KeyChanged",
+    "Mirror",
     "Refused",
     "Session",
     "TlsError",
     "Unavailable",
     "Undecodable",
+    "Watch",
 ]

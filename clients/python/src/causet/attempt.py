@@ -59,12 +59,12 @@ class Needed:
 
     def __init__(self, tokens: frozenset[str], tell_session: Callable[[frozenset[str], frozenset[str]], None]) -> None:
         self.tokens = tokens
-        self._tell_session = tell_session
+        self.tell_session = tell_session
 
     def replace(self, covered: list[str], answer: Answer) -> None:
         new, old = frozenset([answer.token]), frozenset(covered)
         self.tokens = (self.tokens - old) | new
-        self._tell_session(new, old)
+        self.tell_session(new, old)
 
 
 class Undeliverable(Exception):

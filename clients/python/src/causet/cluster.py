@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from typing import Dict, Iterable, Iterator, List
+from typing import Callable, Dict, Iterable, Iterator, List, Optional, TypeVar
 
 from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
 from .credentials import Credentials
@@ -20,6 +20,8 @@ REST = 30.0  # So many seconds a node that has failed is asked after all others.
 PAUSE = 0.05  # Before all are asked once more; doubled each time.
 PAUSE_MAX = 1.0
 
+T = TypeVar("T")
+
 
 class Cluster:
     """Asks one node after the other until there is an answer."""
@@ -30,16 +32,35 @@ class Cluster:
             raise ValueError("a session needs at least one node")
 
     def ask(self, operation: Operation, needed: Needed, deadline: float) -> Answer:
+        def attempt(node: Node, route: Route, limits: Limits) -> Answer:
+            return Attempt(node, route, limits, needed).run(operation)
+
+        return self.run(operation, attempt, deadline)
+
+    def others(self, node: Node) -> List[Node]:
+        """Returns all nodes but this one, the healthy ones first."""
+        now = time.monotonic()
+        others = (other for other in self._nodes if other is not node)
+        return sorted(others, key=lambda other: max(other.rests_until, now))
+
+    def run(
+        self,
+        operation: Operation,
+        attempt: Callable[[Node, Route, Limits], T],
+        deadline: float,
+        last: Optional[Node] = None,
+    ) -> T:
+        """Returns the result of the first attempt that succeeds. `last` comes after the other healthy nodes."""
         ends = time.monotonic() + deadline
         failures = Failures(operation, [node.name for node in self._nodes])
         routes: Dict[str, Route] = defaultdict(Route)
-        for node in self._turns(ends - min(RETRY_MARGIN, deadline / 2)):
+        for node in self._turns(ends - min(RETRY_MARGIN, deadline / 2), last):
             if not failures.may_try(node.name):
                 continue
             step = SILENCE * 2 ** min(failures.timeouts // len(self._nodes), 8)
             limits = Limits(step, ends, failures.has_untried_besides(node.name))
             try:
-                answer = Attempt(node, routes[node.name], limits, needed).run(operation)
+                answer = attempt(node, routes[node.name], limits)
             except Failure as failure:
                 failures.record(node.name, failure, is_late=time.monotonic() >= ends)
             except (Rejected, Undeliverable, HandshakeFailed) as reason:
@@ -58,21 +79,21 @@ class Cluster:
                 break
         raise failures.error()
 
-    def _turns(self, ends: float) -> Iterator[Node]:
+    def _turns(self, ends: float, last: Optional[Node]) -> Iterator[Node]:
         """All nodes, again and again, until the time is over."""
         pause = PAUSE
         while True:
-            for node in self._in_order():
+            for node in self._in_order(last):
                 if time.monotonic() >= ends:
                     return
                 yield node
             time.sleep(max(0.0, min(pause, ends - time.monotonic())))
             pause = min(2 * pause, PAUSE_MAX)
 
-    def _in_order(self) -> List[Node]:
+    def _in_order(self, last: Optional[Node]) -> List[Node]:
         """As the user has put them, but for those that have failed lately: they come last, whoever failed first first."""
         now = time.monotonic()
-        order = sorted(self._nodes, key=lambda node: max(node.rests_until, now))
+        order = sorted(self._nodes, key=lambda node: (max(node.rests_until, now), node is last))
         if order[0].rests_until:
             # This call finds out whether it works again. Meanwhile the others keep away from it.
             order[0].rests_until = now + REST

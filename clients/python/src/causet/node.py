@@ -17,6 +17,7 @@ from .credential_file import ACCESS_TOKEN
 from .credentials import Credentials
 from .dialer import Dialer
 from .errors import Happened
+from .event_stream import EventStream, is_event_stream
 from .patience import Limits, Patience, PatientSocket
 from .values import decode
 
@@ -32,6 +33,7 @@ class Request(NamedTuple):
     path: str
     body: bytes
     metadata: str  # For the header `Causal-Metadata`. Empty: there is no such header.
+    is_stream: bool = False  # A response of server-sent events is left open, as `Answer.stream`.
 
 
 class Answer(NamedTuple):
@@ -40,6 +42,7 @@ class Answer(NamedTuple):
     is_foreign: bool  # The body is not that of a node.
     has_echo: bool  # The response has a `Causal-Metadata` header.
     has_oversized: bool  # A value may contain a `values.Oversized`.
+    stream: Optional[EventStream] = None  # The receiver must close it.
 
     @property
     def token(self) -> str:
@@ -109,6 +112,7 @@ class Node:
         """One request, which is over at the deadline or after a long silence."""
         connection = self._connection()
         happened = Happened.NO
+        began = time.monotonic()
         try:
             if connection.sock is None:
                 self._connect(connection, limits)
@@ -117,7 +121,10 @@ class Node:
             sock.patience.left(time.monotonic())  # Nothing is sent after the deadline.
             happened = Happened.MAYBE
             send(connection, request, bearer, limits.deadline)
-            with connection.getresponse() as response:
+            response = connection.getresponse()
+            if request.is_stream and is_event_stream(response):
+                return Answer(200, {}, False, False, False, EventStream(sock, response, time.monotonic() - began))
+            with response:
                 if response.status < 300:
                     happened = Happened.YES
                 text = response.read()

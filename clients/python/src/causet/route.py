@@ -46,6 +46,9 @@ class Route:
         body = [header.pop()] if header and wants_body and method not in self.bodiless else []
         return Envelope(body, header[: self._fitting(header)])
 
+    def fits_header(self, token: str) -> bool:
+        return self._fitting([token]) == 1
+
     def _fitting(self, tokens: list[str]) -> int:
         """Returns how many of the first tokens fit into the header."""
         size = 0

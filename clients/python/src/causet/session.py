@@ -17,8 +17,11 @@ from .attempt import Needed, Operation
 from .cluster import Cluster
 from .credentials import Credentials
 from .errors import KeyChanged, Undecodable
+from .mirror import Mirror
 from .node import Answer
 from .values import defect
+from .watch import Watch
+from .watch_source import WatchSource
 
 if TYPE_CHECKING:
     import ssl
@@ -113,6 +116,24 @@ class Session:
         listed = self._listed(prefix, values)
         # A generator would end at the first exception.
         return itertools.starmap(pair, listed) if values else listed
+
+    def watch(self, prefix: str = "", values: bool = True, cursor: Optional[str] = None) -> Watch:
+        """Follows the keys that begin with `prefix`: first their present state, then their changes.
+
+        With the `cursor` of an earlier watch, it resumes after that watch's last event instead.
+
+        This call fails like any other if no node serves it. Afterwards the watch reconnects by itself. The session
+        depends on the write of each event that the watch has returned.
+        """
+        source = WatchSource(self._cluster, prefix, values, self.deadline)
+        return Watch(source, Needed(self._seen, self._learn), cursor)
+
+    def mirror(self, prefix: str = "") -> Mirror:
+        """Returns a read-only map of the keys that begin with `prefix`, once it is complete. A thread keeps it current.
+
+        The session depends on every write that the mirror receives. `another().mirror(prefix)` avoids that.
+        """
+        return Mirror(self.watch(prefix))
 
     def merge(self, other: Session) -> None:
         """From now on this session is shown nothing older than what the other one has seen until now, either."""

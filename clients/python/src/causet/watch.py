@@ -1,0 +1,176 @@
+"""An iterator over the changes of a prefix, which resumes at another node when its stream fails.
+
+The cursor and the session advance only when an event is handed to the program. Messages that were
+received but not handed over can therefore be dropped with their stream: the next one repeats them.
+
+The iterating thread reads the stream. Reconnecting runs on another thread, because `close` could
+not interrupt a name lookup or a TCP handshake.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import time
+from collections import deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import FIRST_COMPLETED, Future, wait
+from typing import Any, final
+
+from .attempt import Needed
+from .background import in_background
+from .cluster import PAUSE, PAUSE_MAX, REST
+from .errors import Error, Refused, TlsError, Unavailable, Undecodable
+from .event_parser import Message
+from .event_stream import StreamEnded
+from .events import Event, decode_event
+from .node import Node
+from .node_choice import NodeChoice
+from .watch_metadata import WatchMetadata
+from .watch_source import Closed, Connection, WatchSource
+
+# A stream that ends sooner counts as a failure of its node, and lengthens the pause before the next.
+STEADY_AFTER_S = 1.0
+
+
+@final
+class Watch(Iterator[Event]):
+    """The events of `Session.watch`. One thread iterates, and any thread may close the watch.
+
+    After an `Undecodable`, the iteration can go on with the next event. Any other `Error` closes
+    the watch.
+    """
+
+    def __init__(self, source: WatchSource, needed: Needed, cursor: str | None) -> None:
+        self._source = source
+        self._connection: Connection | None = None
+        if cursor is not None and not isinstance(cursor, str):
+            raise TypeError(f"cursor is a str or None, not {type(cursor).__name__}")
+        self._cursor = cursor or None
+        self._needed = needed
+        self._metadata = WatchMetadata(source, needed.tell_session)
+        self._received: deque[Message] = deque()
+        self._last_node: Node | None = None  # The node of the last stream that ended.
+        self._pause_s = PAUSE
+        self._choice = NodeChoice()
+        self._survey: Future[dict[Node, int]] | None = None
+        self._better_nodes: list[Node] = []  # The nodes to try before the next event.
+        self._connection = source.open(self._cursor or needed)
+
+    @property
+    def cursor(self) -> str | None:
+        """The position after the last event that was returned, or else the cursor that the watch began with."""
+        return self._cursor
+
+    def close(self) -> None:
+        """Ends the iteration, also for a thread that is waiting for an event."""
+        self._source.close()
+        if connection := self._connection:
+            connection.stream.close()
+
+    def __enter__(self) -> Watch:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def __del__(self) -> None:
+        self.close()
+
+    def __next__(self) -> Event:
+        try:
+            event, undecodable = self._next_event()
+        except Closed:
+            self.close()  # A connection may have been opened during the first `close`.
+            raise StopIteration from None
+        except Error:
+            self.close()
+            raise
+        if event.version is not None:
+            self._metadata.add(event.version)
+        self._metadata.merge_if_due()
+        self._cursor = event.cursor
+        if undecodable:
+            raise undecodable
+        return event
+
+    def _next_event(self) -> tuple[Event, Undecodable | None]:
+        while not self._source.closed.done():
+            if self._connection is None:
+                self._reconnect()
+            elif self._better_nodes and self._cursor:
+                self._move(self._connection, self._cursor)
+            elif not self._received:
+                self._receive(self._connection)
+            else:
+                event, undecodable = decode_event(self._received.popleft())
+                if event is None:
+                    continue
+                if event.kind == "synced":
+                    self._review_node(self._connection.node, event)
+                return event, undecodable
+        raise Closed
+
+    def _receive(self, connection: Connection) -> None:
+        try:
+            self._received.extend(connection.stream.read())
+        except StreamEnded as end:
+            now = time.monotonic()
+            is_steady = now - connection.opened_at >= STEADY_AFTER_S
+            if is_steady:
+                self._pause_s = PAUSE
+            # A healthy node ends its streams at a reshard, which must not divert the session's calls.
+            if not (is_steady and end.is_clean) and not self._source.closed.done():
+                connection.node.rests_until = now + REST
+            self._connection, self._last_node = None, connection.node
+
+    def _reconnect(self) -> None:
+        """Pauses, and then tries the nodes for the length of one call."""
+        wait([self._source.closed], self._pause_s)
+        self._pause_s = min(2 * self._pause_s, PAUSE_MAX)
+        try:
+            self._connect(functools.partial(self._source.open, self._cursor or self._needed, self._last_node))
+        except (Unavailable, TlsError):
+            pass
+        except Refused as refusal:
+            if refusal.status != 429:
+                raise
+
+    def _review_node(self, node: Node, synced: Event) -> None:
+        """Starts a survey or takes its result. The stream is read while a survey runs."""
+        if self._survey is None:
+            if self._choice.observe(synced.unreachable, time.monotonic()):
+                survey = functools.partial(self._source.survey, node, synced.cursor)
+                self._survey = in_background("causet-watch-survey", survey)
+        elif self._survey.done():
+            counts, self._survey = self._survey.result(), None
+            counts.pop(node, None)  # The watch may have reconnected during the survey.
+            self._better_nodes = self._choice.better_nodes(synced.unreachable, counts)
+
+    def _move(self, old: Connection, cursor: str) -> None:
+        """Leaves the working stream only once a better node has opened another."""
+        nodes, self._better_nodes = self._better_nodes, []
+        self._connect(functools.partial(self._source.open_at, nodes, cursor))
+        if self._connection is not old:
+            old.stream.close()
+            old.node.rests_until = time.monotonic() + REST
+
+    def _connect(self, open_stream: Callable[[], Connection | None]) -> None:
+        """Switches to the connection that `open_stream` returns, if any, or raises `Closed`."""
+        opening = in_background("causet-watch-open", open_stream)
+        awaited: list[Future[Any]] = [opening, self._source.closed]
+        try:
+            if opening not in wait(awaited, return_when=FIRST_COMPLETED).done:
+                raise Closed
+        except BaseException:
+            opening.add_done_callback(discard)
+            raise
+        if connection := opening.result():
+            self._received.clear()
+            self._connection = connection
+
+
+def discard(opening: Future[Connection | None]) -> None:
+    with contextlib.suppress(Error, Closed):
+        if connection := opening.result():
+            connection.stream.close()

@@ -1,0 +1,130 @@
+"""The requests of a watch: they open its streams, survey other nodes and merge its metadata.
+
+All of them use the session's nodes, credentials and health marks. Several threads may make them at
+once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import time
+from concurrent.futures import Future, InvalidStateError
+from typing import NamedTuple
+from urllib.parse import quote, urlencode
+
+from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
+from .cluster import SILENCE, Cluster
+from .errors import Error, Happened
+from .event_stream import EventStream, StreamEnded
+from .events import decode_event
+from .node import Failure, Node, Request
+from .patience import Limits
+from .route import Route
+from .tls import HandshakeFailed
+
+
+class Connection(NamedTuple):
+    node: Node
+    stream: EventStream
+    opened_at: float  # By `time.monotonic`.
+
+
+class Closed(Exception):
+    """The watch was closed while a request was being prepared or awaited."""
+
+
+class WatchSource:
+    def __init__(self, cluster: Cluster, prefix: str, values: bool, deadline: float) -> None:
+        if not isinstance(prefix, str):
+            raise TypeError(f"prefix is a str, not {type(prefix).__name__}")
+        self._cluster = cluster
+        self._deadline = deadline
+        query = urlencode({"prefix": prefix}, quote_via=quote)
+        self._watch = Operation("GET", f"/watch?{query}&values={json.dumps(bool(values))}")
+        # The cheapest read that the grant of the watch allows. Its response merges metadata.
+        self._short_list = Operation("GET", f"/kvs?{query}&limit=1")
+        self.closed: Future[None] = Future()  # A future, so that it can be awaited together with others.
+
+    def close(self) -> None:
+        """Makes the requests in progress end after their current step."""
+        with contextlib.suppress(InvalidStateError):
+            self.closed.set_result(None)
+
+    def open(self, start: str | Needed, last: Node | None = None) -> Connection:
+        """Opens a stream from a cursor or from the session's metadata, and fails like any other call.
+
+        `last` is tried after the other healthy nodes.
+        """
+
+        def attempt(node: Node, route: Route, limits: Limits) -> Connection:
+            if self.closed.done():
+                raise Closed
+            if isinstance(start, str):
+                return self._request(node, self._resumption(start), limits)
+            header = self._metadata_header(Attempt(node, route, limits, start), route, start)
+            return self._request(node, Request("GET", self._watch.path, b"", header, is_stream=True), limits)
+
+        return self._cluster.run(self._watch, attempt, self._deadline, last)
+
+    def open_at(self, nodes: list[Node], cursor: str) -> Connection | None:
+        """Tries each of the nodes once. Returns None if all refuse, for any reason."""
+        for node in nodes:
+            if self.closed.done():
+                break
+            # The watch has a working stream meanwhile, so a distant node can be given more time.
+            limits = Limits(2 * SILENCE, time.monotonic() + self._deadline, has_alternative=False)
+            with contextlib.suppress(Failure, Rejected, HandshakeFailed):
+                return self._request(node, self._resumption(cursor), limits)
+        return None
+
+    def survey(self, current: Node, cursor: str) -> dict[Node, int]:
+        """Returns the `unreachable` count of the other nodes that accept the cursor, up to the first 0.
+
+        Their events are discarded. A write that only an isolated node has would otherwise enter the
+        cursor and the session, and tie both to that node.
+        """
+        counts = {}
+        for node in self._cluster.others(current):
+            if connection := self.open_at([node], cursor):
+                with contextlib.closing(connection.stream), contextlib.suppress(StreamEnded, Error, Closed):
+                    counts[node] = self._first_count(connection.stream)
+            if counts.get(node) == 0:
+                break
+        return counts
+
+    def merge(self, needed: Needed) -> frozenset[str]:
+        """Has a node replace metadata tokens by one. Returns the tokens that remain."""
+        with contextlib.suppress(Error):
+            self._cluster.ask(self._short_list, needed, self._deadline)
+        return needed.tokens
+
+    def _first_count(self, stream: EventStream) -> int:
+        while not self.closed.done():
+            for message in stream.read():
+                if message.name == "synced" and (event := decode_event(message)[0]):
+                    return event.unreachable
+        raise Closed
+
+    def _metadata_header(self, attempt: Attempt, route: Route, needed: Needed) -> str:
+        """Reduces the metadata to one token by a list, which also proves that the header arrives."""
+        if not needed.tokens:
+            return ""
+        attempt.run(self._short_list)
+        (token,) = needed.tokens
+        if not route.fits_header(token):
+            raise Undeliverable(route.obstacle())
+        return token
+
+    def _resumption(self, cursor: str) -> Request:
+        return Request("GET", f"{self._watch.path}&cursor={quote(cursor, safe='')}", b"", "", is_stream=True)
+
+    def _request(self, node: Node, request: Request, limits: Limits) -> Connection:
+        try:
+            answer = node.ask(request, limits)
+        except Failure as failure:
+            failure.happened = Happened.NO
+            raise
+        if answer.stream is None:
+            raise Rejected(answer)
+        return Connection(node, answer.stream, time.monotonic())

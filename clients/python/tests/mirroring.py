@@ -1,0 +1,31 @@
+"""Mirrors the prefix `m/` while tests/clients/python_watch.rs makes nodes fail.
+
+    python3 mirroring.py NODE...
+
+The program prints the mirror's state as a line of JSON when it has changed, until standard input ends.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from concurrent.futures import wait
+
+import causet
+from causet.background import in_background
+
+
+def main() -> None:
+    input_ended = in_background("input", lambda: os.read(sys.stdin.fileno(), 1))
+    printed = None
+    with causet.Session(sys.argv[1:], deadline=60).mirror("m/") as mirror:
+        while not wait([input_ended], 0.1).done:
+            state = {"current": mirror.is_current, "contents": dict(mirror.items())}
+            if state != printed:
+                print(json.dumps(state), flush=True)
+                printed = state
+
+
+if __name__ == "__main__":
+    main()
