@@ -96,15 +96,16 @@ class Events(WatchTest):
 
 
 class Metadata(WatchTest):
-    def test_the_sessions_metadata_is_sent_only_without_a_cursor(self) -> None:
-        node = self.node(stream(END), stream(reset(), END), stream(synced()))
+    def test_the_sessions_metadata_is_sent_instead_of_a_cursor_until_the_first_synced(self) -> None:
+        node = self.node(stream(reset(), END), stream(reset(), synced(), END), stream(synced()))
         session = causet.Session(node.address)
         session.restore('[{"a":1},{"b":1}]')
         with session.watch(values=False) as watch:
-            take(watch, 2)
+            take(watch, 4)
         self.assertCountEqual(node.asked[0].metadata, [{"a": 1}, {"b": 1}])
         self.assertEqual([asked.metadata for asked in node.watches], [[{"merged": 1}], [{"merged": 1}], [None]])
-        self.assertEqual(node.lines[-1], "GET /watch?prefix=&values=false&cursor=r")
+        self.assertEqual(node.cursors, [None, None, "s"])
+        self.assertEqual(node.lines[-1], "GET /watch?prefix=&values=false&cursor=s")
 
     def test_a_watch_does_not_start_behind_a_proxy_that_removes_its_metadata(self) -> None:
         node = self.node(stream())
@@ -145,9 +146,9 @@ class Metadata(WatchTest):
 
 class Failover(WatchTest):
     def test_a_stream_that_ends_is_resumed_at_another_node(self) -> None:
-        first, second = self.node(stream(reset(), put("a", 1), END)), self.node(stream(put("b", 2)))
+        first, second = self.node(stream(synced(), put("a", 1), END)), self.node(stream(put("b", 2)))
         with mock.patch("causet.watch.STEADY_AFTER_S", 0):
-            self.assertEqual(take(self.watch(first, second), 3), ["r", "a", "b"])
+            self.assertEqual(take(self.watch(first, second), 3), ["s", "a", "b"])
         self.assertEqual((first.cursors, second.cursors), ([None], ["a"]))
         self.session.get("a")
         self.assertEqual(first.lines[-1], "GET /kvs/a", "a clean end is no failure of the node")
@@ -156,7 +157,7 @@ class Failover(WatchTest):
         unfinished = b'event: put\nid: cut\ndata: {"key":"cut","value":1,"causal-metadata":{}}\n'
         for tail in (chunk(unfinished) + END, chunk(unfinished), chunk(unfinished + b"\n")[:-10]):
             first, second = self.node(stream(put("a", 1), tail)), self.node(stream(chunk(b"\n"), put("b", 2)))
-            watch = self.watch(first, second)
+            watch = self.watch(first, second, cursor="old")
             take(watch, 1)
             first.cut_off()
             self.assertEqual((take(watch, 1), second.cursors), (["b"], ["a"]))

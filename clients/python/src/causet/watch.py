@@ -47,7 +47,9 @@ class Watch(Iterator[Event]):
         if cursor is not None and not isinstance(cursor, str):
             raise TypeError(f"cursor is a str or None, not {type(cursor).__name__}")
         self._cursor = cursor or None
-        self._needed = needed
+        # The cursors of a first listing do not carry the session's metadata. Until that listing is
+        # complete, the watch therefore starts again from the metadata instead of resuming.
+        self._resume_from: str | Needed = self._cursor or needed
         self._metadata = WatchMetadata(source, needed.tell_session)
         self._received: deque[Message] = deque()
         self._last_node: Node | None = None  # The node of the last stream that ended.
@@ -55,7 +57,7 @@ class Watch(Iterator[Event]):
         self._choice = NodeChoice()
         self._survey: Future[dict[Node, int]] | None = None
         self._better_nodes: list[Node] = []  # The nodes to try before the next event.
-        self._connection = source.open(self._cursor or needed)
+        self._connection = source.open(self._resume_from)
 
     @property
     def cursor(self) -> str | None:
@@ -90,6 +92,8 @@ class Watch(Iterator[Event]):
             self._metadata.add(event.version)
         self._metadata.merge_if_due()
         self._cursor = event.cursor
+        if event.kind == "synced" or isinstance(self._resume_from, str):
+            self._resume_from = event.cursor
         if undecodable:
             raise undecodable
         return event
@@ -129,7 +133,7 @@ class Watch(Iterator[Event]):
         wait([self._source.closed], self._pause_s)
         self._pause_s = min(2 * self._pause_s, PAUSE_MAX)
         try:
-            self._connect(functools.partial(self._source.open, self._cursor or self._needed, self._last_node))
+            self._connect(functools.partial(self._source.open, self._resume_from, self._last_node))
         except (Unavailable, TlsError):
             pass
         except Refused as refusal:
