@@ -27,7 +27,7 @@ struct MirrorState {
     contents: Contents,
 }
 
-/// A running `tests/mirroring.py`, which mirrors the prefix `m/`.
+/// A running `tests/mirroring.py`, which mirrors the prefix `m-`.
 struct Mirror(Process);
 
 impl Mirror {
@@ -69,7 +69,7 @@ impl Mirror {
 /// Creates, replaces and deletes keys at the nodes in turn, until the sender of `stop` is dropped.
 /// Returns the keys that remain, and the metadata of the last write.
 ///
-/// Round `n` creates `m/{n}`. Few keys change again, so later rounds do not hide a missed event.
+/// Round `n` creates `m-{n}`. Few keys change again, so later rounds do not hide a missed event.
 fn write_rounds(nodes: &[Replica], round: &AtomicU32, stop: &Receiver<()>) -> (Contents, Metadata) {
     let (mut contents, mut metadata) = (Contents::new(), Metadata::none());
     let mut nodes = nodes.iter().cycle();
@@ -77,7 +77,7 @@ fn write_rounds(nodes: &[Replica], round: &AtomicU32, stop: &Receiver<()>) -> (C
         let n = round.fetch_add(1, Ordering::Relaxed);
         let older = (n % 4 == 1).then_some((n / 2, n % 8 == 1));
         for (number, is_put) in [(n, true)].into_iter().chain(older) {
-            let key = format!("m/{number}");
+            let key = format!("m-{number}");
             let request = if is_put {
                 contents.insert(key.clone(), json!(n));
                 requests::put(&key, &n.to_string(), &metadata)
@@ -126,7 +126,7 @@ fn a_mirror_equals_the_store_after_its_node_is_killed_and_the_cluster_is_reshard
         let writer = scope.spawn(move || write_rounds(others, round, &stop));
         // A key with an odd number is never deleted.
         let mut await_progress =
-            || mirror.await_key(&format!("m/{}", (round.load(Ordering::Relaxed) + 16) | 1));
+            || mirror.await_key(&format!("m-{}", (round.load(Ordering::Relaxed) + 16) | 1));
         await_progress();
         send_signal(first.pid(), Signal::KILL);
         await_progress();
@@ -155,8 +155,8 @@ fn a_mirror_leaves_a_frozen_node() {
     let cluster = Cluster::start(2);
     let mut mirror = Mirror::start(python, &cluster);
     cluster[0].freeze();
-    cluster[1].create("m/later", "1");
-    mirror.await_key("m/later");
+    cluster[1].create("m-later", "1");
+    mirror.await_key("m-later");
     mirror.finish();
 }
 
@@ -168,10 +168,10 @@ fn a_mirror_leaves_an_isolated_node_and_is_current_only_after_the_partition() {
     let (cluster, proxy) = Cluster::with_proxy(3);
     let mut mirror = Mirror::start(python, &cluster);
     proxy.isolate(&cluster[0]);
-    cluster[1].create("m/later", "1");
-    mirror.await_key("m/later");
+    cluster[1].create("m-later", "1");
+    mirror.await_key("m-later");
     mirror.await_state("the mirror may be stale", |state| !state.current);
-    cluster[0].create("m/isolated", "1");
+    cluster[0].create("m-isolated", "1");
     proxy.heal();
     mirror.await_state("the mirror has both writes", |state| {
         state.current && state.contents.len() == 2

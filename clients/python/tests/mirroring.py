@@ -1,4 +1,4 @@
-"""Mirrors the prefix `m/` while tests/clients/python_watch.rs makes nodes fail.
+"""Mirrors the prefix `m-` while tests/clients/python_watch.rs makes nodes fail.
 
     python3 mirroring.py NODE...
 
@@ -19,7 +19,7 @@ from causet.background import in_background
 def main() -> None:
     input_ended = in_background("input", lambda: os.read(sys.stdin.fileno(), 1))
     printed = None
-    with causet.Session(sys.argv[1:], deadline=60).mirror("m/") as mirror:
+    with causet.Session(sys.argv[1:], deadline=60).mirror("m-") as mirror:
         while not wait([input_ended], 0.1).done:
             state = {"current": mirror.is_current, "contents": dict(mirror.items())}
             if state != printed:
