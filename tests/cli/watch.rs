@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use super::scripted_node;
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Cluster, Metadata, Process, Replica, Signal, causet, run};
+use crate::support::{
+    Cluster, Metadata, Process, Replica, Signal, TIMEOUT, causet, eventually, run,
+};
 
 fn watch(replica: &Replica, arguments: &[&str]) -> Process {
     Process::spawn(replica.cli_command(&[&["watch"], arguments].concat()))
@@ -15,15 +17,17 @@ fn watch(replica: &Replica, arguments: &[&str]) -> Process {
 #[test]
 fn each_change_is_one_escaped_line_and_ctrl_c_ends_the_command_quietly() {
     let (replica, home) = (Replica::start(), temp_dir());
-    replica.create("u/1", "[1, 2]");
+    replica.create("u%2F1", "[1, 2]");
     let session = path_in(&home, "session");
     let watch = watch(&replica, &["u/", "--values", "--session", &session]);
     watch.await_stdout_line("u/1");
     assert!(std::fs::read_to_string(&session).unwrap().contains("stamp"));
     replica.create("other", "1");
-    replica.create("u/%0A%1B", "\"\u{2028}\"");
+    replica.create("u%2F%0A%1B", "\"\u{2028}\"");
     watch.await_stdout_line("u001b");
-    replica.delete("u/1", &Metadata::none()).expect_status(200);
+    replica
+        .delete("u%2F1", &Metadata::none())
+        .expect_status(200);
     watch.await_stdout_line("delete");
     watch.signal(Signal::INT);
     let output = watch.finish().expect_code(0);
@@ -37,7 +41,17 @@ fn json_has_exact_values_and_cursors_from_which_a_later_command_resumes() {
     let number = "123456789012345678901234567890.10";
     replica.create("a", number);
     let first = watch(&replica, &["--json", "--values"]);
-    let synced: Value = serde_json::from_str(&first.await_stdout_line("synced")).unwrap();
+    // A new replica's cursors lead to a reset until they begin to advance.
+    let synced: Value = eventually(TIMEOUT, "the cursor advances", || {
+        let output = first.stdout();
+        let lines = output.split_inclusive('\n');
+        let mut synced = lines.filter(|it| it.contains("synced") && it.ends_with('\n'));
+        let earliest = synced.next();
+        let later = synced.find(|it| Some(*it) != earliest);
+        later
+            .map(|it| serde_json::from_str(it).unwrap())
+            .ok_or(output)
+    });
     assert_eq!(synced["unreachable"], 0);
     assert!(first.stdout().starts_with(r#"{"event":"reset","cursor":""#));
     let start = format!(r#"{{"event":"put","key":"a","value":{number},"version":{{"#);

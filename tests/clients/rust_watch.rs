@@ -40,6 +40,17 @@ async fn next_update(watch: &mut Watch) -> Result<Update, Error> {
     }
 }
 
+/// Reads events until time alone advances the cursor. Before that, the cursors of a new cluster lead
+/// to a reset.
+async fn await_advancing_cursor(watch: &mut Watch) -> Result<(), Error> {
+    while !matches!(watch.next().await?, Event::Synced { .. }) {}
+    let first = watch.cursor().map(str::to_owned);
+    while watch.cursor() == first.as_deref() {
+        watch.next().await?;
+    }
+    Ok(())
+}
+
 #[test]
 fn a_mirror_equals_the_store_after_its_node_is_killed() {
     let mut cluster = Cluster::start(3);
@@ -52,6 +63,7 @@ fn a_mirror_equals_the_store_after_its_node_is_killed() {
             expected.insert(format!("k/{n}"), n);
         }
         reader.merge(&writer);
+        await_advancing_cursor(&mut reader.watch("none")).await?;
         let mirror = reader.mirror("k/").await?;
         assert_eq!(mirror.snapshot::<u8>()?, expected);
 
@@ -130,7 +142,7 @@ fn an_event_has_a_version_for_a_conditional_write_and_a_cursor_for_a_later_watch
         let mut watch = session.watch("").without_values();
         let update = next_update(&mut watch).await?;
         assert_eq!(update.value::<u8>()?, None);
-        while !matches!(watch.next().await?, Event::Synced { .. }) {}
+        await_advancing_cursor(&mut watch).await?;
         assert!(session.delete("a").if_unchanged(&update.version).await?);
 
         let cursor = watch.cursor().expect("a cursor");

@@ -90,7 +90,7 @@ impl Session {
     }
 
     /// Copies the keys that start with `prefix` into memory, and spawns a task that keeps the copy
-    /// current. Returns when the copy is complete. It has every write that the session has seen.
+    /// current. Returns when the copy is complete.
     ///
     /// # Errors
     /// The errors of [`Watch::next`]. [`Error::NoAnswer`] also if the copying is interrupted, and
