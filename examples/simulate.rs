@@ -81,6 +81,9 @@ struct PlanKind {
     /// bandwidth, and make some values large; combines with the flags above
     #[arg(long)]
     distance: bool,
+    /// Leave out the watching clients
+    #[arg(long)]
+    no_watchers: bool,
 }
 
 impl PlanKind {
@@ -97,16 +100,26 @@ impl PlanKind {
             " --disks" => plan.on_disks(),
             _ => plan,
         };
-        if self.distance {
-            return plan.at_distance();
+        let plan = if self.distance {
+            plan.at_distance()
+        } else {
+            plan
+        };
+        if self.no_watchers {
+            return plan;
         }
-        plan
+        plan.with_watchers()
     }
 
     /// Returns all command-line flags that select these plans, with a leading space.
     fn flags(&self) -> String {
         let distance = if self.distance { " --distance" } else { "" };
-        format!("{}{}{distance}", self.flag(), self.disk_flag())
+        let watchers = if self.no_watchers {
+            " --no-watchers"
+        } else {
+            ""
+        };
+        format!("{}{}{distance}{watchers}", self.flag(), self.disk_flag())
     }
 
     fn disk_flag(&self) -> &'static str {
@@ -191,6 +204,10 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
         println!("{regions:?}");
     }
     println!("slow heartbeats: {}", cluster.slow_heartbeats);
+    println!("most due keys of a feed: {:?}", cluster.watch_due_max);
+    for watcher in &short.watchers {
+        println!("{watcher:?}");
+    }
     for fault in &short.faults {
         println!("  {:>6} ms  {:?}", fault.at_ms, fault.event);
     }

@@ -58,11 +58,23 @@ const DISK_EVENTS: [&str; 1] = ["requests_refused reason=\"store_full\""];
 /// old data or makes a clock wrong.
 const ACCIDENT_EVENTS: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
 
+/// Events that must also occur if the batch has watchers.
+const WATCH_EVENTS: [&str; 6] = [
+    "watch resumes",
+    "watch resumes with a reset",
+    "watch batches cut short",
+    "watches lost with their node",
+    "watches given up as silent",
+    "watch_resets reason=\"slow\"",
+];
+
 /// The totals of many runs.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct BatchSummary {
     /// The number of runs.
     pub seeds: u64,
+    /// The number of watching clients in all runs.
+    pub watchers: usize,
     /// The total virtual time, in milliseconds.
     pub simulated_ms: u64,
     /// The number of occurrences of each event, by name.
@@ -77,6 +89,7 @@ impl BatchSummary {
     /// Adds the result of one run.
     pub fn add(&mut self, plan: &Plan, report: RunReport) {
         self.seeds += 1;
+        self.watchers += plan.watchers.len();
         self.simulated_ms += report.simulated_ms;
         for (name, value) in report.counts {
             *self.counts.entry(name).or_default() += value;
@@ -92,6 +105,7 @@ impl BatchSummary {
     /// Adds the totals of another batch.
     pub fn merge(&mut self, other: Self) {
         self.seeds += other.seeds;
+        self.watchers += other.watchers;
         self.simulated_ms += other.simulated_ms;
         for (name, value) in other.counts {
             *self.counts.entry(name).or_default() += value;
@@ -122,6 +136,9 @@ impl BatchSummary {
                 kinds.extend(group_kinds);
                 events.extend(group_events);
             }
+        }
+        if self.watchers > 0 {
+            events.extend(WATCH_EVENTS);
         }
         events.retain(|name| self.counts.get(*name).is_none_or(|count| *count == 0));
         kinds.retain(|kind| !occurred(kind));

@@ -23,3 +23,4 @@ mod samples;
 pub mod shrink;
 pub mod steady;
 pub mod violation;
+mod watcher;

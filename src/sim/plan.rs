@@ -10,6 +10,7 @@ mod disks;
 mod distance;
 mod kind;
 mod sharded;
+mod watchers;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use serde::Serialize;
 use self::connections::with_connection_faults;
 pub use self::distance::Regions;
 pub use self::kind::FaultKind;
+pub use self::watchers::{PlannedWatcher, WatchPeriod};
 use super::network::NetworkConditions;
 use crate::config::{Settings, SyncMode};
 use crate::core::id::Address;
@@ -42,6 +44,8 @@ pub struct Plan {
     pub faults: Vec<Timed<Fault>>,
     /// The clients' requests, sorted by time.
     pub operations: Vec<Timed<PlannedRequest>>,
+    /// The clients that watch keys.
+    pub watchers: Vec<PlannedWatcher>,
 }
 
 /// An event and the time at which it happens.
@@ -70,6 +74,8 @@ pub struct ClusterConfig {
     /// A node with this many tombstones stops waiting for members that are down, so that it can
     /// discard tombstones. `None` keeps the default, which no run reaches.
     pub tombstones_max: Option<u64>,
+    /// A feed with more due keys resets its watch. `None` keeps the default, which no run reaches.
+    pub watch_due_max: Option<usize>,
     /// The initial shards; `None` for an unsharded cluster.
     pub shards: Option<ShardLayout>,
     /// The sync mode of the nodes' disks; `None` if the nodes have no disks.
@@ -182,6 +188,9 @@ impl ClusterConfig {
         }
         if let Some(max) = self.tombstones_max {
             settings.limits.tombstones_max = max;
+        }
+        if let Some(max) = self.watch_due_max {
+            settings.limits.watch_due_max = max;
         }
         settings
     }
@@ -389,6 +398,12 @@ impl Plan {
     #[must_use]
     pub fn with_accidents(self) -> Self {
         accidents::with_accidents(self.on_disks())
+    }
+
+    /// Adds watching clients and some deletes. Their traffic changes the timing of the whole run.
+    #[must_use]
+    pub fn with_watchers(self) -> Self {
+        watchers::with_watchers(self)
     }
 }
 

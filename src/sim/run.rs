@@ -1,12 +1,13 @@
 //! Executes a plan and judges the result.
 //!
 //! A run has three phases. First it injects the plan's faults and requests at their times. Then it
-//! ends all faults and waits for the cluster to converge. Finally it checks the clients' history
-//! and the nodes' state.
+//! ends all faults and waits for the cluster to converge. Finally it checks the watchers' copies,
+//! the clients' history and the nodes' state.
 
 mod convergence;
 mod judge;
 mod merge_anomalies;
+mod watching;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use super::losses::{CopyCensus, LossTracker};
 use super::network::{Network, NetworkStats};
 use super::plan::{Fault, Plan, PlannedRequest, Timed};
 use super::violation::Violation;
+use super::watcher::Watcher;
 use crate::core::id::{Address, ShardId};
 use crate::service::admin;
 
@@ -60,6 +62,7 @@ struct Run {
     cluster: Cluster,
     network: Network,
     clients: Rc<RefCell<Clients>>,
+    watchers: Vec<Rc<Watcher>>,
     losses: LossTracker,
     /// When the nodes' member lists were last checked for changes.
     members_checked: Instant,
@@ -79,12 +82,16 @@ impl Run {
         let cluster = Cluster::new(&plan.cluster, plan.seed);
         let network = cluster.network.clone();
         network.set_conditions(plan.network);
+        let started = Instant::now();
+        let watcher = |planned| Rc::new(Watcher::new(planned, &cluster, started));
+        let watchers = plan.watchers.iter().map(watcher).collect();
         Self {
             plan,
-            started: Instant::now(),
+            started,
             cluster,
             network,
             clients: Rc::default(),
+            watchers,
             losses: LossTracker::default(),
             members_checked: Instant::now(),
             map_changes: Rc::default(),
@@ -114,7 +121,7 @@ impl Run {
     }
 
     async fn finish(mut self) -> RunReport {
-        let mut requests = Vec::new();
+        let (watchers, mut requests) = (self.start_watchers(), Vec::new());
         for (at_ms, step) in self.steps() {
             self.wait_until(self.started + Duration::from_millis(at_ms))
                 .await;
@@ -133,6 +140,7 @@ impl Run {
                 self.violation("panic", "a client's request panicked".to_owned());
             }
         }
+        self.judge_watchers(watchers).await;
         self.judge().await
     }
 

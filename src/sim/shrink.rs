@@ -1,4 +1,4 @@
-//! Minimizes a failing plan by removing faults and requests for as long as the failure persists.
+//! Minimizes a failing plan by removing watchers, requests and faults while the failure persists.
 //!
 //! This is delta debugging (Zeller and Hildebrandt, 2002): it removes halves first, then ever
 //! smaller chunks, down to single events. The result need not be the smallest failing plan, but no
@@ -6,11 +6,12 @@
 
 use super::plan::Plan;
 
-/// Selects the list from which to remove events: the plan's faults or its requests.
+/// Selects the list from which to remove events: the plan's faults, requests or watchers.
 #[derive(Debug, Clone, Copy)]
 enum Part {
     Faults,
     Operations,
+    Watchers,
 }
 
 /// Removes events from `plan` while `fails` stays true, and returns the shortest failing plan
@@ -20,7 +21,7 @@ pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> boo
     let mut tries = 0;
     loop {
         let before = size(&best);
-        for part in [Part::Operations, Part::Faults] {
+        for part in [Part::Watchers, Part::Operations, Part::Faults] {
             shrink_part(&mut best, part, tries_max, &mut tries, &mut fails);
         }
         if size(&best) == before || tries >= tries_max {
@@ -30,13 +31,14 @@ pub fn shrink(plan: &Plan, tries_max: usize, mut fails: impl FnMut(&Plan) -> boo
 }
 
 fn size(plan: &Plan) -> usize {
-    plan.faults.len() + plan.operations.len()
+    plan.faults.len() + plan.operations.len() + plan.watchers.len()
 }
 
 fn len(plan: &Plan, part: Part) -> usize {
     match part {
         Part::Faults => plan.faults.len(),
         Part::Operations => plan.operations.len(),
+        Part::Watchers => plan.watchers.len(),
     }
 }
 
@@ -69,6 +71,7 @@ fn without(plan: &Plan, part: Part, from: usize, count: usize) -> Plan {
     match part {
         Part::Faults => drop(shorter.faults.drain(from..to)),
         Part::Operations => drop(shorter.operations.drain(from..to)),
+        Part::Watchers => drop(shorter.watchers.drain(from..to)),
     }
     shorter
 }
@@ -79,11 +82,11 @@ mod tests {
 
     #[test]
     fn shrinking_keeps_only_the_events_that_the_failure_needs() {
-        let plan = Plan::from_seed(3);
+        let plan = Plan::from_seed(3).with_watchers();
         let (first, last) = (plan.operations[17].clone(), plan.operations[401].clone());
         let needed = |p: &Plan| p.operations.contains(&first) && p.operations.contains(&last);
         let short = shrink(&plan, 10_000, needed);
         assert_eq!(short.operations, [first.clone(), last.clone()]);
-        assert!(short.faults.is_empty());
+        assert!(short.faults.is_empty() && short.watchers.is_empty());
     }
 }

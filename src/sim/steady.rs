@@ -102,6 +102,7 @@ impl Run {
             small_limits: false,
             forget_after_ms: None,
             tombstones_max: None,
+            watch_due_max: None,
             shards: None,
             disks: None,
             regions: None,

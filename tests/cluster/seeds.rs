@@ -13,9 +13,22 @@ use crate::simulation::paused;
 /// The real time to spend on seeds that differ from one test run to the next.
 const FRESH_SEEDS_BUDGET: Duration = Duration::from_secs(20);
 
+/// Like [`run_all`], with watching clients. A seed that reproduces one particular history must stay
+/// as it was found, because watchers change the timing of a run.
+fn run_watched(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
+    run_all(seeds, |seed| plan(seed).with_watchers())
+}
+
+/// Asserts that the watchers' checks were not vacuous: a reset would hide any earlier gap.
+fn assert_most_resumes_need_no_reset(batch: &BatchSummary) {
+    let resumes = batch.counts["watch resumes"];
+    let resets = batch.counts["watch resumes with a reset"];
+    assert!(resets > 0 && 4 * resets < resumes, "{resets} of {resumes}");
+}
+
 /// Runs one simulation for each seed, and asserts that none finds a violation. `plan` turns a seed
 /// into the plan of its simulation.
-fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
+fn run_all(seeds: std::ops::Range<u64>, plan: impl Fn(u64) -> Plan) -> BatchSummary {
     let mut batch = BatchSummary::default();
     for seed in seeds {
         let plan = plan(seed);
@@ -27,13 +40,14 @@ fn run_all(seeds: std::ops::Range<u64>, plan: fn(u64) -> Plan) -> BatchSummary {
 
 #[test]
 fn pinned_seeds_pass_and_together_cover_all_required_events() {
-    let batch = run_all(1..41, Plan::from_seed);
+    let batch = run_watched(1..41, Plan::from_seed);
     assert_eq!(batch.coverage_gaps(), [""; 0]);
+    assert_most_resumes_need_no_reset(&batch);
 }
 
 #[test]
 fn pinned_seeds_with_lifecycle_faults_pass() {
-    run_all(1..16, Plan::with_lifecycle_faults);
+    run_watched(1..16, Plan::with_lifecycle_faults);
 }
 
 #[test]
@@ -62,23 +76,23 @@ fn slots_that_a_repair_had_not_reached_may_report_a_dead_nodes_writes_as_lost() 
 
 #[test]
 fn pinned_seeds_with_shards_pass() {
-    run_all(1..9, Plan::with_shards);
+    run_watched(1..9, Plan::with_shards);
 }
 
 #[test]
 fn pinned_seeds_with_reshards_pass() {
-    run_all(1..11, Plan::with_reshards);
+    assert_most_resumes_need_no_reset(&run_watched(1..11, Plan::with_reshards));
 }
 
 #[test]
 fn pinned_seeds_with_disks_pass() {
-    run_all(1..13, |seed| Plan::from_seed(seed).on_disks());
+    run_watched(1..13, |seed| Plan::from_seed(seed).on_disks());
 }
 
 #[test]
 fn pinned_seeds_with_accidents_pass() {
-    let mut batch = run_all(1..13, |seed| Plan::from_seed(seed).with_accidents());
-    batch.merge(run_all(1..5, |seed| {
+    let mut batch = run_watched(1..13, |seed| Plan::from_seed(seed).with_accidents());
+    batch.merge(run_watched(1..5, |seed| {
         Plan::with_reshards(seed).with_accidents()
     }));
     assert!(batch.counts["merges"] > 0 && batch.counts["writes that returned"] > 0);
@@ -86,8 +100,8 @@ fn pinned_seeds_with_accidents_pass() {
 
 #[test]
 fn pinned_seeds_with_distant_regions_pass() {
-    let mut batch = run_all(1..7, |seed| Plan::from_seed(seed).at_distance());
-    batch.merge(run_all(1..4, |seed| {
+    let mut batch = run_watched(1..7, |seed| Plan::from_seed(seed).at_distance());
+    batch.merge(run_watched(1..4, |seed| {
         Plan::with_reshards(seed).at_distance()
     }));
     assert!(batch.kinds.contains_key("LargeValues"));
@@ -125,6 +139,7 @@ fn fresh_seeds_pass() {
             1 => Plan::with_shards(seed),
             _ => Plan::with_reshards(seed),
         };
+        let plan = plan.with_watchers();
         batch.add(&plan, run(&plan, paused));
         seed += 1;
     }
@@ -140,6 +155,7 @@ fn fresh_seeds_pass() {
 fn the_same_plan_gives_the_same_events_twice() {
     let distant = Plan::from_seed(3).at_distance();
     for plan in [Plan::from_seed(11), Plan::with_reshards(2), distant] {
+        let plan = plan.with_watchers();
         let (first, again) = (run(&plan, paused), run(&plan, paused));
         assert_eq!(again.events, first.events);
         assert_eq!(again.counts, first.counts);

@@ -62,6 +62,7 @@ impl PlanBuilder {
             small_limits: false,
             forget_after_ms: None,
             tombstones_max: None,
+            watch_due_max: None,
             shards: None,
             disks: None,
             regions: None,
@@ -79,6 +80,7 @@ impl PlanBuilder {
             faults_end_ms: FAULT_PHASE_MS,
             faults: Vec::new(),
             operations: Vec::new(),
+            watchers: Vec::new(),
         };
         Self::extending(rng, plan)
     }

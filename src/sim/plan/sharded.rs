@@ -65,6 +65,7 @@ fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
         small_limits: false,
         forget_after_ms: None,
         tombstones_max: None,
+        watch_due_max: None,
         shards: Some(ShardLayout {
             count,
             configured_counts: counts,

@@ -87,7 +87,7 @@ impl Run {
     }
 
     /// Extends a bound for a fast network by ten round trips, as contract §3 does.
-    fn contract_bound(&self, bound: Duration) -> Duration {
+    pub(super) fn contract_bound(&self, bound: Duration) -> Duration {
         let planned = self.plan.cluster.at_distance(bound);
         planned.max(bound + 10 * self.slowest_link())
     }

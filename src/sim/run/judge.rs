@@ -312,6 +312,9 @@ impl Run {
         {
             record(name, *value);
         }
+        for (name, value) in self.watchers.iter().flat_map(|watcher| watcher.counts()) {
+            *counts.entry(name.to_owned()).or_default() += value;
+        }
         counts
     }
 }
