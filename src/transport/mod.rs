@@ -15,8 +15,9 @@ pub mod stream;
 pub mod tcp;
 pub mod tls;
 
-use std::fmt;
+use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
@@ -109,6 +110,12 @@ pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
     /// would deliver them once a partition heals.
     fn reset(self: Box<Self>);
 
+    /// Returns `Pending`, and arranges a wake-up, only if a read would do the same. `Ready` does not
+    /// promise any bytes.
+    fn poll_readable(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
     /// True if the connection is authenticated and encrypted with a cluster secret.
     fn is_encrypted(&self) -> bool {
         false
@@ -123,6 +130,10 @@ pub trait LinkStream: AsyncRead + AsyncWrite + Unpin + Send + fmt::Debug {
 impl LinkStream for Box<dyn LinkStream> {
     fn reset(self: Box<Self>) {
         <dyn LinkStream>::reset(*self);
+    }
+
+    fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.as_ref().poll_readable(context)
     }
 
     fn is_encrypted(&self) -> bool {
@@ -147,8 +158,7 @@ pub trait PeerTransport: fmt::Debug {
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>>;
 
     /// Opens a connection for a link to `to`. The future has no deadline; drop it to give up.
-    fn connect(&self, to: Address)
-    -> LocalBoxFuture<'static, std::io::Result<Box<dyn LinkStream>>>;
+    fn connect(&self, to: Address) -> LocalBoxFuture<'static, io::Result<Box<dyn LinkStream>>>;
 
     /// Applies this node's first secret, if it has one, to a connection from [`Self::connect`]. The
     /// future has no deadline.

@@ -5,7 +5,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use actix_rt::net::{ActixStream, Ready};
 use futures::future::BoxFuture;
@@ -118,23 +118,27 @@ impl Stream {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Stream<S> {
+impl<S: LinkStream> AsyncRead for Stream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check_entry(context)?;
-        match &mut self.io {
-            Io::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
+        let stream = match &mut self.io {
+            Io::Plain(socket) => return Pin::new(socket).poll_read(context, buffer),
+            Io::Tls(stream) => stream,
+        };
+        // Most polls find nothing, which the socket reports far more cheaply than rustls does.
+        let (socket, session) = stream.get_ref();
+        if session.wants_read() {
+            ready!(socket.poll_readable(context))?;
+        }
+        match ready!(Pin::new(stream).poll_read(context, buffer)) {
             // Many programs close without TLS's notification. HTTP and the frames of a link state
             // their lengths, so they detect a truncation by themselves.
-            Io::Tls(stream) => match Pin::new(stream).poll_read(context, buffer) {
-                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    Poll::Ready(Ok(()))
-                }
-                read => read,
-            },
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
+            read => Poll::Ready(read),
         }
     }
 }

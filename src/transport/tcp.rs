@@ -1,6 +1,7 @@
 //! The socket options of connections between nodes, and TCP as the carrier of a link.
 
 use std::io;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::SockRef;
@@ -39,6 +40,10 @@ impl LinkStream for TcpStream {
         if let Err(error) = self.set_zero_linger() {
             log::debug!("cannot reset a connection: {error}");
         }
+    }
+
+    fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_read_ready(context)
     }
 }
 

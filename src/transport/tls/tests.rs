@@ -13,6 +13,10 @@ use crate::security::file::FileSource;
 use crate::security::secret::generate;
 use crate::transport::LinkStream;
 
+impl LinkStream for DuplexStream {
+    fn reset(self: Box<Self>) {}
+}
+
 fn list(entries: &[&str]) -> SecretList {
     let source = FileSource::new("--cluster-secret-file", Path::new("secret"));
     SecretList::parse(&source.with_text(entries.join(",")), true).unwrap()
@@ -111,4 +115,22 @@ async fn an_encrypted_link_changes_threads_notices_a_new_first_entry_and_can_be_
     near.reset();
     let error = far.read_u8().await.unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::ConnectionReset);
+}
+
+#[tokio::test]
+async fn decrypted_bytes_are_readable_while_the_socket_is_silent() {
+    let secrets = Reloaded::fixed(list(&[&generate()]));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let near = TcpStream::connect(listener.local_addr().unwrap()).await;
+    let near = connect(near.unwrap(), &secrets, Purpose::Link);
+    let (near, far) = tokio::join!(near, accept(listener.accept().await.unwrap().0, &secrets));
+    let (mut near, mut far) = (near.unwrap(), far.unwrap());
+    near.write_all(b"abc").await.unwrap();
+    near.flush().await.unwrap();
+    for expected in *b"abc" {
+        let byte = timeout(Duration::from_secs(30), far.read_u8()).await;
+        assert_eq!(byte.unwrap().unwrap(), expected);
+    }
+    drop(near);
+    assert_eq!(far.read(&mut [0]).await.unwrap(), 0);
 }
