@@ -154,8 +154,9 @@ impl Right {
         // The handlers refuse a key that is not UTF-8, so a replaced byte grants nothing.
         let key = || target::key(request.uri()).decode_utf8_lossy();
         match self {
-            Self::ReadKey => grants.may_read(&key()),
-            Self::WriteKey => grants.may_write(&key()),
+            // A grant for the empty start covers all keys, so the key need not be decoded.
+            Self::ReadKey => grants.may_read("") || grants.may_read(&key()),
+            Self::WriteKey => grants.may_write("") || grants.may_write(&key()),
             Self::List => {
                 // A malformed query counts as a list of all keys.
                 let mut parameters = target::parameters(request.query_string()).unwrap_or_default();
@@ -179,13 +180,13 @@ impl Right {
 }
 
 /// Returns the entry for the request's bearer token (RFC 6750, section 2.1).
-fn authenticate(request: &HttpRequest, tokens: &Tokens) -> Result<Arc<Token>, Refusal> {
+fn authenticate(request: &HttpRequest, tokens: &Arc<Tokens>) -> Result<Arc<Token>, Refusal> {
     let presented = bearer_token(request.headers()).map_err(Refusal::Unauthenticated)?;
     let token = match request.conn_data::<TokenCache>() {
         Some(cache) => cache.find(tokens, presented),
-        None => tokens.find(presented),
+        None => tokens.find(presented).cloned(),
     };
-    token.cloned().ok_or_else(|| {
+    token.ok_or_else(|| {
         Refusal::Unauthenticated(if tokens::is_well_formed(presented) {
             "the token is not in this node's tokens file"
         } else {

@@ -144,16 +144,16 @@ mod tests {
     fn a_cached_token_stands_for_no_other_and_follows_the_file() {
         let [a, b] = ["a", "b"].map(|digit| format!("{TOKEN_PREFIX}{}", digit.repeat(64)));
         let cache = TokenCache::default();
-        let name = |file: &str, presented: &str| {
-            let tokens = parse(file).unwrap();
-            let token = cache.find(&tokens, presented.as_bytes());
+        let name = |tokens: &Arc<Tokens>, presented: &str| {
+            let token = cache.find(tokens, presented.as_bytes());
             token.map(|it| it.name().to_owned()).unwrap_or_default()
         };
-        let both = line("a", &a) + &line("b", &b);
+        let load = |file: String| Arc::new(parse(&file).unwrap());
+        let both = load(line("a", &a) + &line("b", &b));
         let names = [&a[..], &a, &a[..70], "", &b, &a].map(|it| name(&both, it));
         assert_eq!(names, ["a", "a", "", "", "b", "a"]);
-        assert_eq!(name(&line("renamed", &a), &a), "renamed");
-        assert_eq!(name(&line("b", &b), &a), "");
+        assert_eq!(name(&load(line("renamed", &a)), &a), "renamed");
+        assert_eq!(name(&load(line("b", &b)), &a), "");
     }
 
     #[test]

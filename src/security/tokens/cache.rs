@@ -1,10 +1,11 @@
 //! Remembers the token of a connection's last request, so that the next one needs no hash.
 //!
-//! Each request is still looked up in the current tokens, so a removal takes effect at once.
+//! The result holds only for the version of the tokens file that gave it, so a removal takes effect
+//! at once.
 
 use std::cell::RefCell;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::{Token, Tokens};
 use crate::security::crypto;
@@ -16,24 +17,28 @@ pub struct TokenCache(RefCell<Option<Accepted>>);
 struct Accepted {
     text: Box<[u8]>,
     token: Arc<Token>,
+    /// The tokens that had `token`. The reference keeps later ones from getting the same address.
+    source: Weak<Tokens>,
 }
 
 impl TokenCache {
     /// Returns the same entry as [`Tokens::find`].
-    pub fn find<'a>(&self, tokens: &'a Tokens, presented: &[u8]) -> Option<&'a Arc<Token>> {
+    pub fn find(&self, tokens: &Arc<Tokens>, presented: &[u8]) -> Option<Arc<Token>> {
         let mut last = self.0.borrow_mut();
         // A proxy may send several clients' requests on one connection.
         if let Some(accepted) = &*last
+            && accepted.source.as_ptr() == Arc::as_ptr(tokens)
             && crypto::are_equal(&accepted.text, presented)
         {
-            return tokens.find_again(&accepted.token);
+            return Some(accepted.token.clone());
         }
         let token = tokens.find(presented)?;
         *last = Some(Accepted {
             text: presented.into(),
             token: token.clone(),
+            source: Arc::downgrade(tokens),
         });
-        Some(token)
+        Some(token.clone())
     }
 }
 
