@@ -21,6 +21,8 @@ mod cursor;
 mod feed;
 mod feeds;
 mod merge;
+#[cfg(test)]
+mod tests;
 mod update;
 
 pub use self::cursor::{Cursor, MalformedCursor, RunId, SentWrites, WatchQuery, Witnesses};

@@ -11,6 +11,7 @@ mod inbound;
 mod lists;
 mod local;
 mod short_wait;
+mod watching;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -44,6 +45,7 @@ use crate::messages::causality::{
 };
 use crate::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
 use crate::messages::shared_value::SharedValue;
+use crate::messages::store::PollFeeds;
 use crate::messages::view::{ChangeMap, MapLearned, MapOutcome, SharedTopology};
 use crate::metrics::Metrics;
 use crate::time::Uptime;
@@ -85,6 +87,8 @@ struct Actors {
     /// not reply.
     held_conditions: Option<Vec<Reply<()>>>,
     copy_waiters: Vec<watch::Sender<usize>>,
+    /// The polls of feeds, which get no reply.
+    polls: VecDeque<PollFeeds>,
 }
 
 impl Actors {
@@ -153,7 +157,7 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
         export_snapshot: stub(actors, |_, _| {}),
         read_member_progress: stub(actors, |_, _| {}),
         read_repair: stub(actors, |_, _| {}),
-        poll_feeds: stub(actors, |_, _| {}),
+        poll_feeds: stub(actors, |actors, poll| actors.polls.push_back(poll)),
         read_large_write: stub(actors, |_, _| {}),
         read_view: stub(actors, |_, _| {}),
         add_member: stub(actors, |_, _| {}),
@@ -164,7 +168,7 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
 type CallResult = Result<ForwardResponse, CallError>;
 
 /// A fake transport that answers forwarded requests with prepared responses, in order. Once the
-/// responses run out, a call never returns.
+/// responses run out, a call never returns. Neither does a poll of feeds.
 #[derive(Default)]
 struct FakePeers {
     script: RefCell<VecDeque<CallResult>>,
@@ -189,6 +193,9 @@ impl PeerTransport for FakePeers {
         body: Bytes,
         timeout: Duration,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
+        if call == Call::Feeds {
+            return std::future::pending().boxed_local();
+        }
         assert_eq!(call, Call::Forward);
         self.timeout.set(timeout);
         self.calls
@@ -252,6 +259,7 @@ impl Fixture {
             conditions: Vec::new(),
             held_conditions: None,
             copy_waiters: Vec::new(),
+            polls: VecDeque::new(),
         }));
         let handle = NodeHandle::new(HandleParts {
             edges: edges(&actors),

@@ -29,3 +29,4 @@ mod sharding;
 mod short_wait;
 mod waiting;
 mod wall_time;
+mod watching;

@@ -5,6 +5,7 @@ mod garbage;
 mod persistence;
 mod reads;
 mod repairs;
+mod watching;
 mod writes;
 
 use std::rc::Rc;

@@ -59,3 +59,38 @@ fn render_change(change: KeyChange, cursor: &str) -> impl Iterator<Item = Bytes>
         Some(piece.into())
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::causality::metadata::Metadata;
+    use crate::core::causality::write::Value;
+    use crate::core::id::Key;
+
+    fn put(key: &str, value: &str) -> Vec<Bytes> {
+        let change = KeyChange {
+            key: Key::new(key).unwrap(),
+            state: KeyState::Present(Value::new(value)),
+            metadata: Metadata::default(),
+        };
+        let (event, cursor) = (WatchEvent::Changes(vec![change]), "c".to_owned());
+        render(WatchUpdate { event, cursor }).collect()
+    }
+
+    #[test]
+    fn line_breaks_in_keys_and_values_stay_inside_the_data_line() {
+        let data =
+            r#"{"key":"a\n\nid: x","value":[1,  "\r"],"causal-metadata":{"stamp":0,"clocks":{}}}"#;
+        let expected = format!("event: put\nid: c\ndata: {data}\n\n");
+        assert_eq!(put("a\n\nid: x", "[1,\r\n\"\\r\"]"), [expected]);
+    }
+
+    #[test]
+    fn a_large_value_is_written_in_pieces() {
+        let value = "7".repeat(2 * CHUNK_BYTES + 1);
+        let pieces = put("k", &value);
+        assert_eq!(pieces.len(), 3);
+        let text = String::from_utf8(pieces.concat()).unwrap();
+        assert!(text.contains(&format!(":{value},")) && text.ends_with("}\n\n"));
+    }
+}

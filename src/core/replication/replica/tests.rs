@@ -7,6 +7,7 @@ mod distance;
 mod lag;
 mod missing;
 mod time;
+mod watching;
 
 use super::*;
 use crate::core::causality::metadata::Metadata;
