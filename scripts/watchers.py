@@ -1,0 +1,108 @@
+"""Watchers for scripts/ratios: many idle ones, and one that times the events of causet or etcd.
+
+Not a command of its own. The sockets are raw, so that both stores get the same thin client.
+"""
+
+import base64
+import contextlib
+import json
+import select
+import socket
+import time
+from collections.abc import Iterator
+
+SYNCED = b"event: synced"
+TIMEOUT_SECONDS = 60
+
+
+def request(address: str, method: str, path: str, body: object = None) -> bytes:
+    content = b"" if body is None else json.dumps(body).encode()
+    head = f"{method} {path} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {len(content)}\r\n\r\n"
+    return head.encode() + content
+
+
+def connect(address: str) -> socket.socket:
+    host, port = address.rsplit(":", 1)
+    connection = socket.create_connection((host, int(port)), TIMEOUT_SECONDS)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
+
+
+def receive(connection: socket.socket) -> bytes:
+    if data := connection.recv(1 << 20):
+        return data
+    raise ConnectionError("the server has closed a connection")
+
+
+def read_until(connection: socket.socket, marker: bytes) -> None:
+    received = b""
+    while marker not in received:
+        received += receive(connection)
+
+
+@contextlib.contextmanager
+def idle_watchers(address: str, count: int) -> Iterator[list[socket.socket]]:
+    """Opens watches of `count` different prefixes that no key has, and waits until all are synced."""
+    with contextlib.ExitStack() as stack:
+        watchers = [stack.enter_context(connect(address)) for _ in range(count)]
+        for number, watcher in enumerate(watchers):
+            watcher.sendall(request(address, "GET", f"/watch?prefix=other/{number}/&values=true"))
+        for watcher in watchers:
+            read_until(watcher, SYNCED)
+            watcher.setblocking(False)
+        yield watchers
+
+
+def count_synced(watchers: list[socket.socket]) -> int:
+    """The number of `synced` events since the last call. Fails if a watch has ended."""
+    total = 0
+    for watcher in watchers:
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                total += receive(watcher).count(SYNCED)
+    return total
+
+
+class TimedWatch:
+    """A watch of one key at one member, and a connection that writes the key at another."""
+
+    def __init__(self, writer: str, watcher: str, is_etcd: bool) -> None:
+        self.address, self.is_etcd, self.writes = writer, is_etcd, 0
+        self.writer, self.watcher = connect(writer), connect(watcher)
+        if is_etcd:
+            body = {"create_request": {"key": base64.b64encode(b"timed").decode()}}
+            self.watcher.sendall(request(watcher, "POST", "/v3/watch", body))
+        else:
+            self.watcher.sendall(request(watcher, "GET", "/watch?prefix=timed&values=true"))
+        read_until(self.watcher, b'"created":true' if is_etcd else SYNCED)
+
+    def write(self) -> tuple[float, float]:
+        """Microseconds from the write's acknowledgement to its event, and from its request to its event."""
+        self.writes += 1
+        # Both stores return this text unchanged, because it is also valid base64.
+        value = f"{self.writes:0100d}"
+        if self.is_etcd:
+            body = {"key": base64.b64encode(b"timed").decode(), "value": value}
+            message = request(self.address, "POST", "/v3/kv/put", body)
+        else:
+            message = request(self.address, "PUT", "/kvs/timed", {"value": value})
+        awaited = {self.writer: b"HTTP/1.1 20", self.watcher: value.encode()}
+        received = dict.fromkeys(awaited, b"")
+        arrived: dict[socket.socket, float] = {}
+        sent = time.perf_counter()
+        self.writer.sendall(message)
+        while len(arrived) < len(awaited):
+            readable = select.select(list(awaited), [], [], TIMEOUT_SECONDS)[0]
+            now = time.perf_counter()
+            if not readable:
+                raise TimeoutError(f"a write or its event is missing: {received[self.writer]!r}")
+            for connection in readable:
+                received[connection] += receive(connection)
+                if awaited[connection] in received[connection]:
+                    arrived.setdefault(connection, now)
+        event = arrived[self.watcher]
+        return 1e6 * (event - arrived[self.writer]), 1e6 * (event - sent)
+
+    def close(self) -> None:
+        self.writer.close()
+        self.watcher.close()
