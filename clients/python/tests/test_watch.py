@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import itertools
 import json
 import pathlib
@@ -10,6 +11,7 @@ import tempfile
 import threading
 import time
 import unittest
+import weakref
 from typing import Any
 from unittest import mock
 
@@ -292,7 +294,13 @@ class Closing(WatchTest):
         watch.close()
         self.assertEqual((list(watch), watch.cursor), ([], "r"))
 
-    def test_a_dropped_watch_closes_its_connection(self) -> None:
+    def test_a_dropped_watch_closes_its_connection_without_the_cycle_collector(self) -> None:
+        gc.disable()
+        self.addCleanup(gc.enable)
         node = self.node(stream(reset()))
-        next(causet.Session(node.address).watch())
+        with Nobody() as nobody:
+            watch = causet.Session([nobody.address, node.address]).watch()
+        dropped = weakref.ref(watch)
+        del watch
+        self.assertIsNone(dropped())
         until(lambda: not node.has_client())

@@ -52,16 +52,18 @@ class Dialer:
         is a value of `time.monotonic`.
         """
         addresses = self._resolve(min(timeout, deadline - time.monotonic()))
-        error: OSError = TimeoutError("timed out")
         for tried, address in enumerate(addresses):
             share = (deadline - time.monotonic()) / (len(addresses) - tried)
             if share <= 0:
                 break
             try:
                 return socket.create_connection((address, self._port), min(timeout, share))
-            except OSError as failure:
-                error = failure
-        raise error
+            except OSError:
+                # An error in a variable would form a cycle with this frame, and keep the callers'
+                # sockets open until the next garbage collection.
+                if tried + 1 == len(addresses) or time.monotonic() >= deadline:
+                    raise
+        raise TimeoutError("timed out")
 
     def _resolve(self, timeout: float) -> list[str]:
         if is_ip_address(self._host):

@@ -20,7 +20,7 @@ from typing import Any, final
 from .attempt import Needed
 from .background import in_background
 from .cluster import PAUSE, PAUSE_MAX, REST
-from .errors import Error, Refused, TlsError, Unavailable, Undecodable
+from .errors import Error, Undecodable
 from .event_parser import Message
 from .event_stream import StreamEnded
 from .events import Event, decode_event
@@ -132,13 +132,7 @@ class Watch(Iterator[Event]):
         """Pauses, and then tries the nodes for the length of one call."""
         wait([self._source.closed], self._pause_s)
         self._pause_s = min(2 * self._pause_s, PAUSE_MAX)
-        try:
-            self._connect(functools.partial(self._source.open, self._resume_from, self._last_node))
-        except (Unavailable, TlsError):
-            pass
-        except Refused as refusal:
-            if refusal.status != 429:
-                raise
+        self._connect(functools.partial(self._source.reopen, self._resume_from, self._last_node))
 
     def _review_node(self, node: Node, synced: Event) -> None:
         """Starts a survey or takes its result. The stream is read while a survey runs."""

@@ -15,7 +15,7 @@ from urllib.parse import quote, urlencode
 
 from .attempt import Attempt, Needed, Operation, Rejected, Undeliverable
 from .cluster import SILENCE, Cluster
-from .errors import Error, Happened
+from .errors import Error, Happened, Refused, TlsError, Unavailable
 from .event_stream import EventStream, StreamEnded
 from .events import decode_event
 from .node import Failure, Node, Request
@@ -66,6 +66,17 @@ class WatchSource:
             return self._request(node, Request("GET", self._watch.path, b"", header, is_stream=True), limits)
 
         return self._cluster.run(self._watch, attempt, self._deadline, last)
+
+    def reopen(self, start: str | Needed, last: Node | None) -> Connection | None:
+        """Like `open`, but returns None after a failure that may pass."""
+        try:
+            return self.open(start, last)
+        except (Unavailable, TlsError):
+            return None
+        except Refused as refusal:
+            if refusal.status == 429:
+                return None
+            raise
 
     def open_at(self, nodes: list[Node], cursor: str) -> Connection | None:
         """Tries each of the nodes once. Returns None if all refuse, for any reason."""
