@@ -12,6 +12,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("put k 1", "write grant"),
     ("delete k", "write grant"),
     ("list", "read grant"),
+    ("watch", "read grant"),
     ("status", "monitor grant"),
     ("view", "monitor grant"),
     ("view remove 127.0.0.1:1", "admin grant"),

@@ -77,6 +77,7 @@ impl Watch {
                 prefix: prefix.to_owned(),
                 values: true,
                 cursor: None,
+                is_listing: false,
             },
             next: None,
             interruption: Interruption::default(),

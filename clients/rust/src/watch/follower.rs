@@ -114,7 +114,9 @@ impl Follower {
             self.subscription.cursor = received.cursor;
         }
         self.is_at_rest = matches!(received.event, Event::Synced { .. });
+        self.subscription.is_listing |= matches!(received.event, Event::Reset);
         if let Event::Synced { unreachable } = received.event {
+            self.subscription.is_listing = false;
             if !self.choice.reported(unreachable, Instant::now()) {
                 self.survey = None;
             } else if self.survey.is_none() {

@@ -25,6 +25,8 @@ pub(super) struct Subscription {
     pub(super) prefix: String,
     pub(super) values: bool,
     pub(super) cursor: Option<String>,
+    /// True from a `reset` to the next `synced`. A cursor from that time starts the watch again.
+    pub(super) is_listing: bool,
 }
 
 impl Subscription {
@@ -52,7 +54,7 @@ impl Job for Subscription {
     async fn run(&self, attempt: &mut Attempt<'_>) -> Result<EventStream, Setback> {
         let (watch, start) = (self.operation(), Instant::now());
         // A cursor has its own dependencies. Those of the session would only rule out more nodes.
-        let connection = if self.cursor.is_some() {
+        let connection = if self.cursor.is_some() && !self.is_listing {
             attempt.open(&watch, &Envelope::default()).await?
         } else {
             let merging = self.merging_read();

@@ -112,6 +112,14 @@ async fn the_session_s_metadata_is_sent_only_without_a_cursor() {
 }
 
 #[tokio::test]
+async fn an_interrupted_listing_starts_again_with_the_session_s_metadata() {
+    let (session, [_, other]) = nodes([&[Events(RESET)], &[Streams(SYNCED, "")]]).await;
+    session.restore(r#"{"a":1}"#).unwrap();
+    expect(&mut session.watch(""), &["reset", "synced 0"]).await;
+    assert!(other.requests()[0].contains("\r\ncausal-metadata: {\"a\":1}\r\n"));
+}
+
+#[tokio::test]
 async fn a_cut_off_or_malformed_event_is_dropped_and_another_node_resumes_before_it() {
     let (a, b) = (put("a", "1"), put("b", "2"));
     let cut_off = Events(joined(&[&a, &b[..b.len() - 1]]));
