@@ -3,10 +3,11 @@
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
-use super::metadata::timestamp_in;
+use super::metadata::{Metadata, timestamp_in};
 use super::proxy::Proxy;
 use super::replica::{Replica, ReplicaBuilder};
-use super::waiting::{TIMEOUT, eventually};
+use super::requests;
+use super::waiting::{TIMEOUT, eventually, until};
 
 /// The IP address of the proxy. A replica behind the proxy advertises this address, but listens on
 /// `INNER`.
@@ -157,6 +158,39 @@ impl Cluster {
                 all.then_some(()).ok_or((self[node].name(), watermarks))
             })
         });
+    }
+
+    /// Waits until the GC horizon of every node has passed the time of this call. It writes and
+    /// deletes keys with the prefix `horizon` in every shard, and waits for their collection.
+    #[track_caller]
+    pub(crate) fn await_gc_horizon(&self) {
+        self.await_gc_horizon_of(&(0..self.replicas.len()).collect::<Vec<_>>());
+    }
+
+    /// Like [`Cluster::await_gc_horizon`], for these nodes only.
+    #[track_caller]
+    pub(crate) fn await_gc_horizon_of(&self, nodes: &[usize]) {
+        let replicas: Vec<&Replica> = nodes.iter().map(|&node| &self[node]).collect();
+        let writer = replicas[0];
+        let shards = writer.fetch("/shard/ids").json()["shard-ids"].take();
+        let mut unmarked = shards.as_array().expect("a list of shards").clone();
+        let mut keys = (0..).map(|number| format!("horizon{number}"));
+        while let Some(key) = keys.next().filter(|_| !unmarked.is_empty()) {
+            let created = writer.put(&key, "0", &Metadata::none()).expect_status(201);
+            let delete = requests::delete(&key, &created.metadata()).header("Prefer", "wait=15");
+            let deleted = writer.request(&delete).expect_status(200).metadata();
+            for replica in &replicas {
+                replica.get_waiting(&key, &deleted).expect_status(404);
+            }
+            // An unsharded cluster names no shard.
+            let marked = created.json()["shard-id"].take();
+            unmarked.retain(|shard| !marked.is_null() && *shard != marked);
+        }
+        for replica in replicas {
+            until(TIMEOUT, "the tombstones are collected", || {
+                replica.digest()["tombstones"] == 0
+            });
+        }
     }
 
     /// Waits until all replicas of each shard hold the same data.

@@ -197,10 +197,21 @@ impl Connection {
         Response::read(&mut self.stream)
     }
 
-    /// Reads the response to a HEAD request. Such a response has no body, even if its headers
-    /// announce one.
+    /// Reads only the status and the headers. That is the whole response to a HEAD request, even if
+    /// the headers announce a body.
     pub(crate) fn read_head(&mut self) -> io::Result<Response> {
         read_head(&mut self.stream)
+    }
+
+    /// Reads the rest of a response whose `head` came from [`Connection::read_head`].
+    pub(crate) fn read_body(&mut self, mut head: Response) -> io::Result<Response> {
+        head.body = read_body(&mut self.stream, &head)?;
+        Ok(head)
+    }
+
+    /// Appends the next chunk of a chunked response to `body`. Returns false after the last chunk.
+    pub(crate) fn read_chunk(&mut self, body: &mut Vec<u8>) -> io::Result<bool> {
+        read_chunk(&mut self.stream, body)
     }
 
     /// True if the server has sent data or closed the connection. Does not block.

@@ -1,0 +1,68 @@
+//! A real nginx in front of a replica, with the default settings for a proxy.
+
+use std::fs;
+use std::process::Command;
+
+use super::endpoint::Endpoint;
+use super::files::{TempDir, path_in, temp_dir};
+use super::process::Process;
+use super::{http, ports, tools};
+
+/// A running nginx. Dropping it kills the process.
+#[derive(Debug)]
+pub(crate) struct Nginx {
+    /// The address of the proxy, with the token for the replica.
+    pub(crate) endpoint: Endpoint,
+    _process: Process,
+    _prefix: TempDir,
+}
+
+impl Nginx {
+    /// Starts a proxy for `upstream`, which must serve plain HTTP. Returns `None` if nginx is
+    /// missing, and the test must then be skipped.
+    pub(crate) fn in_front_of(upstream: &Endpoint) -> Option<Self> {
+        // On Debian, only root has `/usr/sbin` in its `PATH`.
+        let mut programs = ["nginx", "/usr/sbin/nginx"].into_iter();
+        let program = programs.find(|program| tools::succeeds(program, &["-v"]));
+        let mut command = Command::new(tools::require(
+            "nginx (Debian package `nginx-light`)",
+            program,
+        )?);
+        let (prefix, mut endpoint) = (temp_dir(), upstream.clone());
+        endpoint.address = ports::loopback(ports::take());
+        let file = path_in(&prefix, "nginx.conf");
+        fs::write(&file, configuration(&endpoint, upstream)).expect("a writable directory");
+        command.args(["-p", &path_in(&prefix, ""), "-c", &file]);
+        let process = Process::spawn(command);
+        http::await_status(&endpoint, "/health", 200);
+        Some(Self {
+            endpoint,
+            _process: process,
+            _prefix: prefix,
+        })
+    }
+}
+
+/// Apart from `proxy_pass`, the directives only keep nginx in one process and inside its prefix.
+fn configuration(proxy: &Endpoint, upstream: &Endpoint) -> String {
+    let (listen, upstream) = (proxy.address, upstream.url());
+    format!(
+        "daemon off;
+        master_process off;
+        pid nginx.pid;
+        error_log stderr;
+        events {{}}
+        http {{
+            access_log off;
+            client_body_temp_path body;
+            proxy_temp_path proxy;
+            fastcgi_temp_path fastcgi;
+            scgi_temp_path scgi;
+            uwsgi_temp_path uwsgi;
+            server {{
+                listen {listen};
+                location / {{ proxy_pass {upstream}; }}
+            }}
+        }}"
+    )
+}
