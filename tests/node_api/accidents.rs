@@ -87,16 +87,16 @@ fn create(replica: &Replica, key: &str, body: &Value, metadata: &Metadata) -> Me
 }
 
 /// Prepares a node whose data directory is `volume-N` in `dir`, where N is `node`.
-fn on_volume(dir: &TempDir, node: usize) -> ReplicaBuilder {
+pub(super) fn on_volume(dir: &TempDir, node: usize) -> ReplicaBuilder {
     Replica::builder().settings(&[("data-dir", &volume(dir, node))])
 }
 
-fn volume(dir: &TempDir, node: usize) -> String {
+pub(super) fn volume(dir: &TempDir, node: usize) -> String {
     path_in(dir, &format!("volume-{node}"))
 }
 
 /// Starts a cluster and waits until all its nodes are connected to each other.
-fn start(builders: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
+pub(super) fn start(builders: impl IntoIterator<Item = ReplicaBuilder>) -> Cluster {
     let cluster = Cluster::spawn(builders.into_iter().collect());
     cluster.await_ready();
     cluster.await_links(TIMEOUT);

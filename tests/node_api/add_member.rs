@@ -18,7 +18,7 @@ fn add(target: &Replica, shard: &str, node: &str) -> Response {
 }
 
 /// Starts a node without `SHARD_COUNT`, and waits until it is in all views and in no shard.
-fn start_newcomer(cluster: &Cluster) -> Replica {
+pub(super) fn start_newcomer(cluster: &Cluster) -> Replica {
     let newcomer = Replica::builder().view(cluster.names().join(",")).start();
     let seen = |replica: &Replica| replica.view().contains(&newcomer.name());
     until(TIMEOUT, "all replicas see the newcomer", || {

@@ -8,7 +8,7 @@ use crate::support::{Cluster, Metadata, Replica, Request, Response, slots};
 
 /// Sends a conditional PUT of `value`, or a conditional DELETE if `value` is `None`. `read` is the
 /// metadata of an earlier response about the key, and goes into the `if-unchanged` field.
-fn write_if_unchanged(
+pub(super) fn write_if_unchanged(
     replica: &Replica,
     key: &str,
     value: Option<u64>,

@@ -5,7 +5,12 @@ use serde_json::{Value, json};
 use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually};
 
 #[track_caller]
-fn put_with_ttl(replica: &Replica, key: &str, ttl: &str, metadata: &Metadata) -> Response {
+pub(super) fn put_with_ttl(
+    replica: &Replica,
+    key: &str,
+    ttl: &str,
+    metadata: &Metadata,
+) -> Response {
     let body = format!(
         r#"{{"value":1,"ttl":{ttl},"causal-metadata":{}}}"#,
         metadata.text()

@@ -22,7 +22,7 @@ const PAST_FORGET_DELAY: Duration = Duration::from_secs(8);
 const REMOVED: &str = "Replica was removed from the view";
 
 #[track_caller]
-fn forget(target: &Replica, address: &str) -> Response {
+pub(super) fn forget(target: &Replica, address: &str) -> Response {
     let body = json!({"socket-address": address, "forget": true}).to_string();
     target.request(&Request::new("DELETE", "/view").body(body))
 }

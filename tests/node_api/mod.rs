@@ -52,5 +52,6 @@ mod startup;
 mod stored;
 mod timing;
 mod values;
+mod watch;
 mod write_concern;
 mod zones;

@@ -32,6 +32,7 @@ fn metrics_are_prometheus_text_and_cover_every_component() {
         "keys",
         "tombstones",
         "bytes",
+        "watch",
     ];
     for word in words {
         assert!(
@@ -129,7 +130,7 @@ fn malformed_peer_messages_change_nothing() {
     let replica = Replica::start();
     replica.create("k", "1");
     let before = (replica.data_summary(), replica.view());
-    for call in ["write", "join", "forward", "report"] {
+    for call in ["write", "join", "forward", "report", "feeds"] {
         for body in [
             &b""[..],
             b"{}",

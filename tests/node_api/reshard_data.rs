@@ -12,7 +12,7 @@ use crate::support::{
     Cluster, Metadata, Replica, Request, Response, TIMEOUT, requests, slots, until,
 };
 
-fn reshard(replica: &Replica, shards: usize) -> Response {
+pub(super) fn reshard(replica: &Replica, shards: usize) -> Response {
     let body = json!({ "shard-count": shards }).to_string();
     replica.request(&Request::new("PUT", "/shard/reshard").body(body))
 }

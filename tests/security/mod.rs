@@ -14,3 +14,4 @@ mod routes;
 mod setup;
 mod tokens;
 mod tokens_file;
+mod watch;

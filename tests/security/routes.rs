@@ -122,6 +122,7 @@ fn walk(caller: &str, endpoint: &Endpoint) {
             let Some((status, error)) = refusal(caller, allowed) else {
                 let statuses: &[u16] = match allowed {
                     Some(_) if target == "/kvs/app1" => &[400, 404],
+                    Some(_) if target.starts_with("/watch") => &[400],
                     Some(_) if matches!(method, "GET" | "HEAD") => &[200],
                     Some(_) => &[400],
                     None => &[404, 405],
