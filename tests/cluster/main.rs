@@ -14,4 +14,5 @@ mod seeds;
 mod several_faults;
 mod simulation;
 mod steady;
+mod watch;
 mod wrong_clocks;

@@ -40,6 +40,8 @@ pub struct RecentDeletes {
     /// In the order in which they were recorded.
     entries: VecDeque<Entry>,
     complete_after: Timestamp,
+    /// The latest `absent_from` of any entry so far.
+    latest: Timestamp,
     bytes: usize,
     now: Millis,
 }
@@ -60,6 +62,11 @@ impl RecentDeletes {
     /// Returns the timestamp above which the record has every collected tombstone.
     pub fn complete_after(&self) -> Timestamp {
         self.complete_after
+    }
+
+    /// Returns a timestamp that no collected tombstone exceeds, whether or not it has an entry.
+    pub fn collected_upto(&self) -> Timestamp {
+        self.latest.max(self.complete_after)
     }
 
     /// Returns the memory that the entries take.
@@ -95,6 +102,7 @@ impl RecentDeletes {
             absent_from,
             recorded_at: self.now,
         };
+        self.latest = self.latest.max(absent_from);
         self.bytes += entry.bytes();
         self.entries.push_back(entry);
         self.drop_while(|_, bytes| bytes > Self::BYTES_MAX);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::core::causality::metadata::Metadata;
-use crate::core::causality::write::{Dependencies, Version};
+use crate::core::causality::write::{Content, Dependencies, Version};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Generation;
 
@@ -58,8 +58,9 @@ impl SentWrites {
         let id = version.id;
         self.writes.clock.raise(id.writer, id.timestamp);
         // The time of a delete is its write's timestamp, which says nothing about the present.
-        let deadline = version.absent_from().filter(|it| *it > id.timestamp);
-        if let Some(deadline) = deadline.filter(|_| version.value_at(now).is_none()) {
+        if let Content::Expiring(_, deadline) | Content::Expired(deadline) = version.content
+            && version.value_at(now).is_none()
+        {
             self.expired_upto = self.expired_upto.max(deadline);
         }
     }

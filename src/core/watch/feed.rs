@@ -162,6 +162,7 @@ impl Feed {
             cost: EXAMINED_COST,
             now: progress.now.max(self.expired_upto),
             stable: &progress.stable,
+            collected_upto: store.recent_deletes().collected_upto(),
             values: self.query.values,
         };
         // A busy prefix must not stop the scan, nor a long scan let the due keys pile up.
@@ -233,6 +234,7 @@ struct BatchBuilder<'a> {
     cost: usize,
     now: Timestamp,
     stable: &'a Watermark,
+    collected_upto: Timestamp,
     values: bool,
 }
 
@@ -260,10 +262,10 @@ impl BatchBuilder<'_> {
             metadata.timestamp = metadata.timestamp.max(absent_from.unwrap_or_default());
             metadata.prune(self.stable, |_, _| false);
         } else {
-            // The store collects only tombstones at or below the stable watermark.
-            let stable = self.stable.highest();
-            self.batch.sent.writes.base = stable;
-            (metadata.timestamp, Arc::make_mut(&mut metadata.deps).base) = (stable, stable);
+            // After a repair, the store can have collected tombstones above the stable watermark.
+            let base = self.stable.highest().max(self.collected_upto);
+            self.batch.sent.writes.base = base;
+            (metadata.timestamp, Arc::make_mut(&mut metadata.deps).base) = (base, base);
         }
         metadata.read_token = read_token(key, value.and(version).map(|version| version.id));
         let shown = value.filter(|_| self.values);
