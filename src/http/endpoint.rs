@@ -10,8 +10,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use actix_http::ConnectionType;
+use actix_web::body::{BodySize, MessageBody};
 use actix_web::http::header::{HeaderValue, RETRY_AFTER};
-use actix_web::http::{Method, StatusCode};
+use actix_web::http::{Method, StatusCode, Version};
 use actix_web::web::{self, Data, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use tokio::time::Instant;
@@ -151,8 +152,17 @@ impl Endpoint {
                 .headers_mut()
                 .insert(RETRY_AFTER, HeaderValue::from_static("1"));
         }
+        // actix-web would send chunks even to an HTTP/1.0 client, which does not know them.
+        let ends_by_close =
+            http.version() < Version::HTTP_11 && response.body().size() == BodySize::Stream;
+        if ends_by_close {
+            response.head_mut().no_chunking(true);
+        }
         // actix-web closes the connection after an upgrade offer, but would not announce that.
-        if is_body_unread || http.head().connection_type() == ConnectionType::Upgrade {
+        if is_body_unread
+            || ends_by_close
+            || http.head().connection_type() == ConnectionType::Upgrade
+        {
             response
                 .head_mut()
                 .set_connection_type(ConnectionType::Close);

@@ -5,7 +5,6 @@ use std::future::ready;
 use std::rc::Rc;
 
 use actix_web::HttpResponse;
-use actix_web::http::Version;
 use actix_web::http::header::CACHE_CONTROL;
 use futures::{StreamExt, stream};
 
@@ -34,17 +33,13 @@ pub(in crate::http) async fn watch(request: &Request<'_>) -> Result<HttpResponse
     let pieces = updates
         .take_while(move |_| ready(is_granted()))
         .flat_map(|update| stream::iter(events::render(update)));
-    let mut response = HttpResponse::Ok()
+    Ok(HttpResponse::Ok()
         .content_type("text/event-stream")
         // Proxies must neither cache, compress nor buffer the stream. nginx needs its own header.
         .insert_header((CACHE_CONTROL, "no-store, no-transform"))
         .insert_header(("x-accel-buffering", "no"))
         .force_close()
-        .streaming(pieces.map(Ok::<_, Infallible>));
-    // actix-web would send chunks even to an HTTP/1.0 client, which does not know them.
-    let lacks_chunks = request.http.version() < Version::HTTP_11;
-    response.head_mut().no_chunking(lacks_chunks);
-    Ok(response)
+        .streaming(pieces.map(Ok::<_, Infallible>)))
 }
 
 /// Returns a function that tells whether the request's token may still read `prefix`.

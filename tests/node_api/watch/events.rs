@@ -224,6 +224,16 @@ fn an_http_1_0_client_gets_the_events_without_chunks() {
     );
 }
 
+#[test]
+fn an_http_1_0_client_gets_an_export_without_chunks_too() {
+    let replica = Replica::start();
+    let mut connection = replica.connect();
+    let request = b"GET /internal/v1/export HTTP/1.0\r\nConnection: keep-alive\r\n\r\n";
+    connection.send_start(request).unwrap();
+    let head = connection.read_head().unwrap().expect_status(200);
+    assert_eq!(connection.read_body(head).unwrap().text(), "{\"end\":0}\n");
+}
+
 /// A buffering nginx would hold these few bytes back for longer than the watcher waits.
 #[test]
 fn single_events_pass_through_nginx_with_its_default_settings() {
