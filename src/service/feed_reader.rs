@@ -132,9 +132,10 @@ impl FeedReader {
             1 => state.has_requests() && reader.is_some(),
             _ => false,
         };
-        is_needed.then(|| FeedPoll {
-            reader,
-            ..std::mem::take(&mut state.next_poll)
+        is_needed.then(|| {
+            let poll = std::mem::take(&mut state.next_poll);
+            state.next_poll.number = poll.number + 1;
+            FeedPoll { reader, ..poll }
         })
     }
 

@@ -1,5 +1,7 @@
 //! Scripted histories of watches that resume at another node.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use causet::core::causality::metadata::Metadata;
@@ -9,9 +11,10 @@ use causet::core::watch::{Cursor, KeyChange, KeyState, WatchEvent, WatchQuery};
 use causet::core::wire::forward::KvsMethod;
 use causet::messages::causality::{ClientOutcome, ClientWrite, Operation};
 use causet::service::WatchRequest;
+use causet::sim::network::NetworkConditions;
 use tokio::time::sleep;
 
-use crate::simulation::{Cluster, run};
+use crate::simulation::{Cluster, run, until};
 
 /// Watches all keys at node `at` until the first `synced`. Returns the changes and the cursor.
 ///
@@ -105,5 +108,45 @@ fn the_event_for_a_collected_delete_covers_it_at_a_node_without_a_stable_waterma
         assert_eq!(changes.len(), 1, "{changes:?}");
         assert_eq!(changes[0].state, KeyState::Absent);
         assert!(changes[0].metadata.deps.base >= deleted, "{changes:?}");
+    });
+}
+
+#[test]
+fn polls_that_arrive_twice_cause_no_gap() {
+    run(async {
+        let cluster = Cluster::start_with_shards(4, Some(2), 1);
+        sleep(Duration::from_secs(10)).await;
+        cluster.network.set_conditions(NetworkConditions {
+            duplicate_permille: 300,
+            ..NetworkConditions::RELIABLE
+        });
+        let (router, query) = (cluster.nodes[0].router(), WatchQuery::default());
+        let seen = RefCell::new(BTreeSet::new());
+        let follow = async {
+            let mut request = WatchRequest::default();
+            loop {
+                let mut watch = router.watch(request.clone()).await.unwrap();
+                while let Some(update) = watch.next().await {
+                    request.cursor = Cursor::decode(&update.cursor, &query).unwrap();
+                    if let WatchEvent::Changes(changes) = update.event {
+                        seen.borrow_mut()
+                            .extend(changes.into_iter().map(|it| it.key));
+                    }
+                }
+            }
+        };
+        let write = async {
+            for number in 0..100 {
+                let key = format!("k{number}");
+                cluster.send_simple(1, KvsMethod::Put, &key, "null").await;
+                sleep(Duration::from_millis(200)).await;
+            }
+            until(10_000, "all keys", async || seen.borrow().len() == 100).await;
+        };
+        tokio::select! {
+            biased;
+            () = write => {}
+            () = follow => {}
+        }
     });
 }

@@ -55,11 +55,29 @@ struct Subscription {
     is_wanted: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Reader {
     /// The wanted feeds that have an update, or have ended.
     ready: VecDeque<FeedId>,
     polled_at: u64,
+    /// The number that follows the highest poll number so far.
+    next_number: u64,
+    /// The number of a poll that a later one has overtaken. At most two polls are in flight.
+    overtaken: Option<u64>,
+}
+
+impl Reader {
+    /// Records the number of a poll. Returns false if that poll has arrived before.
+    fn accept_number(&mut self, number: u64) -> bool {
+        if number < self.next_number {
+            return self.overtaken.take_if(|it| *it == number).is_some();
+        }
+        if number > self.next_number {
+            self.overtaken = Some(number - 1);
+        }
+        self.next_number = number.saturating_add(1);
+        true
+    }
 }
 
 type Readers = BTreeMap<ReaderId, Reader>;
@@ -189,15 +207,23 @@ impl Feeds {
         Ok(id)
     }
 
-    /// Records a poll, and returns its reader. Returns `None` if the reader is unknown.
+    /// Records a poll, and returns its reader. Returns `None` if the reader is unknown, or the poll
+    /// is a duplicate.
     pub fn poll(&mut self, poll: &FeedPoll) -> Option<ReaderId> {
         let reader = poll.reader.unwrap_or_else(|| self.add_reader());
-        self.readers.get_mut(&reader)?.polled_at = self.pulses;
+        let state = self.readers.get_mut(&reader)?;
+        if !state.accept_number(poll.number) {
+            return None;
+        }
+        state.polled_at = self.pulses;
         for id in &poll.closed {
             self.remove(*id);
         }
         for id in &poll.wanted {
-            if let Some(subscription) = self.subscriptions.get_mut(id) {
+            // A first poll that arrives twice makes two readers, which must not share a feed.
+            let subscription = self.subscriptions.get_mut(id);
+            let own = subscription.filter(|it| it.reader.is_none_or(|owner| owner == reader));
+            if let Some(subscription) = own {
                 (subscription.reader, subscription.is_wanted) = (Some(reader), true);
                 subscription.enqueue_if_ready(*id, &mut self.readers);
             } else {
@@ -220,7 +246,9 @@ impl Feeds {
         while total_cost < RESPONSE_COST_MAX
             && let Some(id) = (self.readers.get_mut(&reader)).and_then(|it| it.ready.pop_front())
         {
-            let open = self.subscriptions.get_mut(&id).zip(self.progress.as_ref());
+            let subscription = self.subscriptions.get_mut(&id);
+            let own = subscription.filter(|it| it.reader == Some(reader));
+            let open = own.zip(self.progress.as_ref());
             let update = match open.map(|(it, progress)| it.feed.take_batch(store, progress)) {
                 Some(Ok((batch, cost))) => {
                     total_cost += cost;
@@ -270,8 +298,7 @@ impl Feeds {
 
     fn add_reader(&mut self) -> ReaderId {
         let id = ReaderId(self.next_id());
-        let (ready, polled_at) = (VecDeque::new(), self.pulses);
-        self.readers.insert(id, Reader { ready, polled_at });
+        self.readers.insert(id, Reader::default());
         id
     }
 

@@ -82,6 +82,7 @@ struct Owner {
     feeds: Feeds,
     progress: FeedProgress,
     reader: ReaderId,
+    polls: u64,
 }
 
 impl Owner {
@@ -108,6 +109,7 @@ impl Owner {
             feeds,
             progress,
             reader,
+            polls: 1,
         }
     }
 
@@ -168,11 +170,20 @@ impl Owner {
         feed
     }
 
+    /// Returns the reader's next poll, without requests.
+    fn next_poll(&mut self) -> FeedPoll {
+        self.polls += 1;
+        FeedPoll {
+            reader: Some(self.reader),
+            number: self.polls - 1,
+            ..FeedPoll::default()
+        }
+    }
+
     fn want(&mut self, feeds: &[FeedId]) {
         let poll = FeedPoll {
-            reader: Some(self.reader),
             wanted: feeds.to_vec(),
-            closed: Vec::new(),
+            ..self.next_poll()
         };
         assert_eq!(self.feeds.poll(&poll), Some(self.reader));
     }

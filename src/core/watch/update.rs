@@ -26,6 +26,9 @@ pub struct ReaderId(pub u64);
 pub struct FeedPoll {
     /// `None` in the first poll, whose response assigns the ID.
     pub reader: Option<ReaderId>,
+    /// The number of the reader's earlier polls. A poll that arrives twice is refused the second
+    /// time, because one of its two responses has no receiver.
+    pub number: u64,
     /// The feeds that may each send one more update, in this response or a later one.
     pub wanted: Vec<FeedId>,
     /// The feeds whose watches have ended.
@@ -37,7 +40,8 @@ pub struct FeedPoll {
 pub enum PollResponse {
     /// The reader's ID and its updates, of which there may be none.
     Updates(ReaderId, Vec<(FeedId, FeedUpdate)>),
-    /// The node has restarted, or has dropped the reader and its feeds after a long silence.
+    /// The node has restarted, has dropped the reader and its feeds after a long silence, or has
+    /// already had this poll.
     UnknownReader,
 }
 

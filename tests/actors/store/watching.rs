@@ -1,6 +1,7 @@
 //! The feeds of watches: opening them, and the polls that wait for their updates.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use causet::core::id::timestamp::Timestamp;
 use causet::core::store::RepairPage;
@@ -58,8 +59,11 @@ impl Fixture {
     }
 
     fn poll(&self, reader: Option<ReaderId>, wanted: &[FeedId]) -> oneshot::Receiver<PollResponse> {
+        // A reader's numbers only have to increase.
+        static POLLS: AtomicU64 = AtomicU64::new(0);
         let poll = FeedPoll {
             reader,
+            number: POLLS.fetch_add(1, Ordering::Relaxed),
             wanted: wanted.to_vec(),
             closed: Vec::new(),
         };

@@ -54,10 +54,7 @@ fn an_unclaimed_feed_and_a_silent_reader_are_dropped_but_the_feed_of_a_slow_clie
     assert!(owner.batch(slow).checkpoint.is_some());
     (0..11).for_each(|_| owner.second());
     assert!(owner.feeds.is_idle());
-    let poll = FeedPoll {
-        reader: Some(owner.reader),
-        ..FeedPoll::default()
-    };
+    let poll = owner.next_poll();
     assert_eq!(owner.feeds.poll(&poll), None);
 }
 
@@ -69,11 +66,11 @@ fn a_closed_feed_makes_room_for_another() {
         .map(|_| owner.open("k", &start).unwrap())
         .collect();
     assert_eq!(owner.open("", &start), Err(OpenError::Full));
-    owner.feeds.poll(&FeedPoll {
-        reader: Some(owner.reader),
-        wanted: Vec::new(),
+    let poll = FeedPoll {
         closed: feeds[1..].to_vec(),
-    });
+        ..owner.next_poll()
+    };
+    owner.feeds.poll(&poll);
     assert!(owner.open("", &start).is_ok());
     owner.drain(feeds[0]);
     owner.put("k", 1);
@@ -91,4 +88,12 @@ fn no_feed_opens_without_a_key_index_or_a_shard() {
     assert_eq!(unindexed, Err(OpenError::NotReady));
     owner.change_progress(|progress| progress.writer = None);
     assert_eq!(owner.open("", &Cursor::default()), Err(OpenError::NotReady));
+}
+
+#[test]
+fn polls_may_overtake_each_other_but_none_counts_twice() {
+    let mut owner = Owner::new();
+    let polls = [owner.next_poll(), owner.next_poll(), owner.next_poll()];
+    let accepted = [1, 1, 2, 0, 0, 2].map(|at| owner.feeds.poll(&polls[at]).is_some());
+    assert_eq!(accepted, [true, false, true, true, false, false]);
 }
