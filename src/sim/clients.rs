@@ -15,19 +15,15 @@ use crate::core::id::writer::{WriteId, Writer};
 use crate::core::wire::forward::{KvsOperation, KvsOutcome, KvsRequest, KvsResponse, Wait};
 use crate::service::ServiceError;
 
-/// An upper bound on the time to live of simulated values, in milliseconds.
-pub const TTL_MAX_MS: u64 = 1_000;
-
 /// Returns the time to live for the PUT with this ID, or `None` if its value never expires. One in
 /// eight PUTs has a time to live.
-fn ttl_ms(id: usize) -> Option<u64> {
-    let ttl_ms = 100 + (id as u64 * 137) % (TTL_MAX_MS - 100);
-    (id % 8 == 3).then_some(ttl_ms)
+fn ttl_ms(id: u64, max_ms: u64) -> Option<u64> {
+    expires(OperationId(id)).then_some(100 + (id * 137) % (max_ms - 100))
 }
 
 /// True if the PUT with this ID writes a value that expires.
 pub(super) fn expires(id: OperationId) -> bool {
-    usize::try_from(id.0).is_ok_and(|id| ttl_ms(id).is_some())
+    id.0 % 8 == 3
 }
 
 /// True if the write with this ID requires its key to be unchanged since the client's last read.
@@ -350,7 +346,7 @@ fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation
             let put = KvsOperation::Put {
                 key,
                 value,
-                ttl_ms: ttl_ms(id),
+                ttl_ms: ttl_ms(id as u64, planned.ttl_max_ms),
             };
             (
                 put,

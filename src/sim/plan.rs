@@ -288,6 +288,8 @@ pub struct PlannedRequest {
     pub foreign_read_ahead_ms: Option<u64>,
     /// The number of bytes that are added to the value of a PUT.
     pub padding_bytes: usize,
+    /// An upper bound on the time to live, if the request is a PUT that gets one. More than 100.
+    pub ttl_max_ms: u64,
 }
 
 /// The operation of a planned request.
@@ -323,6 +325,12 @@ impl Plan {
         let automatic = self.cluster.forget_after_ms.or(self.cluster.tombstones_max);
         let mut faults = self.faults.iter();
         automatic.is_some() || faults.any(|it| matches!(it.event, Fault::Forget(..)))
+    }
+
+    /// Returns an upper bound on the time to live of the plan's values.
+    pub fn ttl_max_ms(&self) -> u64 {
+        let bounds = self.operations.iter().map(|it| it.event.ttl_max_ms);
+        bounds.fold(TTL_MAX_MS, u64::max)
     }
 
     /// True if the plan discards a disk, and with it any data that has no other copy.
@@ -400,7 +408,8 @@ impl Plan {
         accidents::with_accidents(self.on_disks())
     }
 
-    /// Adds watching clients and some deletes. Their traffic changes the timing of the whole run.
+    /// Adds watching clients, some deletes, and in some plans longer times to live. The watchers'
+    /// traffic changes the timing of the whole run.
     #[must_use]
     pub fn with_watchers(self) -> Self {
         watchers::with_watchers(self)
@@ -410,6 +419,9 @@ impl Plan {
 /// Every node considers a timestamp too far in the future if it is this many milliseconds ahead of
 /// virtual time (protocol §3).
 pub const FAR_FUTURE_MS: u64 = 600_000;
+
+/// The usual upper bound on the time to live of values.
+const TTL_MAX_MS: u64 = 1_000;
 
 /// The number of simulated clients.
 pub const CLIENTS: usize = 10;

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::{
     Action, CLIENTS, ClusterConfig, FAR_FUTURE_MS, Fault, FaultKind, MetadataSource, Plan,
-    PlannedRequest, Timed,
+    PlannedRequest, TTL_MAX_MS, Timed,
 };
 use crate::sim::network::NetworkConditions;
 
@@ -181,8 +181,8 @@ impl PlanBuilder {
             }
             FaultKind::Flapping => self.add_flapping(),
             FaultKind::Crash => {
-                let node = self.random_node();
-                self.add_crash(node);
+                let (node, at) = (self.random_node(), self.random_start_ms(16_000));
+                self.crash_at(node, at);
             }
             FaultKind::OverlappingCrashes => {
                 let (one, other) = self.random_pair();
@@ -347,11 +347,6 @@ impl PlanBuilder {
         self.schedule(at_ms, Fault::Partition(group_of));
     }
 
-    fn add_crash(&mut self, node: usize) {
-        let at = self.random_start_ms(16_000);
-        self.crash_at(node, at);
-    }
-
     pub(super) fn crash_at(&mut self, node: usize, at: u64) {
         self.schedule(at, Fault::Crash(node));
         let soon = self.rng.random_bool(0.4);
@@ -415,6 +410,7 @@ impl PlanBuilder {
             wait_s: self.random_wait_s(),
             foreign_read_ahead_ms: None,
             padding_bytes: 0,
+            ttl_max_ms: TTL_MAX_MS,
         };
         self.plan.operations.push(Timed { at_ms, event });
     }

@@ -12,6 +12,8 @@ use super::{Action, Plan};
 const WATCHERS: usize = 3;
 /// The number of deletes that a plan gains.
 const DELETES: usize = 12;
+/// A value that lives this long can expire after a cursor has passed its write.
+const LONG_TTL_MS: u64 = 10_000;
 /// The keys are `k0` to `k199`, and half of all requests go to `k0`.
 const PREFIXES: [&str; 8] = ["", "", "k", "k", "k0", "k1", "k1", "k2"];
 
@@ -67,6 +69,11 @@ pub(super) fn with_watchers(plan: Plan) -> Plan {
         builder.plan.cluster.watch_due_max = Some(builder.rng.random_range(1..8));
     }
     builder.add_deletes_of_written_keys();
+    if builder.rng.random_bool(0.3) {
+        for request in &mut builder.plan.operations {
+            request.event.ttl_max_ms = LONG_TTL_MS;
+        }
+    }
     builder.sort();
     builder.plan
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::super::clients::TTL_MAX_MS;
 use super::super::disk::SLOW_SAVE_US;
 use super::super::network::{NetworkConditions, Route};
 use super::super::samples::{metric_family, parse_samples};
@@ -187,7 +186,7 @@ impl Run {
     /// Returns `None` if they do so in time, and otherwise a description of what remains.
     async fn garbage_after(&mut self, latest: Timestamp) -> Option<String> {
         // Values with a TTL have expired by this time.
-        let latest = Timestamp::from_ms(latest.ms() + TTL_MAX_MS);
+        let latest = Timestamp::from_ms(latest.ms() + self.plan.ttl_max_ms());
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let reached = Instant::now() + Duration::from_millis(behind_ms);
         let until = reached + self.plan.cluster.at_distance(WATERMARK_TIMEOUT);
