@@ -6,13 +6,17 @@ Not a command of its own. The sockets are raw, so that both stores get the same 
 import base64
 import contextlib
 import json
-import select
 import socket
+import struct
 import time
 from collections.abc import Iterator
 
 SYNCED = b"event: synced"
 TIMEOUT_SECONDS = 60
+PAUSE_SECONDS = 0.01
+# Python has no name for this option of Linux.
+SO_TIMESTAMPNS = 35
+TIMESPEC = struct.Struct("ll")
 
 
 def request(address: str, method: str, path: str, body: object = None) -> bytes:
@@ -25,19 +29,28 @@ def connect(address: str) -> socket.socket:
     host, port = address.rsplit(":", 1)
     connection = socket.create_connection((host, int(port)), TIMEOUT_SECONDS)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    connection.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
     return connection
 
 
-def receive(connection: socket.socket) -> bytes:
-    if data := connection.recv(1 << 20):
-        return data
-    raise ConnectionError("the server has closed a connection")
+def receive(connection: socket.socket) -> tuple[bytes, int]:
+    """The next bytes, and the Unix time in nanoseconds at which the kernel received the last of them."""
+    data, controls, _, _ = connection.recvmsg(1 << 16, socket.CMSG_SPACE(TIMESPEC.size))
+    if not data:
+        raise ConnectionError("the server has closed a connection")
+    # The kernel may start to take timestamps only a moment after a socket has asked for them.
+    seconds, nanoseconds = TIMESPEC.unpack(controls[0][2]) if controls else (0, time.time_ns())
+    return data, seconds * 10**9 + nanoseconds
 
 
-def read_until(connection: socket.socket, marker: bytes) -> None:
+def read_until(connection: socket.socket, marker: bytes) -> int:
+    """Reads until `marker` has arrived, and returns the time of that read's data."""
     received = b""
-    while marker not in received:
-        received += receive(connection)
+    while True:
+        data, arrived = receive(connection)
+        received += data
+        if marker in received:
+            return arrived
 
 
 @contextlib.contextmanager
@@ -59,7 +72,7 @@ def count_synced(watchers: list[socket.socket]) -> int:
     for watcher in watchers:
         with contextlib.suppress(BlockingIOError):
             while True:
-                total += receive(watcher).count(SYNCED)
+                total += receive(watcher)[0].count(SYNCED)
     return total
 
 
@@ -86,22 +99,13 @@ class TimedWatch:
             message = request(self.address, "POST", "/v3/kv/put", body)
         else:
             message = request(self.address, "PUT", "/kvs/timed", {"value": value})
-        awaited = {self.writer: b"HTTP/1.1 20", self.watcher: value.encode()}
-        received = dict.fromkeys(awaited, b"")
-        arrived: dict[socket.socket, float] = {}
-        sent = time.perf_counter()
+        sent = time.time_ns()
         self.writer.sendall(message)
-        while len(arrived) < len(awaited):
-            readable = select.select(list(awaited), [], [], TIMEOUT_SECONDS)[0]
-            now = time.perf_counter()
-            if not readable:
-                raise TimeoutError(f"a write or its event is missing: {received[self.writer]!r}")
-            for connection in readable:
-                received[connection] += receive(connection)
-                if awaited[connection] in received[connection]:
-                    arrived.setdefault(connection, now)
-        event = arrived[self.watcher]
-        return 1e6 * (event - arrived[self.writer]), 1e6 * (event - sent)
+        # A client that woke up for the acknowledgement would take a core from the servers.
+        time.sleep(PAUSE_SECONDS)
+        acknowledged = read_until(self.writer, b"HTTP/1.1 20")
+        event = read_until(self.watcher, value.encode())
+        return (event - acknowledged) / 1e3, (event - sent) / 1e3
 
     def close(self) -> None:
         self.writer.close()
