@@ -207,6 +207,9 @@ impl Store {
                 for write in deleted {
                     self.remove(&write.key);
                     self.note_changed(&write.key);
+                    // The peer may have collected a tombstone that this store has not collected yet.
+                    let horizon = part.range_state.gc_horizon.highest();
+                    self.recent_deletes.record(write.key, horizon);
                 }
             }
         }

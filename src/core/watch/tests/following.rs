@@ -53,27 +53,47 @@ fn every_write_makes_its_key_due_once_and_only_its_latest_state_is_sent() {
     assert_eq!(owner.drain(feed), NOTHING, "a superseded write");
 }
 
-#[test]
-fn a_repair_makes_the_keys_due_that_it_writes_or_removes() {
-    let mut owner = Owner::new();
-    owner.put("removed", 1);
-    let feed = owner.follow("");
+/// Returns the full page of a peer that has applied all writes up to 5 ms, and has only `writes`.
+fn full_repair(writes: Vec<Write>) -> RepairPage {
     let mut range_state = RangeState {
         slots: SlotSet::all(),
         ..RangeState::default()
     };
     range_state.coverage.clock.raise(writer(1), at(5));
-    owner.store.apply_page(RepairPage {
+    RepairPage {
         parts: vec![RepairPart {
             range_state,
             collected: Clock::default(),
             full: true,
         }],
-        writes: vec![write("added", 5, Content::Value(number(5)))],
+        writes,
         ..RepairPage::default()
-    });
+    }
+}
+
+#[test]
+fn a_repair_makes_the_keys_due_that_it_writes_or_removes() {
+    let mut owner = Owner::new();
+    owner.put("removed", 1);
+    let feed = owner.follow("");
+    let added = write("added", 5, Content::Value(number(5)));
+    owner.store.apply_page(full_repair(vec![added]));
     owner.note_changes();
     assert_eq!(owner.drain(feed), ["-removed", "added=5"]);
+}
+
+#[test]
+fn a_tombstone_that_a_full_repair_removes_counts_as_collected_at_the_peer_s_horizon() {
+    let mut owner = Owner::new();
+    owner.delete("k", 4);
+    let mut page = full_repair(Vec::new());
+    page.parts[0].range_state.gc_horizon.raise(member(1), at(5));
+    owner.store.apply_page(page);
+    let feed = owner.open("", &since(3)).unwrap();
+    assert_eq!(owner.batch(feed).changes, []);
+    let batch = owner.batch(feed);
+    assert_eq!(describe(&batch), ["-k"]);
+    assert_eq!(batch.changes[0].metadata.deps.base, at(5));
 }
 
 #[test]
