@@ -21,9 +21,9 @@ use super::plan::ClusterConfig;
 use super::samples::{counter_name, parse_samples};
 use super::violation::Violation;
 
-/// The idle time before a measurement. It is long enough for all tombstones to be collected and all
-/// messages to arrive.
-const QUIET_PERIOD: Duration = Duration::from_secs(20);
+/// The idle time before a measurement. It is long enough for all messages to arrive, for all
+/// tombstones to be collected, and for the stores to drop their keys a minute later.
+const QUIET_PERIOD: Duration = Duration::from_secs(80);
 
 /// The parameters of a steady-load run.
 #[derive(Debug, Clone)]
