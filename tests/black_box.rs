@@ -12,7 +12,10 @@
 mod a_containers;
 mod cli;
 mod clients;
+mod console;
+mod deploy;
 mod node_api;
+mod openapi;
 mod security;
 mod support;
 mod verify;

@@ -1,0 +1,1 @@
+//! The files for Prometheus, Grafana, systemd and nginx.

@@ -1,0 +1,1 @@
+//! The OpenAPI description, held against the route table and a running cluster.
