@@ -5,6 +5,7 @@ pub(super) mod keys;
 pub(super) mod list;
 pub(super) mod operator;
 pub(super) mod peer;
+pub(super) mod readiness;
 pub(super) mod shard;
 pub(super) mod view;
 pub(super) mod watch;

@@ -14,7 +14,7 @@ use actix_web::web::{self, Data, ServiceConfig};
 
 use super::endpoint::{BodyKind, Endpoint};
 use super::error::ApiError;
-use super::handlers::{keys, list, operator, peer, shard, view, watch};
+use super::handlers::{keys, list, operator, peer, readiness, shard, view, watch};
 use super::request::Request;
 use super::route::Route;
 use super::state::{SharedState, Worker};
@@ -68,7 +68,7 @@ fn handler(route: Route) -> actix_web::Route {
         Route::AddToView => endpoint.to(view::add),
         Route::RemoveFromView => endpoint.to(view::remove),
         Route::Health => endpoint.to(operator::health),
-        Route::Ready => endpoint.to(operator::ready),
+        Route::Ready => endpoint.to(readiness::ready),
         Route::Metrics => endpoint.to(operator::metrics),
         Route::Digest => endpoint.to(operator::digest),
         Route::Export => endpoint.to(operator::export),

@@ -47,23 +47,6 @@ pub(in crate::http) fn while_loading(request: &HttpRequest) -> Result<HttpRespon
     }
 }
 
-/// `GET /ready`: succeeds if the node is currently serving clients. The reason for a stalled
-/// start names other members, so it needs the grant that `GET /view` needs.
-pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    let readiness = admin::check_ready(request.handle()).await;
-    if readiness == Err(ServiceError::Starting)
-        && request.caller.may(Grants::may_monitor)
-        && let Some(reason) = admin::why_not_started(request.handle()).await
-    {
-        return Err(ApiError::CannotStart(reason));
-    }
-    readiness?;
-    Ok(response::json(
-        StatusCode::OK,
-        &json!({ "status": "ready" }),
-    ))
-}
-
 /// `GET /metrics`: all metrics in the Prometheus text format.
 pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let (metrics, shared) = (request.handle().metrics(), request.shared());
