@@ -1,0 +1,227 @@
+// The interface of causet.js. All durations are in seconds.
+
+/** A JSON value. An integer beyond `Number.MAX_SAFE_INTEGER` is a `bigint`. */
+export type Json = null | boolean | number | bigint | string | Json[] | { [name: string]: Json };
+
+/** Whether a write was applied although its call failed. After "yes", only its response is lost. */
+export type Happened = "no" | "maybe" | "yes";
+
+export interface SessionOptions {
+  /** The access token, or a function that returns it. The function is called for each request. */
+  token?: string | (() => string | Promise<string>) | null;
+  /** The `metadata` of an earlier session, or the `causal-metadata` of one response. */
+  metadata?: object | null;
+  /** A call that no node has served after this time throws `Unavailable`. The default is 10. */
+  deadline?: number;
+  /** Replaces the global `fetch`. */
+  fetch?: (url: string, init: RequestInit) => Promise<Response>;
+}
+
+export interface CallOptions {
+  /** Ends the call, which throws the signal's `reason`. An aborted write may have been applied. */
+  signal?: AbortSignal;
+}
+
+export interface DeleteOptions extends CallOptions {
+  /**
+   * Applies the write only if the key still has this version, and otherwise throws `KeyChanged`.
+   * `null` (`ABSENT`) means that the key does not exist. `undefined` means no condition.
+   */
+  ifUnchanged?: { readonly version: string } | string | null;
+}
+
+export interface PutOptions extends DeleteOptions {
+  /** The key expires after this time. Without it, or with `null`, the key does not expire. */
+  ttl?: number | null;
+  /** Waits about a second for this many replicas to have the write. */
+  replicas?: number;
+}
+
+export interface ListOptions extends CallOptions {
+  prefix?: string;
+  /** Lists only the keys that sort after this one. */
+  after?: string | null;
+  /** Also fetches the values. The default is false. */
+  values?: boolean;
+  /** The most keys in one page: 1 to 1,000, which is the default. */
+  limit?: number;
+}
+
+export interface WatchOptions extends CallOptions {
+  prefix?: string;
+  /** Whether each `put` has the value. The default is true. */
+  values?: boolean;
+  /** Resumes after the event with this cursor. */
+  cursor?: string | null;
+  /** Is called when the stream has ended, and again whenever reconnecting has failed. */
+  onInterrupt?: (cause: CausetError) => void;
+}
+
+export interface Content {
+  /** Reading this property throws `Undecodable` if a number in it is beyond ±1.8e308. */
+  readonly value: Json;
+  /** The value's JSON text, as it was written. */
+  readonly text: string;
+}
+
+/** The state of a key when it was read. */
+export interface Entry extends Content {
+  readonly key: string;
+  /** Opaque. It can be stored, and serves as `ifUnchanged`. */
+  readonly version: string;
+  /** The time until the key expires, or null if it does not. */
+  readonly ttl: number | null;
+}
+
+export interface Written {
+  readonly version: string;
+  /** False if the write replaced a value. */
+  readonly created: boolean;
+  /** The number of replicas known to have the write. It may be less than was asked for. */
+  readonly replicas: number;
+}
+
+/** A listed key. It has `value` and `text` if the list has `values`. */
+export interface Item extends Partial<Content> {
+  readonly key: string;
+}
+
+export interface Page {
+  /** A page can be empty and still not be the last. */
+  readonly items: Item[];
+  /** The `after` of the next page, or null on the last page. */
+  readonly after: string | null;
+}
+
+/** Discard the copy. All keys follow as `put`. */
+export interface ResetEvent {
+  readonly type: "reset";
+  readonly cursor: string;
+}
+
+/** The key exists. The event has `value` and `text` unless the watch has `values: false`. */
+export interface PutEvent extends Partial<Content> {
+  readonly type: "put";
+  readonly key: string;
+  readonly version: string;
+  readonly cursor: string;
+}
+
+/** The key was deleted or has expired. */
+export interface DeleteEvent {
+  readonly type: "delete";
+  readonly key: string;
+  readonly version: string;
+  readonly cursor: string;
+}
+
+/** Every shard has sent all that it had. It repeats about once a second. */
+export interface SyncedEvent {
+  readonly type: "synced";
+  /** The number of owners out of reach. Above 0, the copy may be stale. */
+  readonly unreachable: number;
+  readonly cursor: string;
+}
+
+export type WatchEvent = ResetEvent | PutEvent | DeleteEvent | SyncedEvent;
+
+/** The events of a watch. Leaving a `for await` loop closes it. */
+export interface Watch extends AsyncIterableIterator<WatchEvent> {
+  /** The position after the last event that was returned, or else the initial cursor. */
+  readonly cursor: string | null;
+  /** Closes the connection and ends the iteration, also while it waits for an event. */
+  close(): void;
+}
+
+/** The `ifUnchanged` of a key that does not exist. It is what `get` returns for such a key. */
+export const ABSENT: null;
+
+/** JSON text that `put` sends as it is, as the value or as a part of it. */
+export class RawJson {
+  /** Throws a `SyntaxError` unless the text is one JSON value. */
+  constructor(text: string);
+  readonly text: string;
+}
+
+/**
+ * Reads and writes keys, and never sees a state older than one that it has seen, at any node.
+ * Calls may overlap. A session needs no closing.
+ *
+ * A failed call throws a `CausetError`. A bad argument is a `TypeError` or a `RangeError`.
+ */
+export class Session {
+  /** A node is `HOST:PORT`, which means HTTP, or a URL, which may have a path prefix. */
+  constructor(nodes: string | URL | Iterable<string | URL>, options?: SessionOptions);
+  /** A copy of what the session has seen: a list of `causal-metadata` values. */
+  get metadata(): object[];
+  /** Returns null if the key does not exist. */
+  get(key: string, options?: CallOptions): Promise<Entry | null>;
+  /**
+   * Sets a key to a JSON value or a `RawJson`. A value that JSON would change, such as `NaN`,
+   * `undefined` or a `Map`, is a `TypeError`.
+   *
+   * Without `ifUnchanged`, a write whose response is lost is repeated, and may be applied twice.
+   */
+  put(key: string, value: unknown, options?: PutOptions): Promise<Written>;
+  /** Returns whether the key existed. */
+  delete(key: string, options?: DeleteOptions): Promise<boolean>;
+  /** Lists keys in the order of their UTF-8 bytes. It fetches one page at a time. */
+  list(options?: ListOptions): AsyncIterableIterator<Item>;
+  listPage(options?: ListOptions): Promise<Page>;
+  /**
+   * Follows the keys of a prefix: first their present state, then their changes. The first
+   * iteration connects, and fails like any other call. Afterwards the watch reconnects by itself.
+   * The session depends on the write of each event that the watch has returned.
+   */
+  watch(options?: WatchOptions): Watch;
+  /** Returns what the session has seen as text, for `restore` in any client library. */
+  save(): string;
+  /** Adds what a saved session had seen. */
+  restore(saved: string): void;
+  /** Adds what another session has seen so far. */
+  merge(other: Session): void;
+  /** Returns a session that has seen nothing, with the same nodes and options. */
+  another(): Session;
+}
+
+/** A call has failed. */
+export class CausetError extends Error {
+  constructor(message: string, facts?: { status?: number | null; detail?: string; happened?: Happened });
+  /** The HTTP status, or null if there was no response. */
+  readonly status: number | null;
+  /** The `detail` of the response. It may be empty. */
+  readonly detail: string;
+  readonly happened: Happened;
+}
+
+/** The key does not have the version in `ifUnchanged`. Nothing was applied. */
+export class KeyChanged extends CausetError {
+  constructor(key: string, entry: Entry | null, version: string);
+  readonly key: string;
+  /** The present state. It is null if the key does not exist, or the token may not read it. */
+  readonly entry: Entry | null;
+  /** The `ifUnchanged` for the next attempt. */
+  readonly version: string;
+}
+
+/** A node refused the request, as every node would. After 429 or 507, no other node served it. */
+export class Refused extends CausetError {
+  constructor(asked: string, reason: string, facts: { status: number; detail: string; happened: Happened });
+  /** The `error` of the response. */
+  readonly reason: string;
+}
+
+/** A node rejected the token (401), or does not allow the request (403), and no other served it. */
+export class Denied extends Refused {}
+
+/** A node's certificate is not trusted, and no other node served the call. Not in browsers. */
+export class TlsError extends CausetError {}
+
+/** No node served the call in time, or a conditional write is in doubt: see `happened`. */
+export class Unavailable extends CausetError {}
+
+/** A value has a number that JavaScript cannot represent. Its `text` is still available. */
+export class Undecodable extends CausetError {
+  constructor(key: string, reason: string);
+  readonly key: string;
+}
