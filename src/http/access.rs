@@ -24,6 +24,8 @@ use crate::security::tokens::{self, Grants, Token, TokenCache, Tokens};
 enum Rule {
     /// No condition, not even HTTPS.
     Open,
+    /// HTTPS if the node requires it, but no token. The response is the same on every node.
+    Static,
     /// The sender is a node of this cluster.
     Peers,
     /// The sender has a token with this right.
@@ -46,11 +48,13 @@ enum Right {
 fn rule(route: Route) -> Rule {
     match route {
         Route::Health | Route::Ready => Rule::Open,
+        Route::Console | Route::ConsoleFile | Route::OpenApi => Rule::Static,
         Route::Peer(_) => Rule::Peers,
         Route::ReadKey => Rule::Clients(Right::ReadKey),
         Route::WriteKey => Rule::Clients(Right::WriteKey),
         Route::ListKeys | Route::Watch => Rule::Clients(Right::List),
         Route::Metrics
+        | Route::Status
         | Route::Digest
         | Route::ReadView
         | Route::ShardIds
@@ -119,17 +123,21 @@ fn authorize_on(
         Some(tokens) => authenticate(request, &tokens.current()).map(Caller::Token),
         None => Ok(Caller::Unrestricted),
     };
-    let right = match route.map(rule) {
+    let rule = route.map(rule);
+    let right = match rule {
         Some(Rule::Open) => return Ok(identify().unwrap_or(Caller::Anonymous)),
         Some(Rule::Peers) if is_peer(channel, security) => {
             return Ok(Caller::Unrestricted);
         }
         Some(Rule::Peers) => return Err(Refusal::PeersOnly),
         Some(Rule::Clients(right)) => Some(right),
-        None => None,
+        Some(Rule::Static) | None => None,
     };
     if channel == Channel::Plain && security.requires_tls {
         return Err(Refusal::TlsRequired);
+    }
+    if rule == Some(Rule::Static) {
+        return Ok(Caller::Anonymous);
     }
     let caller = identify()?;
     if let (Caller::Token(token), Some(right)) = (&caller, right)
@@ -238,6 +246,8 @@ mod tests {
         [&calls[..], &[Route::Health, Route::Ready]].concat()
     }
 
+    const STATIC: [Route; 3] = [Route::Console, Route::ConsoleFile, Route::OpenApi];
+
     #[test]
     fn a_peer_needs_a_token_for_the_routes_of_clients() {
         let security = Security {
@@ -245,9 +255,11 @@ mod tests {
             tokens: Some(Reloaded::fixed(Tokens::default())),
             ..Security::default()
         };
-        assert_eq!(allowed(Channel::Peer, &security), for_peers());
+        let for_peers = [&for_peers()[..], &STATIC].concat();
+        assert_eq!(allowed(Channel::Peer, &security), for_peers);
         for channel in [Channel::Plain, Channel::Tls] {
-            assert_eq!(allowed(channel, &security), [Route::Health, Route::Ready]);
+            let open = [&[Route::Health, Route::Ready][..], &STATIC].concat();
+            assert_eq!(allowed(channel, &security), open);
         }
     }
 

@@ -30,6 +30,8 @@ mod endpoint;
 mod error;
 mod handlers;
 mod json;
+#[cfg(test)]
+mod openapi;
 mod request;
 mod response;
 mod route;

@@ -52,11 +52,19 @@ pub enum Route {
     KeyCount,
     /// Adds an owner to a shard.
     AddMember,
+    /// Returns the state of all members, and the verdict on it.
+    Status,
+    /// Returns the console's page, if the request accepts HTML.
+    Console,
+    /// Returns a file of the console.
+    ConsoleFile,
+    /// Returns the OpenAPI description.
+    OpenApi,
 }
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 29] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::Peer(Call::Forward),
@@ -82,6 +90,10 @@ impl Route {
         Self::ShardMembers,
         Self::KeyCount,
         Self::AddMember,
+        Self::Status,
+        Self::Console,
+        Self::ConsoleFile,
+        Self::OpenApi,
     ];
 
     /// Returns the path. It may end with a `{parameter}`, which stands for one segment.
@@ -105,6 +117,10 @@ impl Route {
             Self::ShardMembers => "/shard/members/{id}",
             Self::KeyCount => "/shard/key-count/{id}",
             Self::AddMember => "/shard/add-member/{id}",
+            Self::Status => "/status",
+            Self::Console => "/",
+            Self::ConsoleFile => "/console/{file}",
+            Self::OpenApi => "/openapi.json",
         };
         pattern.to_owned()
     }
@@ -130,7 +146,11 @@ impl Route {
             | Self::OwnShard
             | Self::ShardStatus
             | Self::ShardMembers
-            | Self::KeyCount => const { &[Method::GET, Method::HEAD] },
+            | Self::KeyCount
+            | Self::Status
+            | Self::Console
+            | Self::ConsoleFile
+            | Self::OpenApi => const { &[Method::GET, Method::HEAD] },
         }
     }
 

@@ -14,7 +14,7 @@ use actix_web::web::{self, Data, ServiceConfig};
 
 use super::endpoint::{BodyKind, Endpoint};
 use super::error::ApiError;
-use super::handlers::{keys, list, operator, peer, readiness, shard, view, watch};
+use super::handlers::{console, keys, list, operator, peer, readiness, shard, view, watch};
 use super::request::Request;
 use super::route::Route;
 use super::state::{SharedState, Worker};
@@ -34,7 +34,9 @@ pub(super) fn configure_worker(config: &mut ServiceConfig, worker: Worker) {
         let scope = web::scope("").guard(request_guard(route, Some(route.methods())));
         config.service(scope.default_service(handler(route)));
     }
-    for routes in Route::ALL.chunk_by(|a, b| a.pattern() == b.pattern()) {
+    let paths = Route::ALL.chunk_by(|a, b| a.pattern() == b.pattern());
+    // For every request but a browser's, `/` is an unknown path.
+    for routes in paths.filter(|routes| routes[0] != Route::Console) {
         let scope = web::scope("").guard(request_guard(routes[0], None));
         config.service(scope.default_service(wrong_method(routes)));
     }
@@ -80,6 +82,10 @@ fn handler(route: Route) -> actix_web::Route {
         Route::ShardMembers => endpoint.to(shard::members),
         Route::KeyCount => endpoint.to(shard::key_count),
         Route::AddMember => endpoint.to(shard::add_member),
+        Route::Status => endpoint.to(no_such_route),
+        Route::Console => endpoint.to(console::page),
+        Route::ConsoleFile => endpoint.to(console::file),
+        Route::OpenApi => endpoint.to(console::openapi),
     }
 }
 
@@ -110,7 +116,9 @@ fn request_guard(route: Route, methods: Option<&'static [Method]>) -> impl Guard
     let pattern = PathPattern::new(&route.pattern());
     guard::fn_guard(move |context| {
         let head = context.head();
-        methods.is_none_or(|it| it.contains(&head.method)) && pattern.matches(head.uri.path())
+        methods.is_none_or(|it| it.contains(&head.method))
+            && pattern.matches(head.uri.path())
+            && (route != Route::Console || console::accepts_html(&head.headers))
     })
 }
 

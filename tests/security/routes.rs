@@ -38,6 +38,8 @@ const TOKENS: [(&str, &[&str]); 5] = [
 #[derive(Debug, Clone, Copy)]
 enum Allowed {
     Everyone,
+    /// Every caller that does not use plain HTTP.
+    OverTls,
     Peers,
     /// The callers with these names, and the token with all grants.
     Callers(&'static [&'static str]),
@@ -53,6 +55,10 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
     match route {
         Route::Health => (GET, "/health", Allowed::Everyone),
         Route::Ready => (GET, "/ready", Allowed::Everyone),
+        Route::Console => (GET, "/?from=browser", Allowed::OverTls),
+        Route::ConsoleFile => (GET, "/console/causet.js", Allowed::OverTls),
+        Route::OpenApi => (GET, "/openapi.json", Allowed::OverTls),
+        Route::Status => (GET, "/status", MONITOR),
         Route::Peer(Call::Write) => ("POST", "/internal/v1/write", Allowed::Peers),
         Route::Peer(Call::Join) => ("POST", "/internal/v1/join", Allowed::Peers),
         Route::Peer(Call::Forward) => ("POST", "/internal/v1/forward", Allowed::Peers),
@@ -94,6 +100,7 @@ fn refusal(caller: &str, allowed: Option<Allowed>) -> Option<(u16, &'static str)
         (Some(Allowed::Peers), _) => Some((403, "Route is for peers only")),
         (Some(Allowed::Callers(names)), _) if names.contains(&caller) => None,
         (_, "plain" | "plain with a token") => Some((403, "HTTPS is required")),
+        (Some(Allowed::OverTls), _) => None,
         (_, "anonymous" | "unknown" | "peer") => Some((401, "Token is missing or unknown")),
         (None, _) | (_, "all") => None,
         (Some(Allowed::Callers(_)), _) => Some((403, "Token does not grant this request")),
@@ -101,7 +108,10 @@ fn refusal(caller: &str, allowed: Option<Allowed>) -> Option<(u16, &'static str)
 }
 
 fn exchange(connection: &mut Connection, method: &str, target: &str) -> Response {
-    let request = Request::new(method, target);
+    let mut request = Request::new(method, target);
+    if target == contract(Route::Console).1 {
+        request = request.header("Accept", "text/html");
+    }
     if method == "HEAD" {
         connection.send_request(&request).unwrap();
         return connection.read_head().unwrap();

@@ -1,0 +1,1 @@
+//! Holds `openapi.json` against the routes and the errors.
