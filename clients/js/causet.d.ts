@@ -7,8 +7,11 @@ export type Json = null | boolean | number | bigint | string | Json[] | { [name:
 export type Happened = "no" | "maybe" | "yes";
 
 export interface SessionOptions {
-  /** The access token, or a function that returns it. The function is called for each request. */
-  token?: string | (() => string | Promise<string>) | null;
+  /**
+   * The access token, or a function that is asked for it before each request. If the function
+   * fails, or a node rejects its token, the last accepted token stands in. `null` means no token.
+   */
+  token?: string | null | (() => string | null | Promise<string | null>);
   /** The `metadata` of an earlier session, or the `causal-metadata` of one response. */
   metadata?: object | null;
   /** A call that no node has served after this time throws `Unavailable`. The default is 10. */

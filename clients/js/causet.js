@@ -1,1 +1,1893 @@
-export {};
+// The JavaScript client of causet, a causally consistent, replicated key-value store.
+//
+// One module without dependencies, for browsers and Node.js 20. causet.d.ts documents the
+// interface. Each section uses only the sections above it:
+//
+//   errors, JSON, time, access tokens     foundations
+//   nodes                                 one request to one node
+//   attempts                              one call at one node, with proof that metadata arrived
+//   failover                              one call at all nodes
+//   watches, sessions                     the interface
+//
+// "Token" alone means a metadata token: the JSON text of one `causal-metadata`. All times are in
+// seconds.
+//
+// SPDX-License-Identifier: MIT OR Apache-2.0
+
+/** @typedef {import("./causet.js").Json} Json */
+/** @typedef {import("./causet.js").Happened} Happened */
+/** @typedef {import("./causet.js").Entry} Entry */
+/** @typedef {import("./causet.js").WatchEvent} WatchEvent */
+
+// ------------------------------------------------------------------------------------------------
+// Errors
+// ------------------------------------------------------------------------------------------------
+
+// The names are spelled out because a minifier renames classes.
+
+export class CausetError extends Error {
+  name = "CausetError";
+
+  /**
+   * @param {string} message
+   * @param {{status?: number | null, detail?: string, happened?: Happened}} facts
+   */
+  constructor(message, { status = null, detail = "", happened = "no" } = {}) {
+    super(message);
+    this.status = status;
+    this.detail = detail;
+    this.happened = happened;
+  }
+}
+
+export class KeyChanged extends CausetError {
+  name = "KeyChanged";
+
+  /** @param {string} key @param {Entry | null} entry @param {string} version */
+  constructor(key, entry, version) {
+    super(`${JSON.stringify(key)} has changed`, { status: 409 });
+    this.key = key;
+    this.entry = entry;
+    this.version = version;
+  }
+}
+
+export class Refused extends CausetError {
+  name = "Refused";
+
+  /**
+   * @param {string} asked
+   * @param {string} reason
+   * @param {{status: number, detail: string, happened: Happened}} facts
+   */
+  constructor(asked, reason, facts) {
+    const detail = facts.detail && ` (${facts.detail})`;
+    const doubt = earlierAttempt(facts.happened);
+    super(`${asked} was refused: ${facts.status} ${reason}${detail}${doubt}`, facts);
+    this.reason = reason;
+  }
+}
+
+export class Denied extends Refused {
+  name = "Denied";
+}
+
+export class TlsError extends CausetError {
+  name = "TlsError";
+}
+
+export class Unavailable extends CausetError {
+  name = "Unavailable";
+}
+
+export class Undecodable extends CausetError {
+  name = "Undecodable";
+
+  /** @param {string} key @param {string} reason */
+  constructor(key, reason) {
+    super(`the value of ${JSON.stringify(key)} cannot be decoded: ${reason}`);
+    this.key = key;
+  }
+}
+
+/** @param {Happened} happened */
+function earlierAttempt(happened) {
+  return happened === "no" ? "" : "; an earlier attempt may have been done";
+}
+
+// The next four never leave the module. Each ends an attempt at one node.
+
+/** The node has not served the request. Another attempt may succeed. */
+class Failure extends Error {
+  isTimeout = false;
+
+  /**
+   * @param {string} message
+   * @param {Happened} happened
+   * @param {Answer} [answer] Is absent if no complete response has arrived.
+   */
+  constructor(message, happened, answer) {
+    super(message);
+    this.happened = happened;
+    this.answer = answer;
+  }
+}
+
+/** A response without metadata that a retry at the same node would not change. */
+class Rejected extends Error {
+  /** @param {Answer} answer */
+  constructor(answer) {
+    super(`${answer.status} ${answer.reason}`);
+    this.answer = answer;
+  }
+}
+
+/** The path to the node cannot carry the request. Nothing was applied. */
+class Undeliverable extends Error {}
+
+/** The TLS handshake has failed in a way that a retry would not change. Nothing was sent. */
+class HandshakeFailed extends Error {}
+
+/**
+ * Awaits requests that cannot write, so that their failure casts no doubt on the call's write.
+ * @template T
+ * @param {Promise<T>} requests
+ */
+async function harmless(requests) {
+  try {
+    return await requests;
+  } catch (error) {
+    if (error instanceof Failure) error.happened = "no";
+    throw error;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// JSON
+//
+// `JSON.parse` rounds large integers, and `JSON.stringify` drops or replaces what JSON lacks. Both
+// would change a value without a word.
+// ------------------------------------------------------------------------------------------------
+
+/** A node accepts no deeper value. The limit also ends the encoding of a cycle. */
+const DEPTH_MAX = 128;
+/** Matches every text with a number that is an unsafe integer or out of range, and a few more. */
+const SUSPECT_NUMBER = /\d{16}|\d[eE]\+?\d{3}/;
+/** A pair of surrogates is one code point, so only half of a pair matches. */
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
+export class RawJson {
+  /** @param {string} text */
+  constructor(text) {
+    JSON.parse(wellFormed(text, "raw JSON"));
+    this.text = text;
+    Object.freeze(this);
+  }
+}
+
+/**
+ * Returns a string that UTF-8 can represent, or throws.
+ * @param {unknown} text @param {string} what
+ */
+function wellFormed(text, what) {
+  if (typeof text !== "string") throw new TypeError(`${what} is a string, not ${typeof text}`);
+  if (LONE_SURROGATE.test(text)) throw new TypeError(`${what} has a lone surrogate`);
+  return text;
+}
+
+/** @param {unknown} value @returns {value is Record<string, any>} */
+function isObject(value) {
+  return Object.prototype.toString.call(value) === "[object Object]";
+}
+
+/** @param {string} text @returns {Record<string, any> | null} */
+function parseObject(text) {
+  try {
+    const parsed = JSON.parse(text);
+    return isObject(parsed) ? parsed : null;
+  } catch {
+    return null;
+  }
+}
+
+/** @param {any} value @param {string} path @returns {string} */
+function encode(value, path = "value", depth = 0) {
+  if (depth > DEPTH_MAX) {
+    throw new TypeError(`the value is circular, or nested more than ${DEPTH_MAX} levels deep`);
+  }
+  if (value instanceof RawJson) return value.text;
+  if (typeof value === "bigint") return String(value);
+  if (value === null || ["string", "boolean"].includes(typeof value)) return JSON.stringify(value);
+  if (Number.isFinite(value)) {
+    // Plain digits would claim an exactness that the number lacks, and come back as a bigint.
+    return Math.abs(value) > Number.MAX_SAFE_INTEGER ? value.toExponential() : String(value);
+  }
+  const isInvalidDate = value instanceof Date && Number.isNaN(value.getTime());
+  if (typeof value?.toJSON === "function" && !isInvalidDate) {
+    return encode(value.toJSON(), path, depth + 1);
+  }
+  if (Array.isArray(value)) {
+    return `[${Array.from(value, (item, at) => encode(item, `${path}[${at}]`, depth + 1))}]`;
+  }
+  if (isObject(value)) {
+    const member = (/** @type {string} */ name) =>
+      `${JSON.stringify(name)}:${encode(value[name], `${path}.${name}`, depth + 1)}`;
+    return `{${Object.keys(value).map(member)}}`;
+  }
+  const isNamed = value === undefined || typeof value === "number" || isInvalidDate;
+  const what = isNamed ? String(value) : `a ${value.constructor?.name}`;
+  throw new TypeError(`${path} is ${what}, which JSON cannot represent`);
+}
+
+/**
+ * Decodes valid JSON without padding. Throws a `RangeError` if a number is out of range.
+ * @param {string} text @returns {Json}
+ */
+function decode(text) {
+  if (text[0] === '"' || !SUSPECT_NUMBER.test(text)) return JSON.parse(text);
+  if (text[0] === "[") return parts(text).map(decode);
+  if (text[0] === "{") {
+    return Object.fromEntries([...memberTexts(text)].map(([name, it]) => [name, decode(it)]));
+  }
+  const number = Number(text);
+  if (!Number.isFinite(number)) throw new RangeError("number out of range");
+  return Number.isSafeInteger(number) || /[.eE]/.test(text) ? number : BigInt(text);
+}
+
+/**
+ * Splits a valid array into the texts of its items, or an object into those of names and values.
+ * @param {string} text
+ */
+function parts(text) {
+  const found = [];
+  const marks = /["[\]{},:]/g;
+  let [depth, start] = [0, 0];
+  for (let mark = marks.exec(text); mark; mark = marks.exec(text)) {
+    if (mark[0] === '"') {
+      marks.lastIndex = stringEnd(text, mark.index);
+    } else if ("[{".includes(mark[0])) {
+      if (depth++ === 0) start = marks.lastIndex;
+    } else if ("]}".includes(mark[0]) ? --depth === 0 : depth === 1) {
+      found.push(text.slice(start, mark.index).trim());
+      start = marks.lastIndex;
+    }
+  }
+  return found[0] ? found : [];
+}
+
+/**
+ * Returns the position after the JSON string that opens at `start`. A regular expression would
+ * overflow the stack on a string of some megabytes.
+ * @param {string} text @param {number} start
+ */
+function stringEnd(text, start) {
+  for (let quote = text.indexOf('"', start + 1); ; quote = text.indexOf('"', quote + 1)) {
+    let backslashes = 0;
+    while (text[quote - backslashes - 1] === "\\") backslashes++;
+    if (backslashes % 2 === 0) return quote + 1;
+  }
+}
+
+/** @param {string} text A valid object. @returns {Map<string, string>} */
+function memberTexts(text) {
+  const [texts, members] = [parts(text), new Map()];
+  for (let at = 0; at < texts.length; at += 2) members.set(JSON.parse(texts[at]), texts[at + 1]);
+  return members;
+}
+
+/**
+ * Adds `text` and `value` to an entry, item or event. A value that cannot be decoded throws only
+ * when it is read, so it takes neither a list nor a watch with it.
+ * @template {{key: string}} T
+ * @param {T} target @param {string} text
+ * @returns {T & import("./causet.js").Content}
+ */
+function withContent(target, text) {
+  try {
+    return { ...target, value: decode(text), text };
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    const reason = error.message;
+    const get = () => {
+      throw new Undecodable(target.key, reason);
+    };
+    // The property is not enumerable, so that copying or printing the object does not throw.
+    const content = { ...target, value: null, text };
+    return Object.defineProperty(content, "value", { get, enumerable: false });
+  }
+}
+
+/**
+ * Spells metadata so that a header can carry it: on one line, and in ASCII.
+ * @param {unknown} metadata
+ */
+function tokenOf(metadata) {
+  const escape = (/** @type {string} */ it) =>
+    `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  return encode(metadata, "metadata").replace(/[^ -~]/g, escape);
+}
+
+// ------------------------------------------------------------------------------------------------
+// Time
+// ------------------------------------------------------------------------------------------------
+
+/** Sent bytes are assumed to reach the node at 1 Mbit/s. `fetch` reports no upload progress. */
+const UPLOAD_BYTES_PER_S = 125_000;
+/** A slower response is abandoned if another node is left to try. */
+const RESPONSE_BYTES_PER_S = 8_000;
+/** A timer that is later than this shows that the program was busy or suspended. */
+const TIMER_SLACK = 0.1;
+
+/**
+ * The limits of one attempt.
+ * @typedef {object} Limits
+ * @property {number} step The longest silence.
+ * @property {number} deadline The end of the whole call, by `now`.
+ * @property {boolean} hasAlternative The call has yet to try another node, and must leave it time.
+ * @property {AbortSignal} [signal]
+ */
+
+function now() {
+  return performance.now() / 1000;
+}
+
+/**
+ * Calls `listener` when the signal is aborted. Returns a function that undoes this.
+ * @param {AbortSignal | undefined} signal @param {() => void} listener
+ */
+function onAbort(signal, listener) {
+  if (signal?.aborted) listener();
+  signal?.addEventListener("abort", listener);
+  return () => signal?.removeEventListener("abort", listener);
+}
+
+/**
+ * Awaits a promise, or throws the signal's reason.
+ * @template T
+ * @param {Promise<T>} promise @param {AbortSignal | undefined} signal @returns {Promise<T>}
+ */
+function abortable(promise, signal) {
+  return new Promise((resolve, reject) => {
+    const unlink = onAbort(signal, () => reject(signal?.reason));
+    promise.then(resolve, reject).finally(unlink);
+  });
+}
+
+/** @param {number} seconds @param {AbortSignal | undefined} signal */
+async function sleep(seconds, signal) {
+  let timer;
+  const elapsed = new Promise((resolve) => {
+    timer = setTimeout(resolve, Math.max(0, seconds * 1000));
+  });
+  try {
+    await abortable(elapsed, signal);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/**
+ * Aborts one request when its node has been silent for too long, or its call is aborted.
+ *
+ * A fixed limit would either abandon a large value on a slow link, or wait long for a frozen node.
+ */
+class Patience {
+  #controller = new AbortController();
+  #limits;
+  #unlink;
+  /** The node's silence is counted from this time, which may be in the future. */
+  #silentSince = now();
+  /** @type {ReturnType<typeof setTimeout> | undefined} */
+  #timer;
+  signal = this.#controller.signal;
+  hasExpired = false;
+
+  /** @param {Limits} limits */
+  constructor(limits) {
+    this.#limits = limits;
+    this.#unlink = onAbort(limits.signal, () => this.#controller.abort());
+    this.#arm();
+  }
+
+  /** @param {number} bytes */
+  sent(bytes) {
+    const allowanceMax = this.#limits.hasAlternative ? 2 * this.#limits.step : Infinity;
+    this.#silentSince = now() + Math.min(bytes / UPLOAD_BYTES_PER_S, allowanceMax);
+    this.#arm();
+  }
+
+  /** @param {number} bytes */
+  received(bytes) {
+    const earned = this.#silentSince + bytes / RESPONSE_BYTES_PER_S;
+    this.#silentSince = this.#limits.hasAlternative ? Math.min(now(), earned) : now();
+    this.#arm();
+  }
+
+  /** Allows a silence of this length from now on, without a deadline. @param {number} step */
+  restart(step) {
+    this.#limits = { step, deadline: Infinity, hasAlternative: false };
+    this.received(0);
+  }
+
+  pause() {
+    clearTimeout(this.#timer);
+  }
+
+  /** Closes the request's connection, unless its response is complete. */
+  end() {
+    this.pause();
+    this.#unlink();
+    this.#controller.abort();
+  }
+
+  #arm(mayExtend = true) {
+    this.pause();
+    const due = Math.min(this.#silentSince + this.#limits.step, this.#limits.deadline);
+    const expire = () => {
+      if (mayExtend && now() - due > TIMER_SLACK) {
+        // Timers run before I/O, so the response may have been waiting all along.
+        this.#silentSince = now();
+        this.#arm(false);
+      } else {
+        this.hasExpired = true;
+        this.#controller.abort();
+      }
+    };
+    this.#timer = setTimeout(expire, Math.max(1, Math.ceil((due - now()) * 1000)));
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// Access tokens
+// ------------------------------------------------------------------------------------------------
+
+/**
+ * Returns the `Authorization` header for a token that may have padding and a leading `Bearer`.
+ * No error shows the token.
+ * @param {unknown} token
+ */
+function authorization(token) {
+  if (typeof token !== "string") throw new TypeError(`the token is a string, not ${typeof token}`);
+  const bare = token.trim().replace(/^bearer(\s+|$)/i, "");
+  if (!/^[!-~]+$/.test(bare)) throw new TypeError("the token is one word of visible ASCII");
+  return `Bearer ${bare}`;
+}
+
+/**
+ * Supplies the `Authorization` header, which is empty if there is no access token.
+ *
+ * A function may return a new token before the nodes know it, or read a half-written file. The
+ * source therefore remembers the last token that a node accepted.
+ */
+class TokenSource {
+  #read;
+  #latest = "";
+  #accepted = "";
+
+  /** @param {import("./causet.js").SessionOptions["token"]} token */
+  constructor(token = null) {
+    if (typeof token === "function") this.#read = token;
+    else if (token !== null) this.#latest = authorization(token);
+  }
+
+  /** Returns the headers to try at a node, in order. */
+  async candidates() {
+    const read = this.#read;
+    try {
+      const token = read && (await read());
+      if (token === null) this.#latest = this.#accepted = "";
+      else if (read) this.#latest = authorization(token);
+    } catch (error) {
+      if (!this.#latest) throw error;
+    }
+    this.#accepted ||= this.#latest;
+    return [...new Set([this.#latest, this.#accepted])];
+  }
+
+  /** Records that a node has accepted this header. @param {string} header */
+  confirm(header) {
+    // A late response to an older token must not bring that token back.
+    if (header === this.#latest) this.#accepted = header;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// Nodes
+// ------------------------------------------------------------------------------------------------
+
+/** With less time left, a node is asked not to wait: its reason says more than a timeout. */
+const WAIT_NEEDS = 2;
+/** A node that has responded this recently is assumed to have an open connection. */
+const CONNECTED_FOR = 2;
+/** A node sends something every second, so a stream that is silent for this long is frozen. */
+const STREAM_SILENCE = 3;
+/** Only Node.js says why a request has failed. A browser hides the cause from scripts. */
+const IS_NODE_JS = Boolean(Reflect.get(globalThis, "process")?.versions?.node);
+
+/**
+ * @typedef {object} Message A request, as it is sent.
+ * @property {string} method
+ * @property {string} path
+ * @property {string} [body]
+ * @property {string} [metadata] The `Causal-Metadata` header.
+ * @property {number} [replicas]
+ * @property {boolean} [isStream] A response of server-sent events is left open.
+ */
+
+/** A response. */
+class Answer {
+  /** @type {EventStream | undefined} The receiver must close it. */
+  stream;
+
+  /** @param {Response} response @param {string} text */
+  constructor(response, text) {
+    const members = parseObject(text);
+    this.status = response.status;
+    this.members = members ?? {};
+    this.texts = memberTexts(members ? text : "{}");
+    const metadata = this.texts.get("causal-metadata");
+    /** Is empty if the response has no metadata. */
+    this.token = metadata ? tokenOf(decode(metadata)) : "";
+    /** The body is not that of a node. */
+    this.isForeign = !this.token && !this.texts.has("error");
+    this.hasEcho = response.headers.has("Causal-Metadata");
+    this.reason = String(this.members.error ?? foreignReason(response));
+  }
+
+  get detail() {
+    if (this.members.detail) return String(this.members.detail);
+    const others = [...this.texts].filter(([name]) => name !== "error");
+    return others.map(([name, text]) => `${name}: ${text}`).join(", ");
+  }
+}
+
+/** @param {Response} response */
+function foreignReason(response) {
+  if (response.type === "opaqueredirect") return "a redirect, which is not followed";
+  return `${response.statusText} from a server that is not a causet node`.trim();
+}
+
+/** Returns the URL of a node, without a final slash. @param {string | URL} address */
+function baseUrl(address) {
+  const text = String(address).trim();
+  if (/^[^/]*(\/\/[^/]*)?@|causet_\w{32}/.test(text)) {
+    throw new TypeError("a node's address has a user name or a token; give the token separately");
+  }
+  const url = /^[^/]+:\d+(\/|$)/.test(text) ? `http://${text}` : text;
+  try {
+    if (/^https?:\/\/[^/?#][^?#]*$/i.test(url)) return new URL(url).href.replace(/\/+$/, "");
+  } catch {
+    // The error below says more than that of `URL`.
+  }
+  const expected = "HOST:PORT, or an http or https URL without a query";
+  throw new TypeError(`a node is ${expected}, not ${JSON.stringify(text)}`);
+}
+
+/**
+ * Returns the cause and the remedy of a failed handshake, or null for any other error of Node.js.
+ * @param {string} code @param {string} message @param {string} node
+ */
+function handshakeFault(code, message, node) {
+  if (/^UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|SELF_SIGNED_CERT/.test(code)) {
+    return "its certificate has an unknown issuer; name the issuer's in NODE_EXTRA_CA_CERTS";
+  }
+  if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
+    return `its certificate is not valid for ${new URL(node).hostname}`;
+  }
+  if (/^ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)$/.test(code)) {
+    return "it does not speak TLS; use http://";
+  }
+  return /^CERT_|^INVALID_(CA|PURPOSE)$|^ERR_SSL_BAD_SIGNATURE$/.test(code) ? message : null;
+}
+
+/** True only if an error of Node.js proves that no connection came about. @param {any} cause */
+function isUnconnected(cause) {
+  if (cause instanceof AggregateError) return cause.errors.every(isUnconnected);
+  if (["connect", "getaddrinfo"].includes(cause?.syscall)) return true;
+  return cause?.code === "UND_ERR_CONNECT_TIMEOUT" || cause?.message === "bad port";
+}
+
+/** One node, which all sessions of a cluster share. */
+class Peer {
+  #fetch;
+  #tokens;
+  #respondedAt = -Infinity;
+  /** After a failure, the node is tried last until this time. */
+  restsUntil = 0;
+  /** @type {boolean | undefined} Whether it echoed the latest `Causal-Metadata` header. */
+  echoes;
+
+  /**
+   * @param {string} url
+   * @param {TokenSource} tokens
+   * @param {(url: string, init: RequestInit) => Promise<Response>} send
+   */
+  constructor(url, tokens, send) {
+    this.url = url;
+    this.#tokens = tokens;
+    this.#fetch = send;
+  }
+
+  /**
+   * Returns a response that a retry would not change. After a 401, which has no effect, sends the
+   * request again if there is another access token to try.
+   * @param {Message} message @param {Limits} limits
+   */
+  async ask(message, limits) {
+    const [first, fallback] = await this.#authorizations(limits);
+    const answer = await this.#askAs(first, message, limits);
+    return answer.status === 401 && fallback ? this.#askAs(fallback, message, limits) : answer;
+  }
+
+  /**
+   * Fails harmlessly if the node cannot be reached. `fetch` does not tell whether a request that
+   * timed out in the TLS handshake was sent, nor, in a browser, one whose connection was refused.
+   * Without this check, a conditional write would end in doubt at a node that is simply down.
+   * @param {Limits} limits
+   */
+  async checkConnection(limits) {
+    const isFailureClear = IS_NODE_JS && this.url.startsWith("http:");
+    if (isFailureClear || now() - this.#respondedAt < CONNECTED_FOR) return;
+    const patience = new Patience(limits);
+    // Any response will do, even one that a page from another origin may not read.
+    /** @type {RequestInit} */
+    const init = IS_NODE_JS ? { redirect: "manual" } : { mode: "no-cors" };
+    try {
+      await readText(await this.#send("/health", init, patience), patience);
+    } catch (error) {
+      throw this.#failure(error, "no", patience);
+    } finally {
+      patience.end();
+    }
+  }
+
+  /** @param {Limits} limits */
+  async #authorizations(limits) {
+    const patience = new Patience({ ...limits, step: Math.min(limits.deadline - now(), 3600) });
+    try {
+      return await abortable(this.#tokens.candidates(), patience.signal);
+    } catch (error) {
+      throw patience.hasExpired ? new Failure("the token function timed out", "no") : error;
+    } finally {
+      patience.end();
+    }
+  }
+
+  /** @param {string} authorization @param {Message} message @param {Limits} limits */
+  async #askAs(authorization, message, limits) {
+    const began = now();
+    if (began >= limits.deadline) throw new Failure("timed out", "no");
+    const body = message.body ? new TextEncoder().encode(message.body) : undefined;
+    const headers = headersOf(message, authorization, limits);
+    // The node's wait for other replicas adds to its silence.
+    const patience = new Patience({ ...limits, step: limits.step + (message.replicas ? 1 : 0) });
+    patience.sent(body?.length ?? 0);
+    let response, text, stream;
+    try {
+      const { method, path } = message;
+      response = await this.#send(path, { method, headers, body, redirect: "manual" }, patience);
+      if (message.isStream && response.body && isEventStream(response)) {
+        // A distant node may be silent for longer.
+        stream = new EventStream(response.body, patience, STREAM_SILENCE + now() - began);
+      }
+      text = stream ? "" : await readText(response, patience);
+    } catch (error) {
+      throw this.#failure(error, response?.ok ? "yes" : "maybe", patience);
+    } finally {
+      if (stream) patience.pause();
+      else patience.end();
+    }
+    const answer = Object.assign(new Answer(response, text), { stream });
+    // Other responses may come from a proxy, or precede the node's check of the token.
+    if (answer.token || stream) this.#tokens.confirm(authorization);
+    return stream ? answer : judged(message, response, answer);
+  }
+
+  /** @param {string} path @param {RequestInit} init @param {Patience} patience */
+  async #send(path, init, patience) {
+    // A browser's `fetch` throws if it is called as a method of another object.
+    const [send, signal] = [this.#fetch, patience.signal];
+    const response = await send(this.url + path, { ...init, cache: "no-store", signal });
+    this.#respondedAt = now();
+    return response;
+  }
+
+  /** @param {any} error @param {Happened} happened @param {Patience} patience */
+  #failure(error, happened, patience) {
+    this.#respondedAt = -Infinity;
+    if (patience.hasExpired) {
+      return Object.assign(new Failure("timed out", happened), { isTimeout: true });
+    }
+    const cause = error?.cause ?? error;
+    const message = String(cause?.reason || cause?.message || cause?.code || cause);
+    const fault = happened !== "yes" && handshakeFault(String(cause?.code), message, this.url);
+    if (fault) return new HandshakeFailed(fault);
+    return new Failure(message, isUnconnected(cause) ? "no" : happened);
+  }
+}
+
+/** @param {Message} message @param {string} authorization @param {Limits} limits */
+function headersOf(message, authorization, limits) {
+  // A node that lacks the session's writes may get them meanwhile. It gives up before the client.
+  const wait = `wait=${limits.deadline - now() < WAIT_NEEDS ? 0 : 1}`;
+  /** @type {Record<string, string>} */
+  const headers = { Prefer: message.replicas ? `${wait}, replicas=${message.replicas}` : wait };
+  if (authorization) headers["Authorization"] = authorization;
+  if (message.metadata) headers["Causal-Metadata"] = message.metadata;
+  if (message.body) headers["Content-Type"] = "application/json";
+  return headers;
+}
+
+/** @param {Response} response @param {Patience} patience */
+async function readText(response, patience) {
+  const [reader, decoder] = [response.body?.getReader(), new TextDecoder()];
+  let text = "";
+  for (let chunk = await reader?.read(); chunk?.value; chunk = await reader?.read()) {
+    patience.received(chunk.value.length);
+    text += decoder.decode(chunk.value, { stream: true });
+  }
+  return text + decoder.decode();
+}
+
+/**
+ * Returns an answer that a retry would not change, or throws a `Failure`.
+ * @param {Message} message @param {Response} response @param {Answer} answer
+ */
+function judged(message, { status, headers }, answer) {
+  const age = Number(headers.get("Age"));
+  if (message.method === "GET" && age > 0) {
+    throw new Failure(`${status} from a cache, ${age} s old`, "no", answer);
+  }
+  if (status === 507 || (status < 500 && status !== 408 && status !== 429)) return answer;
+  // A node that says when to try again has done nothing.
+  const isSure = status < 500 || (status === 503 && headers.has("Retry-After"));
+  throw new Failure(`${status} ${answer.reason}`, isSure ? "no" : "maybe", answer);
+}
+
+/** @param {Response} response */
+function isEventStream({ status, headers }) {
+  return status === 200 && /^text\/event-stream\b/i.test(headers.get("Content-Type") ?? "");
+}
+
+/** @typedef {{name: string, id: string, data: string}} ServerEvent */
+
+/** The server-sent events of one open response. An event that is cut off is never returned. */
+class EventStream {
+  #reader;
+  #patience;
+  #silence;
+  #decoder = new TextDecoder();
+  #partialLine = "";
+  #followsCr = false;
+  #name = "";
+  #id = "";
+  /** @type {string[]} */
+  #data = [];
+  /** @type {ServerEvent[]} Complete events, with the next one last. */
+  #received = [];
+  /** True once the node has ended the stream in good order. */
+  hasEndedCleanly = false;
+
+  /** @param {ReadableStream<Uint8Array>} body @param {Patience} patience @param {number} silence */
+  constructor(body, patience, silence) {
+    this.#reader = body.getReader();
+    this.#patience = patience;
+    this.#silence = silence;
+  }
+
+  /** Returns the next event, or null if the stream has ended, broken or fallen silent. */
+  async next() {
+    while (this.#received.length === 0) {
+      const chunk = await this.#read();
+      if (!chunk) return null;
+      this.#received = this.#parse(this.#decoder.decode(chunk, { stream: true })).reverse();
+    }
+    return this.#received.pop() ?? null;
+  }
+
+  close() {
+    this.#patience.end();
+  }
+
+  async #read() {
+    // The time that the program spends between two reads is not the node's silence.
+    this.#patience.restart(this.#silence);
+    try {
+      const { done, value } = await this.#reader.read();
+      this.hasEndedCleanly = done;
+      return value;
+    } catch {
+      return undefined;
+    } finally {
+      this.#patience.pause();
+    }
+  }
+
+  /** Returns the events that this text completes. @param {string} text */
+  #parse(text) {
+    const lines = text.slice(this.#followsCr && text[0] === "\n" ? 1 : 0).split(/\r\n|\r|\n/);
+    this.#followsCr = text.endsWith("\r");
+    lines[0] = this.#partialLine + lines[0];
+    this.#partialLine = lines.pop() ?? "";
+    return lines.flatMap((line) => (line ? this.#addField(line) : this.#endEvent()));
+  }
+
+  /** @param {string} line */
+  #addField(line) {
+    const [field] = line.split(":", 1);
+    const value = line.slice(field.length + 1).replace(/^ /, "");
+    if (field === "data") this.#data.push(value);
+    else if (field === "event") this.#name = value;
+    else if (field === "id") this.#id = value;
+    return [];
+  }
+
+  #endEvent() {
+    const event = { name: this.#name, id: this.#id, data: this.#data.join("\n") };
+    [this.#name, this.#data] = ["", []];
+    return event.data ? [event] : [];
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// Attempts
+//
+// A node that gets no metadata serves the request anyway, possibly with old data. A response
+// therefore counts only if each channel that the request relied on is proven:
+//
+// - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
+// - A PUT cannot succeed without its body.
+// - In all other cases, a probe goes first. It has malformed content in the channel, which the node
+//   rejects with a known error only if the content arrives.
+//
+// A read can be repeated, so it hopes for the echo. A write does so only if the node's last
+// response had one.
+// ------------------------------------------------------------------------------------------------
+
+/** No node accepts a longer key, whatever its settings. */
+const KEY_MAX_CHARS = 1024;
+/** JSON that is neither metadata nor a request body. */
+const MALFORMED = "0";
+/** Metadata that is not the version of any key, present or absent. */
+const NO_VERSION = '{"stamp":1,"clocks":{}}';
+/** A node accepts a request head of 128 KiB. This leaves room for the longest keys. */
+const HEADER_MAX_BYTES = 96 * 1024;
+/** The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB. */
+const HEADER_MODEST_BYTES = 7 * 1024;
+
+/**
+ * @typedef {object} Operation A request without its metadata.
+ * @property {string} method
+ * @property {string} path
+ * @property {string} [fields] JSON members of the body, each followed by a comma.
+ * @property {boolean} [once] The operation must not be applied twice.
+ * @property {number} [replicas]
+ */
+
+/** @typedef {{body: string[], header: string[]}} Envelope The body has at most one token. */
+/** @typedef {(added: Iterable<string>, covered?: string[]) => void} Learn */
+
+/** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
+class Needed {
+  /** @param {Iterable<string>} tokens @param {Learn} tellSession */
+  constructor(tokens, tellSession) {
+    this.tokens = new Set(tokens);
+    this.tellSession = tellSession;
+  }
+
+  /** @param {string[]} covered @param {Answer} answer */
+  replace(covered, { token }) {
+    for (const old of covered) this.tokens.delete(old);
+    this.tokens.add(token);
+    this.tellSession([token], covered);
+  }
+}
+
+/**
+ * Decides where a request carries its tokens, given what one call has learned about the path to
+ * one node. Each call starts afresh, so that it notices a repaired proxy.
+ *
+ * The header takes many tokens, but a proxy may remove it or limit its size. The body takes one
+ * token of any size, but a proxy may drop that of a DELETE, and `fetch` sends none with a GET.
+ */
+class Route {
+  /** The header is filled up to this size. Two tokens may exceed it: fewer could not be merged. */
+  #headerTarget = HEADER_MAX_BYTES;
+  /** A header of this size is known not to arrive. */
+  #headerTooLarge = HEADER_MAX_BYTES;
+  #headerFault = "";
+  dropsDeleteBody = false;
+  prefersBody = false;
+
+  /** @param {string} method */
+  carriesBody(method) {
+    return method === "PUT" || (method === "DELETE" && !this.dropsDeleteBody);
+  }
+
+  /**
+   * Packs as many tokens as one request can carry.
+   * @param {string} method @param {Iterable<string>} tokens @returns {Envelope}
+   */
+  pack(method, tokens) {
+    const header = [...tokens].sort((a, b) => a.length - b.length);
+    const isHeaderEnough = this.fitting(header.slice(0, 2)) === Math.min(2, header.length);
+    const wantsBody = method === "PUT" || this.prefersBody || !isHeaderEnough;
+    const body = wantsBody && this.carriesBody(method) ? header.splice(-1) : [];
+    return { body, header: header.slice(0, this.fitting(header)) };
+  }
+
+  /** Returns how many of the first tokens fit into the header. @param {string[]} tokens */
+  fitting(tokens) {
+    let size = 0;
+    const firstExcess = tokens.findIndex((token, count) => {
+      size += token.length + 1;
+      return size >= this.#headerTooLarge || (count >= 2 && size > this.#headerTarget);
+    });
+    return firstExcess < 0 ? tokens.length : firstExcess;
+  }
+
+  headerRemoved() {
+    this.#headerTooLarge = 0;
+    this.#headerFault = "removes the Causal-Metadata header";
+  }
+
+  /** @param {Envelope} envelope @param {number} status */
+  headerRejected({ header }, status) {
+    const size = header.join().length + 1;
+    this.#headerTooLarge = size;
+    this.#headerTarget = Math.min(HEADER_MODEST_BYTES, size / 2);
+    this.#headerFault = `answers ${status} to a Causal-Metadata header of ${size} bytes`;
+  }
+
+  /** @param {Failure} failure */
+  failed({ answer }) {
+    // A proxy may hang up on a large header, or respond with 502 to a large echo.
+    if (!answer) this.#headerTarget = Math.min(this.#headerTarget, HEADER_MODEST_BYTES);
+    else if (answer.status === 502) this.prefersBody = true;
+  }
+
+  /** Returns the reason why the route cannot carry a request. @param {string} method */
+  obstacle(method) {
+    const faults = [this.#headerFault, this.dropsDeleteBody && "drops the body of a DELETE"];
+    const fault = faults.filter(Boolean).join(" and ");
+    const cause = fault ? `a proxy ${fault}` : "the session's metadata is too large for a request";
+    const limit = method === "GET" ? ", and fetch cannot send a GET with a body" : "";
+    return new Undeliverable(cause + limit);
+  }
+}
+
+/**
+ * Returns an operation that changes nothing, with the same target and the same need of a grant.
+ * A write becomes a write with `method`, under a condition that never holds.
+ * @param {Operation} operation @param {string} method @returns {Operation}
+ */
+function dryRun(operation, method) {
+  if (operation.method === "GET") return operation;
+  const value = method === "PUT" ? '"value":null,' : "";
+  return { method, path: operation.path, fields: `${value}"if-unchanged":${NO_VERSION},` };
+}
+
+/** @param {Operation} operation @param {Envelope} envelope @returns {Message} */
+function messageOf({ method, path, fields = "", replicas }, { body: [token], header }) {
+  const body = fields || token ? `{${fields}"causal-metadata":${token ?? null}}` : "";
+  return { method, path, body, metadata: header.join(), replicas };
+}
+
+/** One attempt of a call at one node. */
+class Attempt {
+  #node;
+  #route;
+  #limits;
+  #needed;
+
+  /** @param {Peer} node @param {Route} route @param {Limits} limits @param {Needed} needed */
+  constructor(node, route, limits, needed) {
+    this.#node = node;
+    this.#route = route;
+    this.#limits = limits;
+    this.#needed = needed;
+  }
+
+  /** @param {Operation} operation */
+  async run(operation) {
+    if (operation.once) await this.#node.checkConnection(this.#limits);
+    while (true) {
+      const envelope = this.#pack(operation);
+      if (envelope.body.length + envelope.header.length < this.#needed.tokens.size) {
+        await harmless(this.#merge(operation));
+      } else {
+        const answer = await this.#exchange(operation, envelope);
+        if (answer) return answer;
+      }
+    }
+  }
+
+  /** @param {Operation} operation */
+  #pack({ method, fields }) {
+    if (fields && !this.#route.carriesBody(method)) throw this.#route.obstacle(method);
+    return this.#route.pack(method, this.#needed.tokens);
+  }
+
+  /**
+   * Replaces several tokens by one: the metadata of a response covers every token of its request.
+   * @param {Operation} operation
+   */
+  async #merge(operation) {
+    try {
+      // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+      await this.#mergeBy(dryRun(operation, "PUT"));
+    } catch (error) {
+      const isFull = error instanceof Rejected && error.answer.status === 507;
+      if (!isFull || operation.method !== "DELETE") throw error;
+      await this.#mergeBy(dryRun(operation, "DELETE"));
+    }
+  }
+
+  /** @param {Operation} operation */
+  async #mergeBy(operation) {
+    const envelope = this.#pack(operation);
+    if (envelope.body.length + envelope.header.length < 2) {
+      throw this.#route.obstacle(operation.method);
+    }
+    await this.#exchange(operation, envelope);
+  }
+
+  /**
+   * Returns null if nothing was applied, and more is now known about the route.
+   * @param {Operation} operation @param {Envelope} envelope
+   */
+  async #exchange(operation, envelope) {
+    try {
+      return await this.#probeAndSend(operation, envelope);
+    } catch (error) {
+      if (!(error instanceof Rejected) || envelope.header.length === 0) throw error;
+      const { status, isForeign } = error.answer;
+      if (status !== 431 && status !== 494 && !(status === 400 && isForeign)) throw error;
+      this.#route.headerRejected(envelope, status);
+      return null;
+    }
+  }
+
+  /** @param {Operation} operation @param {Envelope} envelope */
+  async #probeAndSend(operation, envelope) {
+    const message = messageOf(operation, envelope);
+    if (message.body && message.method === "DELETE" && !(await this.#bodyArrives(operation))) {
+      this.#route.dropsDeleteBody = true;
+      return null;
+    }
+    const isRead = message.method === "GET";
+    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead);
+    if (message.metadata && !needsEcho && !(await this.#headerArrives(message))) {
+      this.#route.headerRemoved();
+      return null;
+    }
+    const answer = await this.#send(message);
+    if (message.metadata) this.#node.echoes = answer.hasEcho;
+    if (!needsEcho || answer.hasEcho) {
+      this.#needed.replace([...envelope.body, ...envelope.header], answer);
+    } else if (!isRead && answer.status < 300) {
+      // The write cannot be undone, but the session keeps the tokens of the header.
+      this.#needed.replace(envelope.body, answer);
+    } else {
+      return null;
+    }
+    return answer;
+  }
+
+  /** @param {Message} message */
+  #headerArrives({ method, path, metadata }) {
+    // A PUT without a value needs the grant to write, and cannot write.
+    const kind = method === "GET" ? { method } : { method: "PUT", body: "{}" };
+    const probe = { ...kind, path, metadata: `${metadata},${MALFORMED}` };
+    return this.#arrives(probe, "causal-metadata is malformed");
+  }
+
+  /** @param {Operation} operation A DELETE. */
+  async #bodyArrives({ method, path, fields }) {
+    // Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
+    const probe = { method, path: path + "-".repeat(KEY_MAX_CHARS), body: MALFORMED };
+    try {
+      return await this.#arrives(probe, "Request body is not a JSON object");
+    } catch (error) {
+      // Some proxies reject a body that others would drop.
+      if (error instanceof Rejected && this.#route.prefersBody && !fields) return false;
+      throw error;
+    }
+  }
+
+  /** @param {Message} probe @param {string} expectedError */
+  async #arrives(probe, expectedError) {
+    try {
+      await harmless(this.#send(probe));
+      return false;
+    } catch (error) {
+      if (!(error instanceof Rejected)) throw error;
+      if (error.answer.status !== 400 || error.answer.isForeign) throw error;
+      return error.answer.reason === expectedError;
+    }
+  }
+
+  /** @param {Message} message */
+  async #send(message) {
+    try {
+      const answer = await this.#node.ask(message, this.#limits);
+      if (!answer.token) throw new Rejected(answer);
+      return answer;
+    } catch (error) {
+      if (error instanceof Failure) this.#route.failed(error);
+      throw error;
+    }
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// Failover
+// ------------------------------------------------------------------------------------------------
+
+/** An attempt is abandoned after this silence. It doubles whenever all nodes have timed out. */
+const SILENCE = 2;
+/** No retry starts this close to the deadline: it would only leave a write in doubt. */
+const RETRY_MARGIN = 0.05;
+/** A node that has failed is tried last for this long. */
+const REST = 30;
+/** The pause before all nodes are tried again. It doubles each time. */
+const PAUSE = 0.05;
+const PAUSE_MAX = 1;
+
+const OUTCOMES = {
+  no: "was not done",
+  maybe: "may have been done",
+  yes: "was done, but its answer is lost",
+};
+
+/** The failed attempts of one call. They decide which nodes are left, and which error ends it. */
+class Failures {
+  #operation;
+  #nodes;
+  /** @type {Happened} */
+  #happened = "no";
+  /** @type {Map<Peer, string>} The last outcome at each node that was tried. */
+  #said = new Map();
+  /** @type {Map<Peer, {answer: Answer, said: string}>} The last passing error of each node. */
+  #responses = new Map();
+  /** @type {Answer | undefined} */
+  #full;
+  /** @type {string | undefined} */
+  #handshake;
+  /** @type {Map<Peer, Answer>} */
+  denials = new Map();
+  /** @type {Set<Peer>} The nodes that the call need not try again. */
+  excluded = new Set();
+  timeouts = 0;
+
+  /** @param {Operation} operation @param {Peer[]} nodes */
+  constructor(operation, nodes) {
+    this.#operation = operation;
+    this.#nodes = nodes;
+  }
+
+  get isFinal() {
+    return this.#isInDoubt || this.excluded.size === this.#nodes.length || this.#blamesCredentials;
+  }
+
+  /** @param {Peer} node */
+  hasUntriedBesides(node) {
+    return this.#nodes.some((other) => other !== node && !this.#said.has(other));
+  }
+
+  /**
+   * Records a failure that another attempt may not have.
+   * @param {Peer} node @param {Failure} failure @param {boolean} isLate The deadline has passed.
+   */
+  record(node, { message, answer, happened, isTimeout }, isLate) {
+    this.#suspect(happened);
+    if (isTimeout) this.timeouts++;
+    if (answer) {
+      this.#responses.set(node, { answer, said: message });
+      this.#said.set(node, message);
+    } else if (!isLate || !this.#said.has(node)) {
+      // An attempt that the deadline cut short says nothing new about the node.
+      const earlier = this.#responses.get(node);
+      this.#said.set(node, earlier ? `${earlier.said}, then ${message}` : message);
+    }
+  }
+
+  /**
+   * Records that the call need not try this node again. Throws if no other node could do better.
+   * @param {Peer} node @param {unknown} reason
+   */
+  exclude(node, reason) {
+    if (reason instanceof Rejected) this.#recordRejection(node, reason.answer);
+    else if (reason instanceof HandshakeFailed) {
+      this.#handshake ??= `no TLS connection to ${node.url}: ${reason.message}`;
+    } else if (!(reason instanceof Undeliverable)) throw reason;
+    this.excluded.add(node);
+    this.#responses.delete(node);
+    this.#said.set(node, reason.message);
+  }
+
+  /** Returns the error of a call that no node has served. */
+  error() {
+    const happened = this.#happened;
+    const answers = [...this.#responses.values()].map(({ answer }) => answer);
+    const refusal = this.#full ?? answers.find(({ status }) => status === 429);
+    if (refusal && !this.#isInDoubt) return this.#refused(refusal);
+    if (this.#blamesCredentials && !this.#isInDoubt) {
+      const [denial] = this.denials.values();
+      if (denial) return this.#refused(denial, Denied);
+      return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
+    }
+    const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
+    const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
+    return new Unavailable(`${this.#asked} ${OUTCOMES[happened]}: ${said}`, facts);
+  }
+
+  get #asked() {
+    return `${this.#operation.method} ${this.#operation.path}`;
+  }
+
+  get #isInDoubt() {
+    return Boolean(this.#operation.once) && this.#happened !== "no";
+  }
+
+  /**
+   * True if a node has rejected the credentials, and no other node has shown that it might accept
+   * them. The call then ends without waiting for nodes that are down.
+   */
+  get #blamesCredentials() {
+    const isRejected = this.denials.size > 0 || this.#handshake !== undefined;
+    return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
+  }
+
+  /** @param {Happened} happened */
+  #suspect(happened) {
+    const isWrite = this.#operation.method !== "GET";
+    if (isWrite && happened !== "no" && this.#happened !== "yes") this.#happened = happened;
+  }
+
+  /** @param {Peer} node @param {Answer} answer */
+  #recordRejection(node, answer) {
+    // A success without metadata may be the response of a node, damaged on its way.
+    if (answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
+    if ([401, 403].includes(answer.status) && !answer.isForeign) this.denials.set(node, answer);
+    else if (answer.status === 507) this.#full ??= answer;
+    else throw this.#refused(answer);
+  }
+
+  /** @param {Answer} answer */
+  #refused({ status, reason, detail }, Kind = Refused) {
+    return new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
+  }
+}
+
+/** Asks one node after another until one serves the call. */
+class Cluster {
+  #nodes;
+
+  /**
+   * @param {Iterable<string | URL>} addresses
+   * @param {import("./causet.js").SessionOptions} options
+   */
+  constructor(addresses, { token, deadline = 10, fetch: send = (url, init) => fetch(url, init) }) {
+    const tokens = new TokenSource(token);
+    const urls = new Set(Array.from(addresses, baseUrl));
+    this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, send));
+    this.deadline = deadline;
+    if (urls.size === 0) throw new TypeError("a session needs at least one node");
+    if (typeof deadline !== "number" || !(deadline > 0)) {
+      throw new RangeError(`deadline is a number of seconds above 0, not ${deadline}`);
+    }
+  }
+
+  /** @param {Operation} operation @param {Needed} needed @param {AbortSignal} [signal] */
+  ask(operation, needed, signal) {
+    return this.run(
+      operation,
+      (node, route, limits) => new Attempt(node, route, limits, needed).run(operation),
+      { signal },
+    );
+  }
+
+  /**
+   * Returns the result of the first attempt that succeeds.
+   * @template T
+   * @param {Operation} operation
+   * @param {(node: Peer, route: Route, limits: Limits) => Promise<T>} attempt
+   * @param {{signal?: AbortSignal, last?: Peer}} options `last` follows the other healthy nodes.
+   */
+  async run(operation, attempt, { signal, last }) {
+    signal?.throwIfAborted();
+    const deadline = now() + this.deadline;
+    const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
+    const failures = new Failures(operation, this.#nodes);
+    const routes = this.#nodes.map(() => new Route());
+    for await (const node of this.#turns(lastStart, signal, last)) {
+      if (failures.excluded.has(node)) continue;
+      const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
+      const limits = { step, deadline, hasAlternative: failures.hasUntriedBesides(node), signal };
+      try {
+        const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
+        node.restsUntil = 0;
+        // A denial counts only now: a request that all nodes deny must not change their order.
+        for (const denier of failures.denials.keys()) denier.restsUntil = now() + REST;
+        return result;
+      } catch (error) {
+        signal?.throwIfAborted();
+        if (error instanceof Failure) {
+          failures.record(node, error, now() >= deadline - RETRY_MARGIN);
+        } else {
+          // A node that refuses the request itself has not failed.
+          node.restsUntil = 0;
+          failures.exclude(node, error);
+        }
+      }
+      if (!failures.denials.has(node)) node.restsUntil = now() + REST;
+      if (failures.isFinal) break;
+    }
+    throw failures.error();
+  }
+
+  /**
+   * Returns the nodes in the user's order, with those that have failed lately at the end.
+   * @param {Peer} [last]
+   */
+  inOrder(last) {
+    const time = now();
+    const rank = (/** @type {Peer} */ node) => Math.max(node.restsUntil, time);
+    const byRank = (/** @type {Peer} */ a, /** @type {Peer} */ b) =>
+      rank(a) - rank(b) || Number(a === last) - Number(b === last);
+    return [...this.#nodes].sort(byRank);
+  }
+
+  /**
+   * Yields all nodes, again and again, until the time is over.
+   * @param {number} end @param {AbortSignal} [signal] @param {Peer} [last]
+   */
+  async *#turns(end, signal, last) {
+    for (let pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
+      const order = this.inOrder(last);
+      // This call finds out whether the node works again. Other calls avoid it meanwhile.
+      if (order[0].restsUntil) order[0].restsUntil = now() + REST;
+      for (const node of order) {
+        if (now() >= end) return;
+        yield node;
+      }
+      await sleep(Math.min(pause, end - now()), signal);
+    }
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// Watches
+// ------------------------------------------------------------------------------------------------
+
+/** A stream that ends sooner counts as a failure of its node, and lengthens the next pause. */
+const STEADY_AFTER = 1;
+/** A smaller batch means more requests, and a larger one a larger session. */
+const MERGE_AFTER_TOKENS = 128;
+/** A single high count of unreachable owners may be a link that is being reopened. */
+const RISES_BEFORE_SURVEY = 2;
+/** It doubles after each survey, until the count is 0 again. */
+const SURVEY_PAUSE = 30;
+const SURVEY_PAUSE_MAX = 600;
+
+/** @typedef {{node: Peer, stream: EventStream, openedAt: number}} Connection */
+
+/**
+ * Returns null for an unknown type. Throws for a malformed event: skipping it could lose a change.
+ * @param {ServerEvent} event @returns {WatchEvent | null}
+ */
+function decodeEvent({ name: type, id: cursor, data }) {
+  if (type !== "reset" && type !== "put" && type !== "delete" && type !== "synced") return null;
+  const malformed = () => new CausetError(`the watch received a malformed ${type} event`);
+  const members = parseObject(data);
+  if (!members || !cursor) throw malformed();
+  if (type === "reset") return { type, cursor };
+  if (type === "synced") {
+    if (!Number.isInteger(members.unreachable)) throw malformed();
+    return { type, unreachable: members.unreachable, cursor };
+  }
+  const [key, texts] = [members.key, memberTexts(data)];
+  const [metadata, text] = [texts.get("causal-metadata"), texts.get("value")];
+  if (typeof key !== "string" || !metadata?.startsWith("{")) throw malformed();
+  const change = { key, version: tokenOf(decode(metadata)), cursor };
+  return type === "put" && text ? withContent({ type, ...change }, text) : { type, ...change };
+}
+
+/** The requests of one watch. They open its streams, survey other nodes and merge its metadata. */
+class WatchSource {
+  #cluster;
+  #signal;
+  #watch;
+  #shortList;
+
+  /**
+   * @param {Cluster} cluster @param {string} prefix @param {boolean} values
+   * @param {AbortSignal} signal Ends all requests and streams.
+   */
+  constructor(cluster, prefix, values, signal) {
+    const query = `prefix=${encodeURIComponent(wellFormed(prefix, "prefix"))}`;
+    this.#cluster = cluster;
+    this.#signal = signal;
+    this.#watch = { method: "GET", path: `/watch?${query}&values=${Boolean(values)}` };
+    // This is the cheapest read that the grant of the watch allows. Its response merges metadata.
+    this.#shortList = { method: "GET", path: `/kvs?${query}&limit=1` };
+  }
+
+  /**
+   * Opens a stream from a cursor or from the session's metadata, and fails like any other call.
+   * @param {string | Needed} start @param {Peer} [last]
+   */
+  open(start, last) {
+    /** @param {Peer} node @param {Route} route @param {Limits} limits */
+    const attempt = async (node, route, limits) => {
+      if (typeof start === "string") return this.#request(node, this.#resumption(start), limits);
+      // The list reduces the metadata to one token, and proves that the header arrives.
+      if (start.tokens.size > 0) await new Attempt(node, route, limits, start).run(this.#shortList);
+      const tokens = [...start.tokens];
+      if (route.fitting(tokens) < tokens.length) throw route.obstacle("GET");
+      return this.#request(node, { ...this.#watch, metadata: tokens.join() }, limits);
+    };
+    return this.#cluster.run(this.#watch, attempt, { signal: this.#signal, last });
+  }
+
+  /**
+   * Tries each of the nodes once. Returns null if all refuse, for any reason.
+   * @param {Peer[]} nodes @param {string} cursor
+   */
+  async openAt(nodes, cursor) {
+    for (const node of nodes) {
+      if (this.#signal.aborted) break;
+      // The watch has a working stream meanwhile, so a distant node can be given more time.
+      const deadline = now() + this.#cluster.deadline;
+      const limits = { step: 2 * SILENCE, deadline, hasAlternative: false, signal: this.#signal };
+      const opened = await this.#request(node, this.#resumption(cursor), limits).catch(() => null);
+      if (opened) return opened;
+    }
+    return null;
+  }
+
+  /**
+   * Returns the `unreachable` count of the other nodes that accept the cursor, up to the first 0.
+   *
+   * Their events are discarded. A write that only an isolated node has would otherwise enter the
+   * cursor and the session, and tie both to that node.
+   * @param {Peer} current @param {string} cursor
+   */
+  async survey(current, cursor) {
+    /** @type {Map<Peer, number>} */
+    const counts = new Map();
+    for (const node of this.#cluster.inOrder().filter((other) => other !== current)) {
+      const connection = await this.openAt([node], cursor);
+      const count = connection && (await firstCount(connection.stream));
+      if (count !== null) counts.set(node, count);
+      if (count === 0) break;
+    }
+    return counts;
+  }
+
+  /** Has a node replace tokens by one. After a failure they all remain. @param {Needed} needed */
+  async merge(needed) {
+    await this.#cluster.ask(this.#shortList, needed, this.#signal).catch(() => null);
+  }
+
+  /** @param {string} cursor */
+  #resumption(cursor) {
+    return { method: "GET", path: `${this.#watch.path}&cursor=${encodeURIComponent(cursor)}` };
+  }
+
+  /** @param {Peer} node @param {Message} message @param {Limits} limits */
+  async #request(node, message, limits) {
+    const answer = await node.ask({ ...message, isStream: true }, limits);
+    if (!answer.stream) throw new Rejected(answer);
+    return { node, stream: answer.stream, openedAt: now() };
+  }
+}
+
+/** Returns the count of the first `synced`, and closes the stream. @param {EventStream} stream */
+async function firstCount(stream) {
+  let event;
+  do event = await stream.next();
+  while (event && event.name !== "synced");
+  stream.close();
+  const count = event && parseObject(event.data)?.unreachable;
+  return typeof count === "number" ? count : null;
+}
+
+/**
+ * Adds the metadata of a watch's events to its session, and keeps that metadata small.
+ *
+ * Only a node can merge tokens, so a session that makes no calls would collect them without limit.
+ * A background read merges them in batches. It carries only the watch's tokens, because the
+ * session's others may name a write that no node can serve.
+ */
+class WatchMetadata {
+  #source;
+  #learn;
+  /** @type {Set<string>} */
+  #unmerged = new Set();
+  #addedSinceMerge = 0;
+  #isMerging = false;
+
+  /** @param {WatchSource} source @param {Learn} learn */
+  constructor(source, learn) {
+    this.#source = source;
+    this.#learn = learn;
+  }
+
+  /** @param {string} token */
+  add(token) {
+    this.#learn([token]);
+    this.#unmerged.add(token);
+    this.#addedSinceMerge++;
+  }
+
+  async mergeIfDue() {
+    if (this.#addedSinceMerge < MERGE_AFTER_TOKENS || this.#isMerging) return;
+    const needed = new Needed(this.#unmerged, this.#learn);
+    [this.#unmerged, this.#addedSinceMerge, this.#isMerging] = [new Set(), 0, true];
+    await this.#source.merge(needed);
+    for (const token of needed.tokens) this.#unmerged.add(token);
+    this.#isMerging = false;
+  }
+}
+
+/**
+ * Decides when a watch leaves a node whose stream works but may be stale.
+ *
+ * `unreachable` is above 0 at an isolated node, but also at every node while one member is down.
+ * Only a survey of the other nodes' counts tells the two cases apart. It costs each node a resume,
+ * so it is repeated only if the count rises, or after a pause that grows.
+ */
+class NodeChoice {
+  #source;
+  /** The lowest count since the last survey began. */
+  #tolerated = 0;
+  /** The number of consecutive counts above the tolerated one. */
+  #rises = 0;
+  #pause = SURVEY_PAUSE;
+  #nextSurvey = 0;
+  /** @type {{counts?: Map<Peer, number>} | undefined} It has `counts` once it is complete. */
+  #survey;
+
+  /** @param {WatchSource} source */
+  constructor(source) {
+    this.#source = source;
+  }
+
+  /**
+   * Returns the nodes to move to, best first. The stream is read while a survey runs.
+   * @param {Peer} node @param {import("./causet.js").SyncedEvent} synced
+   */
+  review(node, { unreachable, cursor }) {
+    if (!this.#survey && this.#isSurveyDue(unreachable)) {
+      const survey = (this.#survey = {});
+      this.#source.survey(node, cursor).then((counts) => Object.assign(survey, { counts }));
+    }
+    const counts = this.#survey?.counts;
+    if (!counts) return [];
+    this.#survey = undefined;
+    const better = [...counts].filter(([other, count]) => other !== node && count < unreachable);
+    return better.sort((a, b) => a[1] - b[1]).map(([other]) => other);
+  }
+
+  /** @param {number} unreachable */
+  #isSurveyDue(unreachable) {
+    this.#rises = unreachable > this.#tolerated ? this.#rises + 1 : 0;
+    this.#tolerated = Math.min(this.#tolerated, unreachable);
+    if (unreachable === 0) this.#pause = SURVEY_PAUSE;
+    const isPauseOver = this.#tolerated > 0 && now() >= this.#nextSurvey;
+    if (this.#rises < RISES_BEFORE_SURVEY && !isPauseOver) return false;
+    [this.#tolerated, this.#rises, this.#nextSurvey] = [unreachable, 0, now() + this.#pause];
+    this.#pause = Math.min(2 * this.#pause, SURVEY_PAUSE_MAX);
+    return true;
+  }
+}
+
+/**
+ * The cursor and the session advance only when an event is handed to the program. Events that were
+ * received but not handed over can therefore be dropped with their stream: the next repeats them.
+ */
+class Watch {
+  #closing = new AbortController();
+  #source;
+  #metadata;
+  #onInterrupt;
+  #events;
+  #cursor;
+  /**
+   * The cursors of a first listing do not carry the session's metadata. Until that listing is
+   * complete, the watch therefore starts again from the metadata instead of resuming.
+   * @type {string | Needed}
+   */
+  #start;
+  #pause = PAUSE;
+
+  /**
+   * @param {Cluster} cluster @param {Needed} needed
+   * @param {import("./causet.js").WatchOptions} options
+   */
+  constructor(cluster, needed, { prefix = "", values = true, cursor, signal, onInterrupt }) {
+    this.#source = new WatchSource(cluster, prefix, values, this.#closing.signal);
+    this.#metadata = new WatchMetadata(this.#source, needed.tellSession);
+    this.#onInterrupt = onInterrupt;
+    this.#cursor = wellFormed(cursor ?? "", "cursor") || null;
+    this.#start = this.#cursor ?? needed;
+    this.#events = this.#untilClosed(signal);
+  }
+
+  get cursor() {
+    return this.#cursor;
+  }
+
+  close() {
+    this.#closing.abort();
+  }
+
+  next() {
+    return this.#events.next();
+  }
+
+  return() {
+    // A generator would put off its return until a pending `next` has an event.
+    this.close();
+    return this.#events.return();
+  }
+
+  [Symbol.asyncIterator]() {
+    return this;
+  }
+
+  /** @param {AbortSignal | undefined} signal @returns {AsyncGenerator<WatchEvent, void>} */
+  async *#untilClosed(signal) {
+    const unlink = onAbort(signal, () => this.close());
+    try {
+      yield* this.#follow();
+    } catch (error) {
+      signal?.throwIfAborted();
+      if (!this.#closing.signal.aborted) throw error;
+    } finally {
+      unlink();
+      this.close();
+    }
+  }
+
+  async *#follow() {
+    const choice = new NodeChoice(this.#source);
+    let connection = await this.#source.open(this.#start);
+    while (true) {
+      const received = await connection.stream.next();
+      this.#closing.signal.throwIfAborted();
+      if (!received) connection = await this.#reconnect(connection);
+      const event = received && decodeEvent(received);
+      if (!event) continue;
+      const better = event.type === "synced" ? choice.review(connection.node, event) : [];
+      this.#advance(event);
+      yield event;
+      if (better.length > 0) connection = await this.#move(connection, better, event.cursor);
+    }
+  }
+
+  /** @param {WatchEvent} event */
+  #advance(event) {
+    if ("version" in event) this.#metadata.add(event.version);
+    this.#metadata.mergeIfDue();
+    this.#cursor = event.cursor;
+    if (event.type === "synced" || typeof this.#start === "string") this.#start = event.cursor;
+  }
+
+  /** Retries without a deadline, unless a node refuses for good. @param {Connection} ended */
+  async #reconnect({ node, stream, openedAt }) {
+    stream.close();
+    const isSteady = now() - openedAt >= STEADY_AFTER;
+    if (isSteady) this.#pause = PAUSE;
+    // A healthy node ends its streams at a reshard, which must not divert the session's calls.
+    if (!(isSteady && stream.hasEndedCleanly)) node.restsUntil = now() + REST;
+    let cause = new Unavailable(`the stream from ${node.url} has ended`);
+    while (true) {
+      this.#onInterrupt?.(cause);
+      await sleep(this.#pause, this.#closing.signal);
+      this.#pause = Math.min(2 * this.#pause, PAUSE_MAX);
+      try {
+        return await this.#source.open(this.#start, node);
+      } catch (error) {
+        if (!(error instanceof CausetError)) throw error;
+        if (error instanceof Refused && error.status !== 429) throw error;
+        cause = error;
+      }
+    }
+  }
+
+  /**
+   * Leaves the working stream only once a better node has opened another.
+   * @param {Connection} old @param {Peer[]} nodes @param {string} cursor
+   */
+  async #move(old, nodes, cursor) {
+    const connection = await this.#source.openAt(nodes, cursor);
+    if (!connection) return old;
+    old.stream.close();
+    old.node.restsUntil = now() + REST;
+    return connection;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// Sessions
+// ------------------------------------------------------------------------------------------------
+
+const PAGE_MAX_KEYS = 1000;
+
+export const ABSENT = null;
+
+/** @param {string} key */
+function keyPath(key) {
+  if (!wellFormed(key, "a key")) throw new TypeError("a key has at least one character");
+  // A URL parser resolves these as path segments, even if they are percent-encoded.
+  if (key === "." || key === "..") {
+    throw new TypeError(`fetch cannot address the key "${key}"; use the CLI or another client`);
+  }
+  return `/kvs/${encodeURIComponent(key)}`;
+}
+
+/** @param {import("./causet.js").DeleteOptions["ifUnchanged"]} known */
+function conditionField(known) {
+  if (known === undefined) return "";
+  if (known === ABSENT) return '"if-unchanged":null,';
+  const version = typeof known === "string" ? known : known.version;
+  if (!parseObject(version)) throw new TypeError("ifUnchanged is an entry, a version or null");
+  return `"if-unchanged":${version},`;
+}
+
+/** @param {string} key @param {Answer} answer @returns {Entry | null} */
+function entryOf(key, { texts, members, token }) {
+  const text = texts.get("value");
+  return text ? withContent({ key, version: token, ttl: members.ttl ?? null }, text) : null;
+}
+
+/** Returns the tokens of one `causal-metadata`, or of a list of them. @param {unknown} metadata */
+function tokensOf(metadata) {
+  const list = Array.isArray(metadata) ? metadata : [metadata];
+  if (!list.every(isObject)) throw new TypeError("metadata is an object or a list of objects");
+  return list.map(tokenOf);
+}
+
+export class Session {
+  #cluster;
+  /**
+   * There is more than one token after calls that overlapped, events of a watch, and merges. A
+   * response replaces only the tokens that its own request is proven to have carried.
+   * @type {Set<string>}
+   */
+  #seen = new Set();
+  /** @type {Learn} */
+  #learn = (added, covered = []) => {
+    for (const token of covered) this.#seen.delete(token);
+    for (const token of added) this.#seen.add(token);
+  };
+
+  /**
+   * @param {string | URL | Iterable<string | URL> | Cluster} nodes
+   * @param {import("./causet.js").SessionOptions} options
+   */
+  constructor(nodes, options = {}) {
+    const list = typeof nodes === "string" || nodes instanceof URL ? [nodes] : nodes;
+    this.#cluster = list instanceof Cluster ? list : new Cluster(list, options);
+    this.#learn(tokensOf(options.metadata ?? []));
+  }
+
+  /** @returns {object[]} */
+  get metadata() {
+    return JSON.parse(this.save());
+  }
+
+  /** @param {string} key @param {import("./causet.js").CallOptions} options */
+  async get(key, { signal } = {}) {
+    return entryOf(key, await this.#ask({ method: "GET", path: keyPath(key) }, signal));
+  }
+
+  /**
+   * @param {string} key @param {unknown} value
+   * @param {import("./causet.js").PutOptions} options
+   */
+  async put(key, value, options = {}) {
+    const { ttl = null, replicas } = options;
+    if (replicas !== undefined && !(Number.isSafeInteger(replicas) && replicas > 0)) {
+      throw new RangeError(`replicas is an integer above 0, not ${replicas}`);
+    }
+    const fields = `"value":${encode(value)},${ttl === null ? "" : `"ttl":${encode(ttl, "ttl")},`}`;
+    const answer = await this.#write(key, { method: "PUT", fields, replicas }, options);
+    const count = Number(answer.members.replicas ?? 1);
+    return { version: answer.token, created: answer.status === 201, replicas: count };
+  }
+
+  /** @param {string} key @param {import("./causet.js").DeleteOptions} options */
+  async delete(key, options = {}) {
+    return (await this.#write(key, { method: "DELETE", fields: "" }, options)).status === 200;
+  }
+
+  /** @param {import("./causet.js").ListOptions} options */
+  async *list(options = {}) {
+    let { after } = checkedOptions(options);
+    do {
+      const page = await this.listPage({ ...options, after });
+      yield* page.items;
+      after = page.after;
+    } while (after !== null);
+  }
+
+  /**
+   * @param {import("./causet.js").ListOptions} options
+   * @returns {Promise<import("./causet.js").Page>}
+   */
+  async listPage(options = {}) {
+    const { prefix = "", after, values, limit = PAGE_MAX_KEYS, signal } = checkedOptions(options);
+    const query = Object.entries({ prefix, limit: `${limit}`, values: `${Boolean(values)}` });
+    if (after) query.push(["after", after]);
+    const pairs = query.map(([name, it]) => `${name}=${encodeURIComponent(wellFormed(it, name))}`);
+    const answer = await this.#ask({ method: "GET", path: `/kvs?${pairs.join("&")}` }, signal);
+    const texts = parts(answer.texts.get("values") ?? "[]");
+    const item = (/** @type {string} */ key, /** @type {number} */ at) =>
+      values ? withContent({ key }, texts[at]) : { key };
+    return { items: answer.members.keys.map(item), after: answer.members.after ?? null };
+  }
+
+  /**
+   * @param {import("./causet.js").WatchOptions} options
+   * @returns {import("./causet.js").Watch}
+   */
+  watch(options = {}) {
+    return new Watch(this.#cluster, new Needed(this.#seen, this.#learn), checkedOptions(options));
+  }
+
+  save() {
+    return `[${[...this.#seen].sort()}]`;
+  }
+
+  /** @param {string} saved */
+  restore(saved) {
+    try {
+      JSON.parse(saved);
+      this.#learn(tokensOf(decode(saved.trim())));
+    } catch {
+      throw new TypeError("a saved session is a text that `save` has returned");
+    }
+  }
+
+  /** @param {import("./causet.js").Session} other */
+  merge(other) {
+    this.restore(other.save());
+  }
+
+  /** @returns {import("./causet.js").Session} */
+  another() {
+    return new Session(this.#cluster);
+  }
+
+  /** @param {Operation} operation @param {AbortSignal | undefined} signal */
+  #ask(operation, signal) {
+    return this.#cluster.ask(operation, new Needed(this.#seen, this.#learn), signal);
+  }
+
+  /**
+   * @param {string} key
+   * @param {{method: string, fields: string, replicas?: number}} write
+   * @param {import("./causet.js").DeleteOptions} options
+   */
+  async #write(key, write, { ifUnchanged, signal }) {
+    const [path, condition] = [keyPath(key), conditionField(ifUnchanged)];
+    const operation = { ...write, path, fields: write.fields + condition, once: condition !== "" };
+    const answer = await this.#ask(operation, signal);
+    if (answer.status === 409) throw new KeyChanged(key, entryOf(key, answer), answer.token);
+    return answer;
+  }
+}
+
+/**
+ * Refuses a bare prefix, which would be read as no options and select every key.
+ * @template T
+ * @param {T} options
+ */
+function checkedOptions(options) {
+  if (typeof options !== "object") throw new TypeError("the argument is an object: { prefix }");
+  return options;
+}
