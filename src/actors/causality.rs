@@ -13,6 +13,7 @@
 //!
 //! The actor holds no values (`Store` does) and decides nothing about membership (`View` does).
 
+mod catch_up;
 mod clients;
 mod copies;
 mod maintenance;
@@ -41,7 +42,9 @@ use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::view::MembershipSnapshot;
 use crate::core::replication::pauses::PauseDetector;
 use crate::core::replication::persistence::{PersistSchedule, SyncPolicy};
-use crate::core::replication::replica::{Replica, ReplicaCheckpoint, ReplicaConfig, status_of};
+use crate::core::replication::replica::{
+    CatchUp, Replica, ReplicaCheckpoint, ReplicaConfig, status_of,
+};
 use crate::core::wire::ServingStatus;
 use crate::messages::causality::{AwaitCopies, ClientRefusal, ClientRequest, Drain, PersistTick};
 use crate::messages::lifecycle::Halt;
@@ -163,6 +166,7 @@ pub struct CausalityParts {
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Causality {
     replica: Replica,
+    catch_up: CatchUp,
     generation: Generation,
     /// Requests that wait for dependencies, each with its deadline. A request that is retried and
     /// has to wait again keeps that deadline.
@@ -228,6 +232,7 @@ impl Causality {
         }
         Self {
             replica,
+            catch_up: CatchUp::new(now),
             persistence: parts.sync.map(|sync| PersistSchedule::new(sync, now)),
             generation: parts.generation,
             parking: ParkingLot::new(parts.config.parked_max),
@@ -278,6 +283,7 @@ impl Causality {
         self.check_deadlines(ctx);
         self.persist_progress();
         self.start_repair();
+        self.update_catch_up();
         self.send_heartbeat();
         let period = self.parts.config.heartbeat_ms;
         let period = match self.status() {

@@ -110,6 +110,15 @@ impl AdminClient {
         }
     }
 
+    /// Succeeds if the node serves clients and has caught up since its start.
+    pub(crate) async fn check_caught_up(&self, node: &Endpoint) -> Result<(), AdminError> {
+        let response = self.get(node, "/ready?caught-up").await?;
+        match response.status {
+            200 => Ok(()),
+            _ => Err(AdminError::unexpected(node, response)),
+        }
+    }
+
     /// Like [`Self::check_health`], but also requires a JSON body, which rules out most servers
     /// that are not replicas.
     pub(crate) async fn check_is_replica(&self, node: &Endpoint) -> Result<(), AdminError> {

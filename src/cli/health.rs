@@ -1,4 +1,5 @@
-//! `causet health`: checks whether the local replica is alive, for Docker's `HEALTHCHECK`.
+//! `causet health`: checks whether the local replica is alive, for Docker's `HEALTHCHECK`. With
+//! `--caught-up`, it tells a script whether a rolling restart may go on.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
@@ -25,6 +26,9 @@ pub(super) struct HealthArgs {
     socket_address: Option<RawSetting>,
     #[arg(long, value_name = "IP", value_parser = RawParser("listen"), help = "IP address on which the replica listens; replaces 127.0.0.1 unless it is a wildcard [env: CAUSET_LISTEN]")]
     listen: Option<RawSetting>,
+    /// Also require that the replica serves clients and has caught up since its start
+    #[arg(long)]
+    caught_up: bool,
 }
 
 impl HealthArgs {
@@ -62,24 +66,33 @@ fn local_address(ip: Option<IpAddr>, port: u16) -> SocketAddr {
     SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), port)
 }
 
-/// Exits with 0 if the replica is alive and with 1 otherwise. Docker reserves exit code 2.
+/// Exits with 0 if the replica passes the check and with 1 otherwise. Docker reserves exit code 2.
 pub(super) fn run(args: &HealthArgs, variables: &Variables) -> ExitCode {
     let target = match args.target(variables) {
         Ok(target) => target,
         Err(error) => return fail(FAILED, &error),
     };
-    match block_on(check(target)) {
+    let expected = if args.caught_up { "ready" } else { "healthy" };
+    match block_on(check(target, args.caught_up)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(reason) => fail(FAILED, &format_args!("{target} is not healthy: {reason}")),
+        Err(reason) => fail(
+            FAILED,
+            &format_args!("{target} is not {expected}: {reason}"),
+        ),
     }
 }
 
-async fn check(target: SocketAddr) -> Result<(), String> {
+async fn check(target: SocketAddr, must_be_caught_up: bool) -> Result<(), String> {
     let client = AdminClient::new().with_timeout(TIMEOUT);
-    let result = client.check_health(&target.into()).await;
+    let result = if must_be_caught_up {
+        client.check_caught_up(&target.into()).await
+    } else {
+        client.check_health(&target.into()).await
+    };
     result.map_err(|error| match error {
         AdminError::NoResponse { cause, .. } => cause.to_string(),
         AdminError::Denied { denial, .. } => denial.to_string(),
+        AdminError::Unexpected { response, .. } if must_be_caught_up => response.summary(),
         AdminError::Unexpected { response, .. } => {
             format!("GET /health returned {}", response.status)
         }

@@ -49,6 +49,8 @@ pub(super) enum ApiError {
     /// The replica is starting, and this is what holds it up. Only `/ready` may use this variant,
     /// because clients take a `"detail"` in a 503 to mean that their write may have been applied.
     CannotStart(String),
+    /// The replica serves, but has not caught up since its start. Only `/ready?caught-up` uses this.
+    CatchingUp(Option<String>),
     Service(#[from] ServiceError),
 }
 
@@ -142,7 +144,9 @@ impl ApiError {
             | Self::MalformedQuery(detail)
             | Self::CannotStart(detail)
             | Self::MalformedPeerMessage(detail) => body.detail = Some(detail),
-            Self::MalformedAddress(detail) | Self::MalformedShardCount(detail) => {
+            Self::MalformedAddress(detail)
+            | Self::MalformedShardCount(detail)
+            | Self::CatchingUp(detail) => {
                 body.detail = detail;
             }
             Self::MalformedCursor(error) => body.detail = Some(error.to_string()),
@@ -184,6 +188,7 @@ impl ApiError {
             Self::MalformedForget => (BAD_REQUEST, "forget is malformed"),
             Self::MalformedPeerMessage(_) => (BAD_REQUEST, "Peer message is not understood"),
             Self::CannotStart(_) => service_status_and_text(&ServiceError::Starting),
+            Self::CatchingUp(_) => (UNAVAILABLE, "Replica is catching up"),
             Self::Service(error) => service_status_and_text(error),
         }
     }

@@ -12,7 +12,9 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use crate::core::id::{Address, Key, ShardId};
 use crate::core::replication::persistence::DiskRoom;
-use crate::core::replication::replica::{Admission, AdmitError, MemberProgress, RequestScope};
+use crate::core::replication::replica::{
+    Admission, AdmitError, CatchUpStatus, MemberProgress, RequestScope,
+};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
 use crate::core::store::{ListQuery, ListResult, StoreSnapshot, StoreSummary};
@@ -383,6 +385,13 @@ pub struct ExportSnapshot {
 pub struct ReadStatus {
     /// Receives the status.
     pub reply: Reply<ServingStatus>,
+}
+
+/// Service → `Causality`: asks whether the node has caught up since its start.
+#[derive(Debug)]
+pub struct ReadCatchUp {
+    /// Receives the status as of the last heartbeat tick.
+    pub reply: Reply<CatchUpStatus>,
 }
 
 /// `Store` → `Causality`: the store has become full, or has room again.

@@ -13,7 +13,7 @@ use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Write;
 use crate::core::id::writer::WriteId;
 use crate::core::id::{Address, Key};
-use crate::core::replication::replica::MemberProgress;
+use crate::core::replication::replica::{CatchUpStatus, MemberProgress};
 use crate::core::sharding::map::{MapId, ShardMap};
 use crate::core::sharding::routing::{Distance, Topology};
 use crate::core::store::StoreSnapshot;
@@ -23,8 +23,8 @@ use crate::core::wire::forward::{Wait, WriteConcern};
 use crate::core::wire::{RepairRequest, RepairResponse, ServingStatus, WriteRequest};
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
-    DigestReport, ExportSnapshot, Operation, ReadDigest, ReadMemberProgress, ReadRepair,
-    ReadStatus,
+    DigestReport, ExportSnapshot, Operation, ReadCatchUp, ReadDigest, ReadMemberProgress,
+    ReadRepair, ReadStatus,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::ReadLargeWrite;
@@ -50,6 +50,7 @@ pub(crate) struct HandleEdges {
     // To `Causality`.
     pub(crate) client_request: Edge<ClientRequest>,
     pub(crate) read_status: Edge<ReadStatus>,
+    pub(crate) read_catch_up: Edge<ReadCatchUp>,
     pub(crate) read_digest: Edge<ReadDigest>,
     pub(crate) export_snapshot: Edge<ExportSnapshot>,
     pub(crate) await_condition: Edge<AwaitCondition>,
@@ -170,6 +171,11 @@ impl NodeHandle {
     pub(super) async fn status(&self) -> Result<ServingStatus, ServiceError> {
         let message = |reply| ReadStatus { reply };
         self.ask(&self.parts.edges.read_status, message).await
+    }
+
+    pub(super) async fn catch_up_status(&self) -> Result<CatchUpStatus, ServiceError> {
+        let message = |reply| ReadCatchUp { reply };
+        self.ask(&self.parts.edges.read_catch_up, message).await
     }
 
     /// Creates a new shard map by applying `change`. Returns before other nodes learn of the new

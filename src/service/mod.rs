@@ -20,9 +20,11 @@
 //! | `feed_reader`, `watch` | polls the feeds at one node; [`Watch`] merges one feed of each shard |
 //! | `router` | [`Router`]: local or remote execution; merges the pages of a list |
 //! | [`admin`] | view changes, resharding and status reports |
+//! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub mod admin;
+pub mod catch_up;
 mod error;
 pub mod export;
 mod feed_reader;

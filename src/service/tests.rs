@@ -153,6 +153,7 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
         change_map: stub(actors, |actors, message: ChangeMap| {
             let _ = message.reply.send(actors.map_outcomes.pop_front().unwrap());
         }),
+        read_catch_up: stub(actors, |_, _| {}),
         read_digest: stub(actors, |_, _| {}),
         export_snapshot: stub(actors, |_, _| {}),
         read_member_progress: stub(actors, |_, _| {}),

@@ -9,6 +9,7 @@ mod add_member;
 mod alerts;
 mod bad_directories;
 mod bodies;
+mod catching_up;
 mod causality;
 mod conditional_writes;
 mod connections;

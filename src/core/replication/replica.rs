@@ -15,6 +15,7 @@
 //! [`Replica::set_cluster`]. Each submodule implements one part of the protocol on [`Replica`].
 
 mod bootstrap;
+mod catch_up;
 mod checkpoint;
 mod clients;
 mod copies;
@@ -59,6 +60,7 @@ use crate::core::sharding::slots::SlotSet;
 use crate::core::store::slot_counters::SlotCounters;
 use crate::core::wire::{ArrivingWrites, Heartbeat, ProgressReport, ServingStatus};
 
+pub use self::catch_up::{CatchUp, CatchUpStatus};
 pub use self::checkpoint::ReplicaCheckpoint;
 pub use self::clients::{Admission, AdmitError, RequestScope};
 pub use self::maintenance::Maintenance;

@@ -8,10 +8,11 @@ use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response;
 use crate::security::tokens::Grants;
-use crate::service::{ServiceError, admin};
+use crate::service::{ServiceError, admin, catch_up};
 
-/// `GET /ready`: succeeds if the node is currently serving clients. The reason for a stalled
-/// start names other members, so it needs the grant that `GET /view` needs.
+/// `GET /ready`: succeeds if the node is currently serving clients. With the query parameter
+/// `caught-up`, the node must also have caught up since its start. The reason for a delay names
+/// other members, so it needs the grant that `GET /view` needs.
 pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let readiness = admin::check_ready(request.handle()).await;
     if readiness == Err(ServiceError::Starting)
@@ -21,8 +22,22 @@ pub(in crate::http) async fn ready(request: &Request<'_>) -> Result<HttpResponse
         return Err(ApiError::CannotStart(reason));
     }
     readiness?;
+    let mut parameters = form_urlencoded::parse(request.http.query_string().as_bytes());
+    if parameters.any(|(name, _)| name == "caught-up") {
+        check_caught_up(request).await?;
+    }
     Ok(response::json(
         StatusCode::OK,
         &json!({ "status": "ready" }),
     ))
+}
+
+async fn check_caught_up(request: &Request<'_>) -> Result<(), ApiError> {
+    let Some(awaited) = catch_up::awaited_members(request.handle()).await? else {
+        return Ok(());
+    };
+    let names: Vec<String> = awaited.iter().map(ToString::to_string).collect();
+    let is_shown = !names.is_empty() && request.caller.may(Grants::may_monitor);
+    let detail = is_shown.then(|| format!("it is waiting for {}", names.join(", ")));
+    Err(ApiError::CatchingUp(detail))
 }

@@ -10,7 +10,7 @@ use super::fixtures::{address, deps, get, id, list, metadata, put, refusal, unme
 use super::harness::{CONFIG, Harness, Setup, ToStore};
 use crate::support::{answered, in_virtual_time, pass};
 
-async fn report_link(node: &Harness, peer: u8, contact: Contact, round_trip_ms: u64) {
+pub(super) async fn report_link(node: &Harness, peer: u8, contact: Contact, round_trip_ms: u64) {
     let status = Some(LinkStatus {
         contact,
         round_trip_ms,

@@ -112,7 +112,7 @@ impl Replica {
         is_resolved
     }
 
-    fn needs_resolving(&self, theirs: &RangeState) -> bool {
+    pub(super) fn needs_resolving(&self, theirs: &RangeState) -> bool {
         let is_resolved = theirs.coverage.clock.stable().is_resolved();
         !is_resolved
             && self

@@ -3,6 +3,7 @@
 //! stable part.
 
 mod bootstrap;
+mod catch_up;
 mod distance;
 mod lag;
 mod missing;
