@@ -403,7 +403,10 @@ class Patience {
     this.#arm();
   }
 
-  /** Allows a silence of this length from now on, without a deadline. @param {number} step */
+  /**
+   * Allows a silence of this length from now on, without a deadline.
+   * @param {number} step
+   */
   restart(step) {
     this.#limits = { step, deadline: Infinity, hasAlternative: false };
     this.received(0);
@@ -413,10 +416,14 @@ class Patience {
     clearTimeout(this.#timer);
   }
 
-  /** Closes the request's connection, unless its response is complete. */
   end() {
     this.pause();
     this.#unlink();
+  }
+
+  /** Closes the connection of a response that is still open. */
+  cutOff() {
+    this.end();
     this.#controller.abort();
   }
 
@@ -466,8 +473,13 @@ class TokenSource {
 
   /** @param {import("./causet.js").SessionOptions["token"]} token */
   constructor(token = null) {
-    if (typeof token === "function") this.#read = token;
-    else if (token !== null) this.#latest = authorization(token);
+    if (typeof token === "function") {
+      this.#read = token;
+      // The first token can stand in if the function fails later. Errors are left to the calls.
+      this.candidates().catch(() => null);
+    } else if (token !== null) {
+      this.#latest = authorization(token);
+    }
   }
 
   /** Returns the headers to try at a node, in order. */
@@ -484,7 +496,10 @@ class TokenSource {
     return [...new Set([this.#latest, this.#accepted])];
   }
 
-  /** Records that a node has accepted this header. @param {string} header */
+  /**
+   * Records that a node has accepted this header.
+   * @param {string} header
+   */
   confirm(header) {
     // A late response to an older token must not bring that token back.
     if (header === this.#latest) this.#accepted = header;
@@ -501,8 +516,9 @@ const WAIT_NEEDS = 2;
 const CONNECTED_FOR = 2;
 /** A node sends something every second, so a stream that is silent for this long is frozen. */
 const STREAM_SILENCE = 3;
+const PROCESS = Reflect.get(globalThis, "process");
 /** Only Node.js says why a request has failed. A browser hides the cause from scripts. */
-const IS_NODE_JS = Boolean(Reflect.get(globalThis, "process")?.versions?.node);
+const IS_NODE_JS = Boolean(PROCESS?.versions?.node);
 
 /**
  * @typedef {object} Message A request, as it is sent.
@@ -547,7 +563,10 @@ function foreignReason(response) {
   return `${response.statusText} from a server that is not a causet node`.trim();
 }
 
-/** Returns the URL of a node, without a final slash. @param {string | URL} address */
+/**
+ * Returns the URL of a node, without a final slash.
+ * @param {string | URL} address
+ */
 function baseUrl(address) {
   const text = String(address).trim();
   if (/^[^/]*(\/\/[^/]*)?@|causet_\w{32}/.test(text)) {
@@ -569,7 +588,10 @@ function baseUrl(address) {
  */
 function handshakeFault(code, message, node) {
   if (/^UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|SELF_SIGNED_CERT/.test(code)) {
-    return "its certificate has an unknown issuer; name the issuer's in NODE_EXTRA_CA_CERTS";
+    const remedy = PROCESS?.env.NODE_EXTRA_CA_CERTS
+      ? "add the issuer's certificate to the CA file"
+      : "give the issuer's certificate as the CA file";
+    return `its certificate has an unknown issuer; ${remedy} in NODE_EXTRA_CA_CERTS`;
   }
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
     return `its certificate is not valid for ${new URL(node).hostname}`;
@@ -580,7 +602,10 @@ function handshakeFault(code, message, node) {
   return /^CERT_|^INVALID_(CA|PURPOSE)$|^ERR_SSL_BAD_SIGNATURE$/.test(code) ? message : null;
 }
 
-/** True only if an error of Node.js proves that no connection came about. @param {any} cause */
+/**
+ * True only if an error of Node.js proves that no connection came about.
+ * @param {any} cause @returns {boolean}
+ */
 function isUnconnected(cause) {
   if (cause instanceof AggregateError) return cause.errors.every(isUnconnected);
   if (["connect", "getaddrinfo"].includes(cause?.syscall)) return true;
@@ -786,7 +811,7 @@ class EventStream {
   }
 
   close() {
-    this.#patience.end();
+    this.#patience.cutOff();
   }
 
   async #read() {
@@ -803,7 +828,10 @@ class EventStream {
     }
   }
 
-  /** Returns the events that this text completes. @param {string} text */
+  /**
+   * Returns the events that this text completes.
+   * @param {string} text
+   */
   #parse(text) {
     const lines = text.slice(this.#followsCr && text[0] === "\n" ? 1 : 0).split(/\r\n|\r|\n/);
     this.#followsCr = text.endsWith("\r");
@@ -916,7 +944,10 @@ class Route {
     return { body, header: header.slice(0, this.fitting(header)) };
   }
 
-  /** Returns how many of the first tokens fit into the header. @param {string[]} tokens */
+  /**
+   * Returns how many of the first tokens fit into the header.
+   * @param {string[]} tokens
+   */
   fitting(tokens) {
     let size = 0;
     const firstExcess = tokens.findIndex((token, count) => {
@@ -946,7 +977,10 @@ class Route {
     else if (answer.status === 502) this.prefersBody = true;
   }
 
-  /** Returns the reason why the route cannot carry a request. @param {string} method */
+  /**
+   * Returns the reason why the route cannot carry a request.
+   * @param {string} method
+   */
   obstacle(method) {
     const faults = [this.#headerFault, this.dropsDeleteBody && "drops the body of a DELETE"];
     const fault = faults.filter(Boolean).join(" and ");
@@ -1391,7 +1425,8 @@ function decodeEvent({ name: type, id: cursor, data }) {
   const [metadata, text] = [texts.get("causal-metadata"), texts.get("value")];
   if (typeof key !== "string" || !metadata?.startsWith("{")) throw malformed();
   const change = { key, version: tokenOf(decode(metadata)), cursor };
-  return type === "put" && text ? withContent({ type, ...change }, text) : { type, ...change };
+  if (type === "delete" || !text) return { type, ...change };
+  return withContent({ type: /** @type {"put"} */ (type), ...change }, text);
 }
 
 /** The requests of one watch. They open its streams, survey other nodes and merge its metadata. */
@@ -1466,7 +1501,10 @@ class WatchSource {
     return counts;
   }
 
-  /** Has a node replace tokens by one. After a failure they all remain. @param {Needed} needed */
+  /**
+   * Has a node replace tokens by one. After a failure they all remain.
+   * @param {Needed} needed
+   */
   async merge(needed) {
     await this.#cluster.ask(this.#shortList, needed, this.#signal).catch(() => null);
   }
@@ -1484,7 +1522,10 @@ class WatchSource {
   }
 }
 
-/** Returns the count of the first `synced`, and closes the stream. @param {EventStream} stream */
+/**
+ * Returns the count of the first `synced`, and closes the stream.
+ * @param {EventStream} stream
+ */
 async function firstCount(stream) {
   let event;
   do event = await stream.next();
@@ -1676,7 +1717,10 @@ class Watch {
     if (event.type === "synced" || typeof this.#start === "string") this.#start = event.cursor;
   }
 
-  /** Retries without a deadline, unless a node refuses for good. @param {Connection} ended */
+  /**
+   * Retries without a deadline, unless a node refuses for good.
+   * @param {Connection} ended
+   */
   async #reconnect({ node, stream, openedAt }) {
     stream.close();
     const isSteady = now() - openedAt >= STEADY_AFTER;
@@ -1744,7 +1788,10 @@ function entryOf(key, { texts, members, token }) {
   return text ? withContent({ key, version: token, ttl: members.ttl ?? null }, text) : null;
 }
 
-/** Returns the tokens of one `causal-metadata`, or of a list of them. @param {unknown} metadata */
+/**
+ * Returns the tokens of one `causal-metadata`, or of a list of them.
+ * @param {unknown} metadata
+ */
 function tokensOf(metadata) {
   const list = Array.isArray(metadata) ? metadata : [metadata];
   if (!list.every(isObject)) throw new TypeError("metadata is an object or a list of objects");
