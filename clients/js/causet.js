@@ -63,7 +63,9 @@ export class Refused extends CausetError {
   constructor(asked, reason, facts) {
     const detail = facts.detail && ` (${facts.detail})`;
     const doubt = earlierAttempt(facts.happened);
-    super(`${asked} was refused: ${facts.status} ${reason}${detail}${doubt}`, facts);
+    // A browser gives a redirect the status 0.
+    const said = facts.status ? `${facts.status} ${reason}` : reason;
+    super(`${asked} was refused: ${said}${detail}${doubt}`, facts);
     this.reason = reason;
   }
 }

@@ -1,4 +1,4 @@
-//! The crates and the Python client can be packaged. `scripts/package-check` also installs them.
+//! The crates and the clients can be packaged. `scripts/package-check` also installs them.
 
 use std::fs;
 use std::path::Path;
@@ -48,10 +48,18 @@ fn each_crate_has_its_sources_its_readme_and_its_licences_and_nothing_else() {
 /// A package can include only files below its own directory, so each client has copies.
 #[test]
 fn the_clients_have_the_project_s_licences() {
-    for client in ["clients/rust", "clients/python"] {
+    for client in ["clients/rust", "clients/python", "clients/js"] {
         for licence in LICENCES {
             let read = |directory| fs::read(Path::new(ROOT).join(directory).join(licence)).ok();
             assert!(read(client) == read("."), "{client}/{licence} differs");
         }
     }
+}
+
+#[test]
+fn the_javascript_package_has_the_project_s_version_and_no_dependencies() {
+    let text = include_str!("../../clients/js/package.json");
+    let manifest: serde_json::Value = serde_json::from_str(text).unwrap();
+    assert_eq!(manifest["version"], env!("CARGO_PKG_VERSION"));
+    assert!(!text.to_lowercase().contains("dependencies"), "{text}");
 }

@@ -24,6 +24,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::javascript::node_js;
 use super::rust_driver;
 use super::tls_front::{Authorities, FrontSettings, TlsFront};
 use crate::support::credentials::{Authority, Credentials};
@@ -61,6 +62,32 @@ struct Case {
     steps: Vec<Step>,
     /// The number of writes that the replicas must have applied for the client.
     writes: Option<usize>,
+    with_fetch: Option<FetchLimit>,
+}
+
+/// The steps that a client on JavaScript's `fetch` cannot serve. They must fail, in a stated way.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FetchLimit {
+    because: String,
+    deadline: Option<f64>,
+    /// The numbers of the steps, from 1.
+    steps: Vec<usize>,
+    expect: BTreeMap<String, Value>,
+}
+
+impl Case {
+    fn for_fetch(mut self) -> Self {
+        if let Some(limit) = self.with_fetch.take() {
+            assert!(limit.expect.contains_key("error"), "{}", self.name);
+            self.name = format!("{} (but {})", self.name, limit.because);
+            self.deadline = limit.deadline.or(self.deadline);
+            for number in limit.steps {
+                self.steps[number - 1].expect.clone_from(&limit.expect);
+            }
+        }
+        self
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -260,9 +287,9 @@ impl Backends {
 }
 
 /// Runs all cases. `driver` gets one script for each, and returns the outcomes of each script.
-fn assert_all_pass(driver: impl FnOnce(&[Value]) -> Vec<Vec<Value>>) {
+fn assert_all_pass(cases: &[Case], driver: impl FnOnce(&[Value]) -> Vec<Vec<Value>>) {
     slots::HEAVY.take_slot();
-    let (backends, cases) = (Backends::start(), cases());
+    let backends = Backends::start();
     let paths: Vec<Paths> = cases.iter().map(|case| backends.paths(case)).collect();
     let script = |at| backends.script(at, &cases[at], &paths[at]);
     let scripts: Vec<Value> = (0..cases.len()).map(script).collect();
@@ -328,22 +355,37 @@ fn token_set(tokens: &Value) -> BTreeSet<String> {
 
 #[test]
 fn the_rust_client_passes_the_shared_cases() {
-    assert_all_pass(rust_driver::run_all);
+    assert_all_pass(&cases(), rust_driver::run_all);
 }
 
 #[test]
 fn the_python_client_passes_the_shared_cases() {
     if let Some(python) = python() {
-        assert_all_pass(|scripts| run_in_python(python, scripts));
+        assert_all_pass(&cases(), |scripts| run_in_python(python, scripts));
+    }
+}
+
+#[test]
+fn the_javascript_client_passes_the_shared_cases() {
+    if let Some(mut node) = node_js() {
+        node.arg("tests/driver.js");
+        let cases: Vec<Case> = cases().into_iter().map(Case::for_fetch).collect();
+        assert_all_pass(&cases, |scripts| run_driver(node, scripts));
     }
 }
 
 /// Runs scripts with the Python client, and returns the outcomes of each.
 pub(super) fn run_in_python(mut python: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
+    python.arg("tests/driver.py");
+    run_driver(python, scripts)
+}
+
+/// Runs a program that takes a file of scripts, and returns the outcomes of each.
+pub(super) fn run_driver(mut driver: Command, scripts: &[Value]) -> Vec<Vec<Value>> {
     let directory = temp_dir();
     let file = directory.path().join("scripts.json");
     fs::write(&file, serde_json::to_vec(scripts).unwrap()).unwrap();
-    python.arg("tests/driver.py").arg(file);
-    let output = Process::spawn(python).finish_within(RUN_TIMEOUT);
+    driver.arg(file);
+    let output = Process::spawn(driver).finish_within(RUN_TIMEOUT);
     serde_json::from_str(&output.expect_code(0).stdout).unwrap()
 }

@@ -1,7 +1,7 @@
-//! The Rust and Python client libraries, against replicas that are killed and frozen, and behind
-//! faulty proxies.
+//! The client libraries, against replicas that are killed and frozen, and behind faulty proxies.
 
 mod cases;
+mod javascript;
 mod python;
 mod python_watch;
 mod rust;

@@ -1,7 +1,8 @@
-//! Both libraries against real nodes that have a secret, a certificate and tokens.
+//! The libraries against real nodes that have a secret, a certificate and tokens.
 
 use serde_json::{Value, json};
 
+use super::javascript::node_js;
 use super::{cases, rust_driver};
 use crate::support::credentials::Credentials;
 use crate::support::python::python;
@@ -19,7 +20,7 @@ fn script(credentials: &Credentials, node: &str, calls: &Value) -> Value {
 }
 
 #[test]
-fn both_libraries_work_with_secured_nodes_and_name_a_wrong_scheme() {
+fn the_libraries_work_with_secured_nodes_and_name_a_wrong_scheme() {
     let credentials = Credentials::new();
     let cluster = Cluster::with_settings(2, &credentials.settings());
     let plain = Replica::start();
@@ -44,8 +45,13 @@ fn both_libraries_work_with_secured_nodes_and_name_a_wrong_scheme() {
     ];
     let scripts = scripts.map(|(node, calls)| script(&credentials, &node, &calls));
     let with_python = python().map(|python| cases::run_in_python(python, &scripts));
+    let with_javascript = node_js().map(|mut node| {
+        node.arg("tests/driver.js");
+        cases::run_driver(node, &scripts)
+    });
     for outcomes in with_python
         .into_iter()
+        .chain(with_javascript)
         .chain([rust_driver::run_all(&scripts)])
     {
         let errors: Vec<_> = outcomes[0]

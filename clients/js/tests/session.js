@@ -1,0 +1,152 @@
+// Arguments, values, metadata and access tokens, against scripted servers.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+
+import { RawJson, Session, Undecodable } from "causet";
+
+import { metadata, pretender, refusal, served, until } from "./pretender.js";
+
+test("a node may have a path prefix, or lack a scheme", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  for (const node of [`${url}/db`, new URL(`${url}/db/`), url.replace("http://", "")]) {
+    await new Session(node).get("a/b#?%@𝄞");
+  }
+  const path = "/kvs/a%2Fb%23%3F%25%40%F0%9D%84%9E";
+  assert.deepEqual(requests.map((it) => it.url), [`/db${path}`, `/db${path}`, path]);
+});
+
+test("a bad address or option is refused, and no error shows a secret", () => {
+  const isDiscreet = (error) => error instanceof TypeError && !error.message.includes("secret");
+  const token = `causet_${"secret".repeat(8)}`;
+  const addresses = ["", "host", "ftp://h:1", "h:99999", "http://h/?a", "http://a:secret@h", token];
+  for (const nodes of [[], ...addresses]) assert.throws(() => new Session(nodes), isDiscreet);
+  for (const token of ["", "Bearer", "two secret", "secreté", 7]) {
+    assert.throws(() => new Session("h:1", { token }), isDiscreet);
+  }
+  for (const deadline of [0, NaN, "1"]) {
+    assert.throws(() => new Session("h:1", { deadline }), RangeError);
+  }
+  assert.doesNotMatch(inspect(new Session("h:1", { token }), { depth: null }), /secret/);
+});
+
+test("a key that a URL cannot name causes no request", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  const session = new Session(url);
+  for (const key of [".", "..", "", "a\ud800", "\udc00", 7, undefined]) {
+    await assert.rejects(session.get(key), TypeError);
+    await assert.rejects(session.put(key, 1), TypeError);
+    await assert.rejects(session.delete(key), TypeError);
+  }
+  await assert.rejects(session.get(".."), /cannot address the key "\.\."/);
+  for (const options of [{ prefix: "\ud800" }, "a bare prefix"]) {
+    await assert.rejects(session.list(options).next(), TypeError);
+    assert.throws(() => session.watch(options), TypeError);
+  }
+  assert.deepEqual(requests, []);
+});
+
+test("a value or option that JSON would change is not written", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  const session = new Session(url);
+  const cycle = [];
+  cycle.push(cycle);
+  const values = [undefined, NaN, -Infinity, () => 1, Symbol(), new Map(), new Set(), Array(1)];
+  for (const value of [...values, new Date(NaN), new Uint8Array(1), Promise.resolve(), cycle]) {
+    await assert.rejects(session.put("k", value), TypeError);
+    await assert.rejects(session.put("k", { a: [value] }), TypeError);
+  }
+  await assert.rejects(session.put("k", { a: [NaN] }), /value\.a\[0\] is NaN/);
+  for (const options of [{ ttl: NaN }, { ifUnchanged: "1" }, { ifUnchanged: {} }]) {
+    await assert.rejects(session.put("k", 1, options), TypeError);
+  }
+  for (const text of ['1,"ttl":1', "", "{"]) assert.throws(() => new RawJson(text), SyntaxError);
+  assert.throws(() => new RawJson('"\ud800"'), TypeError);
+  assert.deepEqual(requests, []);
+});
+
+test("values are written exactly", async (t) => {
+  const { url, requests } = await pretender(t, served(1));
+  await new Session(url).put("k", [2n ** 63n - 1n, 2 ** 60, new RawJson("1.10"), new Date(0)]);
+  const text = '[9223372036854775807,1.152921504606847e+18,1.10,"1970-01-01T00:00:00.000Z"]';
+  assert.equal(requests[0].body, `{"value":${text},"causal-metadata":null}`);
+});
+
+test("values are read exactly", async (t) => {
+  const cases = [
+    ["9007199254740991", 9007199254740991],
+    ["-9007199254740992", -9007199254740992n],
+    ["0.12345678901234567", 0.12345678901234567],
+    ["[ 1e300, {}, [ ], null,true ]", [1e300, {}, [], null, true]],
+    ['{"a\\\\":"\\"],:{", "b" : [9223372036854775807]}', { "a\\": '"],:{', b: [2n ** 63n - 1n] }],
+    ['{"__proto__":1e100}', JSON.parse('{"__proto__":1e100}')],
+    ['"9223372036854775807"', "9223372036854775807"],
+    ["null", null],
+  ];
+  for (const [text, value] of cases) {
+    const { url } = await pretender(t, served(1, `"value":${text}`));
+    const version = JSON.stringify(metadata(1));
+    const entry = await new Session(url).get("k");
+    assert.deepEqual(entry, { key: "k", value, text, version, ttl: null });
+  }
+});
+
+test("a number out of range spoils only the property `value`", async (t) => {
+  const { url } = await pretender(t, served(1, '"value":[1e999]'));
+  const entry = await new Session(url).get("k");
+  assert.throws(() => entry.value, Undecodable);
+  assert.equal({ ...entry }.text, "[1e999]");
+});
+
+test("overlapping calls keep the metadata of every response", async (t) => {
+  const held = [];
+  const hold = (request, response) => held.push((stamp) => served(stamp)(request, response));
+  const { url, requests } = await pretender(t, hold, hold, served(4));
+  const session = new Session(url, { metadata: metadata(1) });
+  const calls = [session.get("a"), session.get("b")];
+  await until(() => held.length === 2);
+  session.restore(JSON.stringify(metadata(9)));
+  held[1](3);
+  await Promise.race(calls);
+  held[0](2);
+  await Promise.all(calls);
+  assert.deepEqual(session.metadata, [2, 3, 9].map(metadata));
+
+  await session.get("c");
+  const sent = JSON.parse(`[${requests[2].headers["causal-metadata"]}]`);
+  assert.deepEqual(sent.map(({ stamp }) => stamp).sort(), [2, 3, 9]);
+  assert.deepEqual(session.metadata, [metadata(4)]);
+});
+
+test("a session can be saved, restored and merged", () => {
+  const session = new Session("h:1", { metadata: [metadata(1), metadata(2)] });
+  const [restored, merged] = [session.another(), session.another()];
+  assert.deepEqual(restored.metadata, []);
+  restored.restore(session.save());
+  merged.merge(session);
+  for (const it of [restored, merged]) assert.deepEqual(it.metadata, session.metadata);
+  for (const text of ["", "[1]", '"a"', undefined]) {
+    assert.throws(() => session.restore(text), TypeError);
+  }
+});
+
+test("the last accepted token stands in until the function returns null", async (t) => {
+  const check = (request, response) => {
+    const isKnown = request.headers.authorization === "Bearer old";
+    (isKnown ? served(1) : refusal(401, "Token is missing or unknown"))(request, response);
+  };
+  const { url, requests } = await pretender(t, check);
+  let token = "old\n";
+  const session = new Session(url, { token: async () => token });
+  for (token of ["old\n", "new", ""]) await session.get("k");
+  token = null;
+  await assert.rejects(session.get("k"), { name: "Denied", status: 401 });
+  const sent = requests.map(({ headers }) => headers.authorization?.replace("Bearer ", ""));
+  assert.deepEqual(sent, ["old", "new", "old", "new", "old", undefined]);
+});
+
+test("a token function that never returns ends the call at its deadline", async () => {
+  const session = new Session("h:1", { token: () => new Promise(() => {}), deadline: 0.2 });
+  await assert.rejects(session.put("k", 1), { name: "Unavailable", happened: "no" });
+});
