@@ -6,11 +6,12 @@
 //! | module | job |
 //! |---|---|
 //! | [`core`] | the protocol as pure state machines, without I/O, clocks or threads |
-//! | [`config`], [`time`], `encoding` | settings, clocks, and the decoding of text files |
+//! | [`config`], [`time`], `encoding`, `prose` | settings, clocks, text files, and phrases for messages |
 //! | [`security`] | secrets, certificates and tokens |
 //! | [`transport`], [`disk`] | the network and storage |
 //! | [`messages`], [`metrics`] | the messages between actors; Prometheus metrics |
 //! | [`actors`] | the actors that own the state machines and perform their effects |
+//! | `status` | the verdict on a cluster's health, from its members' reports |
 //! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
 //! | [`http`] | the HTTP interface: parses, calls the service, prints |
 //! | [`node`] | assembles and runs one node |
@@ -36,10 +37,12 @@ pub mod http;
 pub mod messages;
 pub mod metrics;
 pub mod node;
+mod prose;
 pub mod security;
 pub mod service;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod status;
 pub mod time;
 pub mod transport;
 pub mod verify;

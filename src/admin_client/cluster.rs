@@ -12,67 +12,10 @@ use super::denial::DenialKind;
 use super::endpoint::Endpoint;
 use super::error::AdminError;
 use crate::core::id::Address;
+use crate::status::report::{ClusterStatus, Readiness};
 
 /// The time between two health checks of a node that is changing the shards.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The response to `GET /shard/status`: the members of the cluster, as one node knows them.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) struct ClusterStatus {
-    /// True if all members that are up use the newest shard map, so no reshard is in progress.
-    pub(crate) settled: bool,
-    pub(crate) shard_count: u32,
-    /// An opaque identifier of the shard map that the node uses.
-    #[serde(default)]
-    pub(crate) map: String,
-    /// All members, up or down, sorted by address. Nodes that the cluster has forgotten (stopped
-    /// waiting for) are not listed.
-    #[serde(rename = "nodes")]
-    pub(crate) members: Vec<MemberStatus>,
-    this_node: RespondingNode,
-}
-
-impl ClusterStatus {
-    /// Returns the address of the responding node, as its peers know it.
-    pub(crate) fn own_address(&self) -> Address {
-        self.this_node.socket_address
-    }
-
-    /// Returns the entry of the member at `address`.
-    pub(crate) fn member(&self, address: Address) -> Option<&MemberStatus> {
-        self.members.iter().find(|member| member.address == address)
-    }
-}
-
-/// One member, as the responding node knows it.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) struct MemberStatus {
-    #[serde(rename = "socket-address")]
-    pub(crate) address: Address,
-    /// True if the responding node considers the member up.
-    pub(crate) up: bool,
-    /// The shard that the member owns, or `None` if it owns none.
-    pub(crate) shard_id: Option<String>,
-    /// True once the member has copied all keys that the newest shard map assigns to it.
-    pub(crate) ready: bool,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-struct RespondingNode {
-    socket_address: Address,
-}
-
-/// The response to `GET /ready`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Readiness {
-    /// The node serves clients.
-    Ready,
-    /// The node refuses clients. The string holds the HTTP status and the node's reason.
-    NotReady(String),
-}
 
 /// The response to a request that adds a node to the view (the members that are up) or removes one.
 #[derive(Debug)]

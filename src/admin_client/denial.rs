@@ -4,6 +4,7 @@
 //! command therefore neither retries it, nor counts the node as down.
 
 use super::response::Response;
+use crate::status::report::CredentialFailure;
 
 /// The error texts of a replica's responses with status 401 and 403.
 const UNKNOWN_TOKEN: &str = "Token is missing or unknown";
@@ -95,6 +96,16 @@ impl Denial {
         };
         let text = reason.replace(CA_FILE, "the CA file (--ca-file or CAUSET_CA_FILE)");
         Self { kind, text }
+    }
+}
+
+impl From<Denial> for CredentialFailure {
+    fn from(Denial { kind, text }: Denial) -> Self {
+        let is_wrong_name = kind == DenialKind::WrongName;
+        Self {
+            text,
+            is_wrong_name,
+        }
     }
 }
 

@@ -15,12 +15,10 @@ mod cluster;
 mod connector;
 mod credentials;
 mod denial;
-mod digest;
 mod endpoint;
 mod error;
 mod export;
 mod keys;
-mod metrics;
 mod progress;
 mod response;
 #[cfg(test)]
@@ -33,20 +31,19 @@ use awc::http::Method;
 use awc::http::header::AUTHORIZATION;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::cluster::{
-    ClusterStatus, ForgetOutcome, MemberStatus, Readiness, ViewOutcome,
-};
+pub(crate) use self::cluster::{ForgetOutcome, ViewOutcome};
 pub use self::credentials::Credentials;
 pub(crate) use self::credentials::exposure_warning;
 pub(crate) use self::denial::{Denial, DenialKind};
-pub(crate) use self::digest::{Digest, Lag};
 pub use self::endpoint::{Endpoint, ParseEndpointError};
 pub(crate) use self::error::{AdminError, RequestError};
 pub(crate) use self::export::ExportStream;
 pub(crate) use self::keys::{KeyRequest, KeyResponse};
-pub(crate) use self::metrics::Metrics;
 pub(crate) use self::progress::STALL_TIMEOUT;
 pub(crate) use self::response::Response;
+use crate::status::digest::Digest;
+use crate::status::metrics::Metrics;
+use crate::status::poll::ClusterResponses;
 
 /// The default time limit for a request. A healthy replica responds within milliseconds.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -211,5 +208,10 @@ impl AdminClient {
     /// Returns the node's summary of the writes and values that it has.
     pub(crate) async fn digest(&self, node: &Endpoint) -> Result<Digest, AdminError> {
         self.get_json(node, "/internal/v1/digest").await
+    }
+
+    /// Returns the reports that the node gathers from all members.
+    pub(crate) async fn reports(&self, node: &Endpoint) -> Result<ClusterResponses, AdminError> {
+        self.get_json(node, "/status?reports").await
     }
 }

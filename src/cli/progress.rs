@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::output::{and_list, eprint_line};
-use crate::admin_client::ClusterStatus;
+use super::output::eprint_line;
 
 /// The time between two updates of the count on a terminal.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,19 +59,6 @@ impl KeyCounter {
         let carriage_return = if io::stderr().is_terminal() { "\r" } else { "" };
         eprint_line(&format!("{carriage_return}{line}"));
     }
-}
-
-/// Returns a progress message for a reshard. It says which replicas are still copying their new
-/// keys.
-pub(super) fn copy_progress(status: &ClusterStatus) -> String {
-    let up = || status.members.iter().filter(|member| member.up);
-    let copying: Vec<_> = up().filter(|it| !it.ready).map(|it| it.address).collect();
-    let (all, ready) = (up().count(), up().count() - copying.len());
-    if copying.is_empty() {
-        return format!("all {all} replicas have their keys, and are switching to the new shards");
-    }
-    let copying = and_list(copying);
-    format!("{ready} of {all} replicas have their keys; still copying: {copying}")
 }
 
 #[cfg(test)]

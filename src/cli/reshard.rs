@@ -7,12 +7,14 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::node_args::{NODE_HINT, NodeArgs, Target, with_hint};
-use super::output::{eprint_line, pluralize};
-use super::progress::copy_progress;
+use super::output::eprint_line;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, escape, fail, succeed};
-use crate::admin_client::{AdminClient, AdminError, ClusterStatus, Endpoint};
+use crate::admin_client::{AdminClient, AdminError, Endpoint};
 use crate::core::id::Address;
+use crate::prose::pluralize;
+use crate::status::report::ClusterStatus;
+use crate::status::report::CopyProgress;
 
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -193,7 +195,7 @@ async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
         let Ok(status) = client.status(node).await else {
             continue;
         };
-        let line = copy_progress(&status);
+        let line = CopyProgress::of(&status).to_string();
         if line != last_line {
             eprint_line(&line);
             last_line = line;

@@ -1,24 +1,12 @@
 //! `causet status`: a one-screen summary of a cluster. The exit code tells whether it is healthy.
 //!
-//! The command gets the list of members from the *selected node*, which `--node` names. It then
-//! queries each member at the address that the member's peers use. Those addresses may be
-//! unreachable from this machine, for example if the members run in containers. The command then
-//! shows what the selected node reports about the members.
-//!
-//! [`poll`] collects the responses, [`snapshot`] combines them, [`diagnosis`] finds the problems,
-//! and [`render`] formats the result. Every time limit grows with the cluster's round trip.
+//! [`gather`] gets the members' reports, [`crate::status`] judges them, and [`render`] formats the
+//! result.
 
-mod diagnosis;
-mod finding;
-mod links;
-mod poll;
-mod refusals;
+mod gather;
 mod render;
-mod security;
-mod snapshot;
 #[cfg(test)]
 mod tests;
-mod zones;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -26,13 +14,15 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use self::diagnosis::Diagnosis;
 use self::render::LinkDetail;
-use self::snapshot::ClusterSnapshot;
 use super::node_args::{NodeArgs, warn_of_exposure, with_hint};
 use super::output::{Colours, print};
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
+use crate::status::diagnosis::Diagnosis;
+use crate::status::json::as_json;
+use crate::status::snapshot::ClusterSnapshot;
+use crate::time::{SystemClock, WallClock};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The ANSI sequence that moves the cursor to the top left and clears the screen.
@@ -76,10 +66,13 @@ pub(super) fn run(args: &StatusArgs, variables: &Variables) -> ExitCode {
     block_on(async {
         loop {
             let target = candidates.choose().await;
-            let responses = poll::poll(&target.client(), &target.node).await;
+            let responses = gather::gather(&target.client(), &target.node).await;
             warn_of_exposure(&target.credentials);
             let (text, is_well) = match responses {
-                Ok(responses) => report(&responses.into(), args, colours),
+                Ok(responses) => {
+                    let cluster = ClusterSnapshot::new(&responses, SystemClock.now_ms());
+                    report(&cluster, args, colours)
+                }
                 Err(error) if args.watch => (
                     format!("not well: {}\n", escape::line(&with_hint(&error))),
                     false,
@@ -113,7 +106,7 @@ fn report(cluster: &ClusterSnapshot, args: &StatusArgs, colours: Colours) -> (St
         LinkDetail::Unsteady
     };
     let text = if args.json {
-        escape::json(&render::as_json(cluster, &diagnosis).to_string()) + "\n"
+        escape::json(&as_json(cluster, &diagnosis).to_string()) + "\n"
     } else {
         render::as_text(cluster, &diagnosis, detail, colours)
     };

@@ -241,6 +241,7 @@ mod tests {
             Call::Join,
             Call::Report,
             Call::Feeds,
+            Call::Inspect,
         ]
         .map(Route::Peer);
         [&calls[..], &[Route::Health, Route::Ready]].concat()

@@ -64,7 +64,7 @@ pub enum Route {
 
 impl Route {
     /// The routes that a node serves. They are tried in this order, so the frequent ones come first.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 30] = [
         Self::ReadKey,
         Self::WriteKey,
         Self::Peer(Call::Forward),
@@ -72,6 +72,7 @@ impl Route {
         Self::Peer(Call::Join),
         Self::Peer(Call::Report),
         Self::Peer(Call::Feeds),
+        Self::Peer(Call::Inspect),
         Self::ListKeys,
         Self::Watch,
         Self::ReadView,

@@ -82,7 +82,7 @@ fn handler(route: Route) -> actix_web::Route {
         Route::ShardMembers => endpoint.to(shard::members),
         Route::KeyCount => endpoint.to(shard::key_count),
         Route::AddMember => endpoint.to(shard::add_member),
-        Route::Status => endpoint.to(no_such_route),
+        Route::Status => endpoint.to(operator::status),
         Route::Console => endpoint.to(console::page),
         Route::ConsoleFile => endpoint.to(console::file),
         Route::OpenApi => endpoint.to(console::openapi),

@@ -6,7 +6,7 @@ use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
 use crate::config::Limits;
 use crate::security::Security;
-use crate::service::{LogLimiter, Router};
+use crate::service::{LogLimiter, Router, SharedPoll};
 use crate::time::Uptime;
 
 /// Limits and counters that all HTTP workers of one node share. Clones refer to the same counters.
@@ -21,6 +21,7 @@ pub struct SharedState {
     pub(super) peer_bodies: BodyBudget,
     /// The source of the connection metrics. `None` if requests arrive without a server.
     pub(super) acceptor: Option<Acceptor>,
+    pub(super) status_poll: SharedPoll,
     pub(super) misspelled_metadata_log: LogLimiter,
     pub(super) malformed_call_log: LogLimiter,
     pub(super) refusal_log: LogLimiter,
@@ -38,6 +39,7 @@ impl SharedState {
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             acceptor: None,
+            status_poll: SharedPoll::default(),
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
             refusal_log: LogLimiter::new(uptime),

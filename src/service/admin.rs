@@ -1,12 +1,13 @@
 //! Operator commands and status reports: the view (contract §3), shards (§4) and readiness (§5).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::error::ServiceError;
 use super::handle::NodeHandle;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::watermark::Watermark;
-use crate::core::id::writer::ShardRange;
+use crate::core::id::writer::{ShardRange, WriteId};
 use crate::core::id::{Address, ShardId};
 use crate::core::membership::liveness::Contact;
 use crate::core::replication::replica::MemberProgress;
@@ -219,6 +220,8 @@ pub struct ReplicaDigest {
     /// For each writer, the latest write that this node has applied. Omits a writer if all members
     /// are known to have that write.
     pub unstable_writes: Clock,
+    /// For each member, its latest write that this node has applied.
+    pub latest_writes: Vec<WriteId>,
     /// For each member, a timestamp: this node expects no more writes from that member at or below
     /// it. The timestamps are merged over all slots that this node owns.
     pub watermark: Watermark,
@@ -236,16 +239,24 @@ pub struct ReplicaDigest {
 pub async fn replica_digest(handle: &NodeHandle) -> Result<ReplicaDigest, ServiceError> {
     let report = handle.digest().await?;
     let (mut unstable_writes, mut watermark) = (Clock::default(), Watermark::default());
+    let mut latest_writes = BTreeMap::new();
     let states = report.range_states.iter();
     for state in states.filter(|state| state.slots.intersects(&report.owned_slots)) {
         watermark.merge(&state.coverage.watermark);
         for write in state.unstable_writes() {
             unstable_writes.raise(write.writer, write.timestamp);
         }
+        let clock = &state.coverage.clock;
+        for (writer, timestamp) in clock.recent().iter().chain(clock.stable().entries().iter()) {
+            let write = WriteId { timestamp, writer };
+            let latest = latest_writes.entry(writer.member).or_insert(write);
+            *latest = write.max(*latest);
+        }
     }
     Ok(ReplicaDigest {
         shard_range: report.writer.map(|writer| writer.range),
         unstable_writes,
+        latest_writes: latest_writes.into_values().collect(),
         watermark,
         summary: report.summary,
         directory_id: handle.directory_id(),

@@ -18,8 +18,9 @@
 //! | [`export`] | snapshots, and surveys of the members' writes |
 //! | `scatter` | runs an operation at one owner of every shard |
 //! | `feed_reader`, `watch` | polls the feeds at one node; [`Watch`] merges one feed of each shard |
+//! | [`admin`] | view changes, resharding and their progress |
+//! | `status` | this node's report on itself; gathers those of all members |
 //! | `router` | [`Router`]: local or remote execution; merges the pages of a list |
-//! | [`admin`] | view changes, resharding and status reports |
 //! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`peer`] | inbound calls from other nodes |
 
@@ -36,6 +37,7 @@ mod log_limit;
 pub mod peer;
 mod router;
 mod scatter;
+mod status;
 #[cfg(test)]
 mod tests;
 mod watch;
@@ -45,4 +47,5 @@ pub use self::handle::NodeHandle;
 pub(crate) use self::handle::{HandleEdges, HandleParts};
 pub(crate) use self::log_limit::LogLimiter;
 pub use self::router::Router;
+pub(crate) use self::status::SharedPoll;
 pub use self::watch::{Watch, WatchRequest};

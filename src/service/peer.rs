@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use super::error::{PeerError, ServiceError};
 use super::handle::NodeHandle;
-use super::{export, local};
+use super::{export, local, status};
 use crate::core::id::Address;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::Topology;
@@ -60,6 +60,11 @@ pub async fn handle_call(
         Call::Report => {
             decode::<()>(handle, call, payload)?;
             wire::encode(&export::report(handle).await?)
+        }
+        Call::Inspect => {
+            decode::<()>(handle, call, payload)?;
+            let report = status::own_report(handle).await?;
+            serde_json::to_vec(&report).expect("a report has only string keys")
         }
     };
     Ok(response.into())

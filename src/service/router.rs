@@ -1,10 +1,12 @@
 //! Decides where a client's request runs: on this node, on another owner, or on every shard.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::error::ServiceError;
 use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
+use super::status::{PeerSource, SharedPoll};
 use super::watch::{FeedSource, Watch, WatchRequest};
 use super::{export, local, scatter};
 use crate::core::causality::metadata::Metadata;
@@ -16,6 +18,7 @@ use crate::core::wire::forward::{
     ForwardResponse, ForwardedOperation, KvsRequest, KvsResponse, ListPage, ListRequest,
     SHORT_WAIT_MAX_MS, Wait, WriteConcern,
 };
+use crate::status::poll::ClusterResponses;
 use crate::transport::PeerTransport;
 
 /// The least wait of a forwarded conditional write on a fast network, if `wait-default-ms` has
@@ -61,6 +64,15 @@ impl Router {
     /// If this node's actors are overloaded or have stopped.
     pub async fn survey(&self) -> Result<Survey, ServiceError> {
         export::survey(&self.handle, &*self.transport).await
+    }
+
+    /// Asks every member for its report on itself. Concurrent callers share `poll`.
+    pub(crate) async fn reports(
+        &self,
+        poll: &SharedPoll,
+    ) -> Result<Arc<ClusterResponses>, ServiceError> {
+        let (handle, transport) = (&self.handle, &*self.transport);
+        poll.join(&PeerSource { handle, transport }).await
     }
 
     /// Returns how many replicas a write must reach, and how long to wait for them. The arguments

@@ -256,7 +256,7 @@ impl PeerTransport for HttpTransport {
         let (mut pool, url) = (self.pool(to), format!("http://{to}{}", path(call)));
         // A repair page holds at least one slot, however large that is, and a report whole clocks.
         let max_bytes = match call {
-            Call::Join | Call::Report => usize::MAX,
+            Call::Join | Call::Report | Call::Inspect => usize::MAX,
             _ => self.response_max_bytes,
         };
         let pooled = pool.slots.take(&self.slots);

@@ -42,16 +42,19 @@ pub enum Call {
     Report,
     /// The updates of the feeds that the peer holds for this node's watches.
     Feeds,
+    /// The peer's description of itself, for the status of the cluster.
+    Inspect,
 }
 
 impl Call {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Write,
         Self::Join,
         Self::Forward,
         Self::Report,
         Self::Feeds,
+        Self::Inspect,
     ];
 
     /// Its route's last segment, also its metric label.
@@ -62,6 +65,7 @@ impl Call {
             Self::Forward => "forward",
             Self::Report => "report",
             Self::Feeds => "feeds",
+            Self::Inspect => "inspect",
         }
     }
 }

@@ -14,16 +14,21 @@ const LAYERS: &[(&str, &str)] = &[
     ("config", "core"),
     ("time", "core"),
     ("encoding", ""),
+    ("prose", ""),
+    ("status", "core prose"),
     ("security", "config core encoding time"),
     ("transport", "core security"),
     ("disk", "core"),
     ("messages", "core transport"),
     ("metrics", "core messages"),
     ("actors", "config core disk messages metrics time transport"),
-    ("service", "config core messages metrics time transport"),
+    (
+        "service",
+        "config core messages metrics status time transport",
+    ),
     (
         "http",
-        "config core metrics security service time transport",
+        "config core metrics security service status time transport",
     ),
     (
         "node",
@@ -34,11 +39,11 @@ const LAYERS: &[(&str, &str)] = &[
         "sim",
         "checker config core disk messages node service time transport",
     ),
-    ("admin_client", "core"),
+    ("admin_client", "core status"),
     ("verify", "admin_client checker time"),
     (
         "cli",
-        "admin_client checker config core encoding node security time verify",
+        "admin_client checker config core encoding node prose security status time verify",
     ),
 ];
 

@@ -64,6 +64,7 @@ fn contract(route: Route) -> (&'static str, &'static str, Allowed) {
         Route::Peer(Call::Forward) => ("POST", "/internal/v1/forward", Allowed::Peers),
         Route::Peer(Call::Report) => ("POST", "/internal/v1/report", Allowed::Peers),
         Route::Peer(Call::Feeds) => ("POST", "/internal/v1/feeds", Allowed::Peers),
+        Route::Peer(Call::Inspect) => ("POST", "/internal/v1/inspect", Allowed::Peers),
         // The cursor is malformed, so that a permitted request ends.
         Route::Watch => ("GET", "/watch?prefix=app&cursor=-", READ),
         Route::ReadKey => (GET, "/kvs/app1", READ),

@@ -5,10 +5,10 @@ use std::fmt::Write;
 
 use super::plan::ClusterPlan;
 use super::secure::Credentials;
-use crate::admin_client::ClusterStatus;
 use crate::core::id::writer::ShardRange;
 use crate::core::id::{Address, ShardId};
 use crate::core::sharding::placement::slot_of_str;
+use crate::status::report::ClusterStatus;
 
 /// The key that the printed example commands write and read.
 const KEY: &str = "lunch";

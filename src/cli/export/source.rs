@@ -2,12 +2,13 @@
 
 use super::error::{ExportError, Refusal};
 use super::patience::Patience;
-use crate::admin_client::{AdminClient, AdminError, ClusterStatus, Endpoint, ExportStream};
-use crate::cli::output::and_list;
+use crate::admin_client::{AdminClient, AdminError, Endpoint, ExportStream};
 use crate::core::id::Address;
 use crate::core::id::writer::ShardRange;
 use crate::core::replication::survey::{NodeReport, Survey};
 use crate::core::sharding::slots::SlotSet;
+use crate::prose::and_list;
+use crate::status::report::ClusterStatus;
 
 /// The replicas of a cluster under one shard map.
 pub(super) struct Sources<'a> {

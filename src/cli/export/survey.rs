@@ -10,11 +10,12 @@ use futures::future::join_all;
 
 use super::error::ExportError;
 use super::patience::Patience;
-use crate::admin_client::{AdminClient, AdminError, ClusterStatus, Endpoint};
-use crate::cli::output::and_list;
+use crate::admin_client::{AdminClient, AdminError, Endpoint};
 use crate::core::id::Address;
 use crate::core::replication::survey::{Members, Survey};
 use crate::core::wire::envelope::EnvelopeIdentity;
+use crate::prose::and_list;
+use crate::status::report::ClusterStatus;
 
 /// The members that the command had to ask itself, and that denied it. They are not down.
 pub(super) type Denials = BTreeMap<Address, AdminError>;

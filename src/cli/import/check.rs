@@ -11,8 +11,8 @@ use super::records::Record;
 use super::repeats::RepeatFinder;
 use super::ticker::Ticker;
 use crate::cli::export_format::{FORMAT, Marker};
-use crate::cli::output::pluralize;
 use crate::cli::progress::KeyCounter;
+use crate::prose::pluralize;
 
 /// How many records, and how many bytes of each, help to name an unknown format.
 const SAMPLES_MAX: usize = 5;

@@ -2,8 +2,8 @@
 
 use super::entry::Refusal;
 use super::records::Place;
-use crate::cli::output::{and_list, pluralize};
 use crate::cli::progress::KeyCounter;
+use crate::prose::{and_list, pluralize};
 
 /// The maximum number of lines without a key that are listed. Every refused key is listed.
 const LISTED_LINES_MAX: u64 = 10;

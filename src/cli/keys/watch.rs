@@ -16,9 +16,10 @@ use tokio::time::timeout;
 
 use super::invocation::{Invocation, KeyError};
 use super::{CommonArgs, JsonLine, version_json};
-use crate::cli::output::{self, OutputError, eprint_line, pluralize};
+use crate::cli::output::{self, OutputError, eprint_line};
 use crate::cli::variables::Variables;
 use crate::cli::{FAILED, escape, fail, redact, signals};
+use crate::prose::pluralize;
 
 /// After this time without an event, the command reports that it is reconnecting, if it is.
 const RECONNECT_NOTICE_AFTER: Duration = Duration::from_secs(5);

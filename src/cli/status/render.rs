@@ -1,27 +1,17 @@
-//! Formats the result of `causet status`, as text or as JSON.
+//! Formats the result of `causet status` as text.
 
 mod links;
 
 use std::fmt::Write;
 
-use serde_json::{Value, json};
-
-use super::diagnosis::Diagnosis;
-use super::finding::Finding;
-use super::security::has_encrypted_link;
-use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 use crate::cli::escape;
-use crate::cli::output::{Colours, Table, Tone, format_bytes, format_duration, pluralize};
-
-/// The figures shown for each replica, as (table column, JSON field, metric name).
-const FIGURES: [(&str, &str, &str); 6] = [
-    ("KEYS", "keys", "causet_keys"),
-    ("DELETES", "deletes", "causet_tombstones"),
-    ("STORE", "store-bytes", "causet_store_bytes"),
-    ("MEMORY", "memory-bytes", "process_resident_memory_bytes"),
-    ("DISK", "disk-bytes", "causet_directory_bytes"),
-    ("FREE", "disk-free-bytes", "causet_directory_free_bytes"),
-];
+use crate::cli::output::{Colours, Table, Tone, format_bytes};
+use crate::prose::format_duration;
+use crate::status::diagnosis::Diagnosis;
+use crate::status::finding::Finding;
+use crate::status::json::FIGURES;
+use crate::status::security::has_encrypted_link;
+use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 
 /// The links that the text output lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +39,7 @@ pub(super) fn as_text(
     }
     if diagnosis.is_well() {
         let well = colours.paint("well:", Tone::Good);
-        let _ = writeln!(text, "{well} {}", summary(cluster));
+        let _ = writeln!(text, "{well} {}", cluster.summary());
     }
     for warning in &diagnosis.warnings {
         let _ = writeln!(text, "warning: {}", sentence(warning));
@@ -80,23 +70,6 @@ pub(super) fn as_text(
 /// Returns a finding on one line. It may quote any text that a node has sent.
 fn sentence(finding: &Finding) -> String {
     escape::line(&format!("{}; {}", finding.what, finding.next))
-}
-
-/// Returns the summary of a healthy cluster, which is printed after `well:`.
-fn summary(cluster: &ClusterSnapshot) -> String {
-    let all = cluster.replicas.len();
-    let verb = if all == 1 { "is" } else { "are" };
-    let up = format!("{all} of {} {verb} up", pluralize(all as u64, "replica"));
-    if let Some(copy_progress) = &cluster.copy_progress {
-        return format!("{up}, and keys are being moved: {copy_progress}");
-    }
-    match cluster.stable_age_s {
-        _ if all == 1 => up,
-        Some(age) if cluster.relies_on_watermark() => {
-            format!("{up}, and agreed {} ago", format_duration(age))
-        }
-        _ => format!("{up} and agree"),
-    }
 }
 
 fn table(cluster: &ClusterSnapshot) -> Table {
@@ -158,50 +131,4 @@ fn state(replica: &ReplicaSnapshot) -> (String, Tone) {
         ReplicaState::Silent => (format!("silent{duration}"), Tone::Bad),
         ReplicaState::Down => (format!("down{duration}"), Tone::Bad),
     }
-}
-
-/// Returns the output of `--json`.
-pub(super) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value {
-    let listed = |problems: &[Finding]| -> Vec<Value> {
-        let one = |problem: &Finding| json!({"what": problem.what, "next": problem.next});
-        problems.iter().map(one).collect()
-    };
-    let replicas = cluster.replicas.iter();
-    let replicas: Vec<_> = replicas
-        .map(|it| replica_json(it, cluster.now_ms))
-        .collect();
-    json!({
-        "well": diagnosis.is_well(),
-        "problems": listed(&diagnosis.problems),
-        "warnings": listed(&diagnosis.warnings),
-        "asked": cluster.selected.to_string(),
-        "shard-count": cluster.shard_count,
-        "settled": cluster.copy_progress.is_none(),
-        "stable-age-seconds": cluster.stable_age_s,
-        "replicas": replicas,
-    })
-}
-
-fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
-    let state = match replica.state {
-        ReplicaState::Up | ReplicaState::UpButUnreachable => "up",
-        ReplicaState::NotReady(_) => "not-ready",
-        ReplicaState::Silent => "silent",
-        ReplicaState::Down => "down",
-    };
-    let lag = replica.lag.as_ref();
-    let mut value = json!({
-        "socket-address": replica.address.to_string(),
-        "state": state,
-        "shard-id": replica.shard,
-        "missed-for-seconds": replica.missing_for_s,
-        "behind-seconds": lag.map_or(0, |lag| lag.seconds(now_ms)),
-        "behind": lag.map(|lag| &lag.writers),
-        "zone": replica.zone,
-        "links": replica.links.iter().map(links::as_json).collect::<Value>(),
-    });
-    for (_, name, family) in FIGURES {
-        value[name] = json!(replica.metrics.value(family));
-    }
-    value
 }

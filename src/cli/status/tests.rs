@@ -4,13 +4,14 @@ mod links;
 mod security;
 mod zones;
 
-use super::diagnosis::Diagnosis;
-use super::finding::Finding;
-use super::render::{LinkDetail, as_json, as_text};
-use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
-use crate::admin_client::Metrics;
+use super::render::{LinkDetail, as_text};
 use crate::cli::output::Colours;
 use crate::core::id::Address;
+use crate::status::diagnosis::Diagnosis;
+use crate::status::finding::Finding;
+use crate::status::json::as_json;
+use crate::status::metrics::Metrics;
+use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 
 fn address(n: usize) -> Address {
     format!("10.0.0.{}:1", n + 1).parse().unwrap()
@@ -31,6 +32,7 @@ fn cluster(metrics: &[&str]) -> ClusterSnapshot {
             unseen_peers: Vec::new(),
             diverges_from: None,
             lacks_digest: false,
+            digest: None,
             denial: None,
         };
         replica.set_metrics(Metrics::new((*text).to_owned()));

@@ -16,6 +16,10 @@ use crate::http::response::{self, CHUNK_BYTES};
 use crate::metrics::as_gauge;
 use crate::security::tokens::Grants;
 use crate::service::{ServiceError, admin, export};
+use crate::status::diagnosis::Diagnosis;
+use crate::status::json::as_json;
+use crate::status::snapshot::ClusterSnapshot;
+use crate::time::{SystemClock, WallClock};
 use crate::transport::http::DIRECTORY_HEADER;
 
 /// `GET /health`: succeeds whenever the process is running.
@@ -49,6 +53,14 @@ pub(in crate::http) fn while_loading(request: &HttpRequest) -> Result<HttpRespon
 
 /// `GET /metrics`: all metrics in the Prometheus text format.
 pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    measure(request);
+    Ok(HttpResponse::Ok()
+        .content_type("text/plain; version=0.0.4; charset=utf-8")
+        .body(request.handle().metrics_text()))
+}
+
+/// Updates the gauges that are measured only when they are read.
+pub(super) fn measure(request: &Request<'_>) {
     let (metrics, shared) = (request.handle().metrics(), request.shared());
     metrics.measure_process();
     crate::http::credential_metrics::report(&shared.security, metrics);
@@ -62,9 +74,22 @@ pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpRespon
         let gauge = metrics.body_bytes.with_label_values(&[source]);
         gauge.set(as_gauge(budget.used()));
     }
-    Ok(HttpResponse::Ok()
-        .content_type("text/plain; version=0.0.4; charset=utf-8")
-        .body(request.handle().metrics_text()))
+}
+
+/// `GET /status`: the state of all members, and the verdict on it. With the query `reports`, the
+/// members' own reports instead, for `causet status`.
+pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    measure(request);
+    let responses = request
+        .router()
+        .reports(&request.shared().status_poll)
+        .await?;
+    if request.http.query_string() == "reports" {
+        return Ok(response::json(StatusCode::OK, &*responses));
+    }
+    let cluster = ClusterSnapshot::new(&responses, SystemClock.now_ms());
+    let body = as_json(&cluster, &Diagnosis::of(&cluster));
+    Ok(response::json(StatusCode::OK, &body))
 }
 
 /// The JSON form of [`admin::ReplicaDigest`].

@@ -13,6 +13,9 @@ pub(in crate::http) async fn call(
     request: &Request<'_>,
     call: Call,
 ) -> Result<HttpResponse, ApiError> {
+    if call == Call::Inspect {
+        super::operator::measure(request);
+    }
     match peer::handle_call(request.handle(), call, &request.body).await {
         Ok(response) => Ok(HttpResponse::Ok().body(response)),
         Err(PeerError::Rejected(rejection)) => {

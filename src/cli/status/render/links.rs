@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
-use crate::cli::output::{Table, Tone, format_duration, short_list};
-use crate::cli::status::links::{Link, LinkState, longest_round_trip};
-use crate::cli::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::cli::output::{Table, Tone};
 use crate::core::id::Address;
+use crate::prose::{format_duration, short_list};
+use crate::status::links::{LinkState, longest_round_trip};
+use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 
 /// The maximum number of lines that describe links that are not steady.
 const UNSTEADY_LINES_MAX: usize = 8;
@@ -92,14 +91,4 @@ pub(super) fn table(cluster: &ClusterSnapshot) -> Table {
         }
     }
     table
-}
-
-pub(super) fn as_json(link: &Link) -> Value {
-    json!({
-        "peer": link.peer.to_string(),
-        "state": link.state.name(),
-        "round-trip-seconds": link.round_trip.map(|time| time.as_secs_f64()),
-        "lag-seconds": link.lag.map(|time| time.as_secs_f64()),
-        "encrypted": link.is_encrypted,
-    })
 }

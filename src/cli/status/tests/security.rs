@@ -21,7 +21,7 @@ fn with_denial(denial: &Denial, replicas: &[usize]) -> ClusterSnapshot {
     let mut snapshot = cluster(&["", "", ""]);
     for &n in replicas {
         snapshot.replicas[n].state = ReplicaState::UpButUnreachable;
-        snapshot.replicas[n].denial = Some(denial.clone());
+        snapshot.replicas[n].denial = Some(denial.clone().into());
     }
     snapshot.only_selected_is_reachable = replicas.len() == 2;
     snapshot

@@ -8,31 +8,31 @@ use super::refusals::refusals;
 use super::security;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
-use crate::cli::output::{and_list, format_duration, short_list};
 use crate::core::id::Address;
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
+use crate::prose::{and_list, format_duration, short_list};
 
 /// A replica that lacks the metric `causet_disk_full` refuses PUTs below this much free space.
 const FREE_BYTES_MIN: u64 = 64 << 20;
 /// The maximum age, in seconds, of the stable watermark in a healthy cluster on a fast network. All
 /// replicas have all writes up to that watermark, so an older one means that some replica is behind.
 const STABLE_AGE_MAX_S: u64 = 10;
-/// `causet status` warns about a replica whose vector clock has more entries than this.
+/// A replica whose vector clock has more entries than this gets a warning.
 const CLOCK_ENTRIES_WARNED: u64 = 100_000;
 
 /// All problems and warnings of a cluster.
 #[derive(Debug)]
-pub(super) struct Diagnosis {
+pub(crate) struct Diagnosis {
     /// Conditions that make the cluster unhealthy, the most serious first.
-    pub(super) problems: Vec<Finding>,
+    pub(crate) problems: Vec<Finding>,
     /// Conditions that deserve attention but do not make the cluster unhealthy.
-    pub(super) warnings: Vec<Finding>,
+    pub(crate) warnings: Vec<Finding>,
 }
 
 impl Diagnosis {
     /// Runs all checks on the snapshot.
-    pub(super) fn of(cluster: &ClusterSnapshot) -> Self {
+    pub(crate) fn of(cluster: &ClusterSnapshot) -> Self {
         let replicas = &cluster.replicas;
         let mut problems = unserved_shards(cluster);
         // Refusals come before the members that are down, because they may be the cause.
@@ -59,7 +59,7 @@ impl Diagnosis {
     }
 
     /// True if no problem was found. Warnings do not count.
-    pub(super) fn is_well(&self) -> bool {
+    pub(crate) fn is_well(&self) -> bool {
         self.problems.is_empty()
     }
 }
@@ -262,7 +262,7 @@ fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
 }
 
 /// Reports each pair of replicas that hold different values. The evidence comes from the replicas'
-/// own checks or from this command's comparison.
+/// own checks or from the comparison of their reports.
 fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     const REPAIRING: &str =
         "a full repair starts automatically: check again; if this persists, read their logs";
@@ -288,7 +288,7 @@ fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
 }
 
 /// Reports each replica without a digest, if another replica of its shard has responded. The
-/// command must not claim that the two agree.
+/// verdict must not claim that the two agree.
 fn uncompared_replicas(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let has_peer = |replica: &&ReplicaSnapshot| {
         let mut up = replicas.iter().filter(|it| it.state == ReplicaState::Up);
@@ -317,7 +317,7 @@ fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     })
 }
 
-/// Reports that some replica is behind, if this command cannot compare the replicas. The evidence
+/// Reports that some replica is behind, if the replicas' digests cannot be compared. The evidence
 /// is the selected node's stable watermark, the time up to which all replicas have all writes. An
 /// old watermark means that some replica is missing writes.
 fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {

@@ -1,7 +1,7 @@
 //! Finds misdirected peer messages in a node's metrics. A message is misdirected if it reached the
 //! wrong cluster or the wrong node.
 
-use crate::admin_client::Metrics;
+use super::metrics::Metrics;
 use crate::core::id::Address;
 use crate::core::wire::envelope::RejectionReason;
 

@@ -3,23 +3,27 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::core::id::Address;
 
 /// The response to `GET /internal/v1/digest`: a summary of the writes and values of one replica.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Digest {
     /// The part of the key space that the replica owns, such as `0/2` for the first of two shards.
     /// Two digests are comparable only if this field is equal.
-    domain: String,
+    pub(crate) domain: String,
     /// For each writer (one run of a node), the timestamp of its last write that the replica has
     /// applied. The map's keys start with `ADDRESS@`.
-    clock: BTreeMap<String, u64>,
+    pub(crate) clock: BTreeMap<String, u64>,
+    /// The latest entry of each node in the replica's vector clock, even if all replicas have that
+    /// write. The digest route omits this field.
+    #[serde(default)]
+    pub(crate) latest: BTreeMap<String, u64>,
     /// For each node, a timestamp. The replica expects no more writes from that node at or below
     /// it.
     #[serde(rename = "floors")]
-    watermarks: BTreeMap<Address, u64>,
+    pub(crate) watermarks: BTreeMap<Address, u64>,
     /// A hash of all the replica's values.
     pub(crate) hash: String,
 }
@@ -83,7 +87,7 @@ impl Digest {
 }
 
 /// Describes how far one replica is behind another.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Lag {
     /// The time up to which the replica has all writes, in milliseconds since the Unix epoch.
     pub(crate) since_ms: u64,

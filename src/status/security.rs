@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::finding::Finding;
+use super::report::CredentialFailure;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
-use crate::admin_client::{Denial, DenialKind};
-use crate::cli::output::{format_duration, pluralize, short_list};
 use crate::core::id::Address;
+use crate::prose::{format_duration, pluralize, short_list};
 
 /// A certificate gets a warning this long before it expires.
 const EXPIRY_WARNED_S: u64 = 14 * 86_400;
@@ -38,7 +38,7 @@ pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
-pub(super) fn has_encrypted_link(cluster: &ClusterSnapshot) -> bool {
+pub(crate) fn has_encrypted_link(cluster: &ClusterSnapshot) -> bool {
     let mut links = cluster.replicas.iter().flat_map(|replica| &replica.links);
     links.any(|link| link.is_encrypted == Some(true))
 }
@@ -69,9 +69,9 @@ fn pair(one: Address, other: Address) -> (Address, Address) {
     (one.min(other), one.max(other))
 }
 
-/// Returns the replicas that are up and that the command could not query. At the address of a
+/// Returns the replicas that are up and at which the command's credentials fail. At the address of a
 /// member that is down, the denial may come from any other server.
-fn denials(cluster: &ClusterSnapshot) -> impl Iterator<Item = (Address, &Denial)> {
+fn denials(cluster: &ClusterSnapshot) -> impl Iterator<Item = (Address, &CredentialFailure)> {
     let replicas = cluster.replicas.iter();
     let up = replicas.filter(|replica| replica.state != ReplicaState::Down);
     up.filter_map(|replica| Some((replica.address, replica.denial.as_ref()?)))
@@ -80,15 +80,15 @@ fn denials(cluster: &ClusterSnapshot) -> impl Iterator<Item = (Address, &Denial)
 /// Reports the replicas that refuse credentials which the selected node accepts, or the reverse.
 /// Returns one finding for each cause.
 fn denying_replicas(cluster: &ClusterSnapshot) -> Vec<Finding> {
-    let mut groups: BTreeMap<&Denial, Vec<Address>> = BTreeMap::new();
-    for (address, denial) in denials(cluster).filter(|(_, it)| it.kind != DenialKind::WrongName) {
+    let mut groups: BTreeMap<&CredentialFailure, Vec<Address>> = BTreeMap::new();
+    for (address, denial) in denials(cluster).filter(|(_, it)| !it.is_wrong_name) {
         groups.entry(denial).or_default().push(address);
     }
     let findings = groups.into_iter().map(|(denial, addresses)| {
         let (names, selected) = (short_list(addresses), cluster.selected);
         Finding::new(
             format!("the credentials that work at {selected} fail at {names}"),
-            denial.to_string(),
+            denial.text.clone(),
         )
     });
     findings.collect()
@@ -97,10 +97,12 @@ fn denying_replicas(cluster: &ClusterSnapshot) -> Vec<Finding> {
 /// Reports the replicas whose certificates do not list their addresses. Clients may reach them by
 /// other names, so this is no problem of the cluster.
 fn unlisted_addresses(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let unlisted = denials(cluster).filter(|(_, denial)| denial.kind == DenialKind::WrongName);
+    let unlisted = denials(cluster).filter(|(_, denial)| denial.is_wrong_name);
     let names = names(unlisted.map(|(address, _)| address))?;
     Some(Finding::new(
-        format!("the certificate at {names} does not list that address, so figures are missing"),
+        format!(
+            "the certificate at {names} does not list that address, so export cannot read from there"
+        ),
         "add the host of each node's SOCKET_ADDRESS to its certificate",
     ))
 }

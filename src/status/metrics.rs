@@ -3,15 +3,40 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use serde::{Deserialize, Serialize};
+
 use crate::core::id::Address;
 
+const REQUESTS: &str = "causet_http_requests_total{";
+
 /// The body of a `GET /metrics` response, in the Prometheus text format.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Metrics(String);
 
 impl Metrics {
     pub(crate) fn new(text: String) -> Self {
         Self(text)
+    }
+
+    /// Returns the metrics without comments, histogram buckets and unused request counters, which
+    /// are most of the text and which no diagnosis reads.
+    pub(crate) fn condensed(text: &str) -> Self {
+        let is_needed = |line: &&str| {
+            let is_unused = line.starts_with(REQUESTS) && line.ends_with(" 0\n");
+            !(line.starts_with('#') || line.contains("_bucket{") || is_unused)
+        };
+        Self(text.split_inclusive('\n').filter(is_needed).collect())
+    }
+
+    /// Returns the number of clients' requests for keys and lists since the node started.
+    pub(crate) fn key_requests(&self) -> Option<u64> {
+        let counts = self.0.lines().filter_map(|line| {
+            let (labels, count) = line.strip_prefix(REQUESTS)?.rsplit_once("} ")?;
+            labels
+                .contains("route=\"/kvs")
+                .then(|| count.parse::<u64>().ok())?
+        });
+        (!self.is_empty()).then(|| counts.sum())
     }
 
     /// True if there are no metrics at all, as for a node that did not respond.
@@ -86,6 +111,20 @@ fn parse_labels(mut text: &str) -> Option<BTreeMap<&str, String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn condensed_metrics_keep_the_requests_for_keys() {
+        let text = "# HELP a\na_bucket{le=\"1\"} 7\ncauset_keys 0\n\
+                    causet_http_requests_total{route=\"/kvs\",status=\"200\"} 20\n\
+                    causet_http_requests_total{route=\"/kvs\",status=\"503\"} 0\n\
+                    causet_http_requests_total{route=\"/kvs (list)\"} 3\n\
+                    causet_http_requests_total{route=\"forward\"} 400\n";
+        let metrics = Metrics::condensed(text);
+        assert_eq!(metrics.0.lines().count(), 4);
+        assert_eq!(metrics.value("causet_keys"), Some(0));
+        assert_eq!(metrics.key_requests(), Some(23));
+        assert_eq!(Metrics::default().key_requests(), None);
+    }
 
     #[test]
     fn a_sample_is_found_by_its_whole_name() {

@@ -1,69 +1,75 @@
 //! Combines the responses of all members into one description of the cluster.
 
+use super::digest::Digest;
+use super::digest::Lag;
 use super::links::{Link, LinkState, links};
-use super::poll::{ClusterResponses, NodeReport};
-use crate::admin_client::{Denial, Lag, MemberStatus, Metrics, Readiness};
-use crate::cli::progress::copy_progress;
+use super::metrics::Metrics;
+use super::poll::ClusterResponses;
+use super::report::MemberStatus;
+use super::report::Readiness;
+use super::report::{CopyProgress, CredentialFailure, NodeReport};
 use crate::core::id::Address;
-use crate::time::{SystemClock, WallClock};
+use crate::prose::{format_duration, pluralize};
 
 /// The state of a cluster at one moment.
 #[derive(Debug)]
-pub(super) struct ClusterSnapshot {
-    /// The node that the command queried for the list of members.
-    pub(super) selected: Address,
+pub(crate) struct ClusterSnapshot {
+    /// The node that has listed the members.
+    pub(crate) selected: Address,
     /// All members, sorted by address.
-    pub(super) replicas: Vec<ReplicaSnapshot>,
-    pub(super) shard_count: u32,
-    /// A description of the progress of a reshard, or `None` if no reshard is in progress.
-    pub(super) copy_progress: Option<String>,
+    pub(crate) replicas: Vec<ReplicaSnapshot>,
+    pub(crate) shard_count: u32,
+    /// `None` if no reshard is in progress.
+    pub(crate) copy_progress: Option<CopyProgress>,
     /// True if other members are up, but this machine can reach only the node in `selected`.
-    pub(super) only_selected_is_reachable: bool,
+    pub(crate) only_selected_is_reachable: bool,
     /// The age, in seconds, of the stable watermark at the node in `selected`. All replicas have
     /// all writes that are older than this.
-    pub(super) stable_age_s: Option<u64>,
+    pub(crate) stable_age_s: Option<u64>,
     /// The time of the snapshot by this machine's clock, in milliseconds since the Unix epoch.
-    pub(super) now_ms: u64,
+    pub(crate) now_ms: u64,
 }
 
 /// The state of one member.
 #[derive(Debug)]
-pub(super) struct ReplicaSnapshot {
-    pub(super) address: Address,
-    pub(super) state: ReplicaState,
+pub(crate) struct ReplicaSnapshot {
+    pub(crate) address: Address,
+    pub(crate) state: ReplicaState,
     /// The shard that the member owns, or `None` if it owns none.
-    pub(super) shard: Option<String>,
+    pub(crate) shard: Option<String>,
     /// How many seconds ago a peer first lost contact with this member. `None` if no peer has lost
     /// contact.
-    pub(super) missing_for_s: Option<u64>,
+    pub(crate) missing_for_s: Option<u64>,
     /// The member's own metrics. Empty if it did not respond.
-    pub(super) metrics: Metrics,
+    pub(crate) metrics: Metrics,
     /// The member's zone. `None` if it has none, or did not respond.
-    pub(super) zone: Option<String>,
+    pub(crate) zone: Option<String>,
     /// The member's own links, sorted by peer. Empty if it did not respond.
-    pub(super) links: Vec<Link>,
+    pub(crate) links: Vec<Link>,
     /// How far the member is behind the other replicas, or `None` if it is missing no write.
-    pub(super) lag: Option<Lag>,
+    pub(crate) lag: Option<Lag>,
     /// The members that serve clients but are missing from this member's view.
-    pub(super) unseen_peers: Vec<Address>,
+    pub(crate) unseen_peers: Vec<Address>,
     /// A replica that has applied the same writes but holds different values, if there is one.
-    pub(super) diverges_from: Option<Address>,
+    pub(crate) diverges_from: Option<Address>,
     /// True if the member serves clients but sent no readable digest. `lag` and `diverges_from` are
     /// then unknown.
-    pub(super) lacks_digest: bool,
-    /// The reason why the command could not query the member, although a server responds there.
-    pub(super) denial: Option<Denial>,
+    pub(crate) lacks_digest: bool,
+    /// `None` if the member sent none.
+    pub(crate) digest: Option<Digest>,
+    /// The reason why a command's credentials fail at the member's address.
+    pub(crate) denial: Option<CredentialFailure>,
 }
 
 /// Whether a member is reachable and serves clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ReplicaState {
+pub(crate) enum ReplicaState {
     /// The member serves clients.
     Up,
     /// The member responds but refuses clients, for the given reason.
     NotReady(String),
-    /// The command cannot query the member. However, the node that listed the members has a
-    /// healthy link to it, or has it in its view while it denies the command.
+    /// The member has sent no report. However, the node that listed the members has a healthy
+    /// link to it, or has it in its view while it denies a command.
     UpButUnreachable,
     /// The member does not respond. The node that listed the members still has it in its view, but
     /// has no healthy link to it.
@@ -74,7 +80,7 @@ pub(super) enum ReplicaState {
 
 impl ReplicaSnapshot {
     /// Stores the member's metrics, and the zone and the links that they describe.
-    pub(super) fn set_metrics(&mut self, metrics: Metrics) {
+    pub(crate) fn set_metrics(&mut self, metrics: Metrics) {
         let zone = metrics.series_equal_to_one("causet_zone").next();
         self.zone = zone.and_then(|mut labels| labels.remove("zone"));
         self.links = links(&metrics);
@@ -82,43 +88,54 @@ impl ReplicaSnapshot {
     }
 
     /// True if the member has reported its zone, or that it has none.
-    pub(super) fn is_zone_known(&self) -> bool {
+    pub(crate) fn is_zone_known(&self) -> bool {
         !self.metrics.is_empty()
     }
 }
 
 impl ClusterSnapshot {
-    /// True if only the stable watermark tells whether the replicas agree, because the command
-    /// could not compare their digests.
+    /// True if only the stable watermark tells whether the replicas agree, because the digest of a
+    /// replica that is up is missing.
     pub(super) fn relies_on_watermark(&self) -> bool {
-        self.only_selected_is_reachable || self.replicas.iter().any(|it| it.denial.is_some())
+        let mut replicas = self.replicas.iter();
+        replicas.any(|it| it.state == ReplicaState::UpButUnreachable)
+    }
+
+    /// Returns the description of a cluster that is well.
+    pub(crate) fn summary(&self) -> String {
+        let all = self.replicas.len();
+        let verb = if all == 1 { "is" } else { "are" };
+        let up = format!("{all} of {} {verb} up", pluralize(all as u64, "replica"));
+        if let Some(copy_progress) = &self.copy_progress {
+            return format!("{up}, and keys are being moved: {copy_progress}");
+        }
+        match self.stable_age_s {
+            _ if all == 1 => up,
+            Some(age) if self.relies_on_watermark() => {
+                format!("{up}, and agreed {} ago", format_duration(age))
+            }
+            _ => format!("{up} and agree"),
+        }
     }
 
     /// True if the cluster has several shards, or if some member owns no shard.
-    pub(super) fn is_sharded(&self) -> bool {
+    pub(crate) fn is_sharded(&self) -> bool {
         self.shard_count > 1 || self.replicas.iter().any(|replica| replica.shard.is_none())
     }
-}
 
-impl From<ClusterResponses> for ClusterSnapshot {
-    fn from(responses: ClusterResponses) -> Self {
-        let (status, now_ms) = (&responses.status, SystemClock.now_ms());
+    /// Combines the responses. `now_ms` is the present time, in milliseconds since the Unix epoch.
+    pub(crate) fn new(responses: &ClusterResponses, now_ms: u64) -> Self {
+        let status = &responses.status;
         let selected = status.own_address();
         let selected_links = responses.report(selected).map(|it| links(&it.metrics));
         let selected_links = selected_links.unwrap_or_default();
         let members = status.members.iter();
-        let mut replicas: Vec<_> = members
-            .map(|member| describe(&responses, member, &selected_links, now_ms))
+        let replicas: Vec<_> = members
+            .map(|member| describe(responses, member, &selected_links, now_ms))
             .collect();
         let stable_age_s = responses
             .report(selected)
             .and_then(|report| report.metrics.value("causet_stable_age_seconds"));
-        for (replica, report) in replicas.iter_mut().zip(responses.reports) {
-            if let Some(report) = report {
-                replica.set_metrics(report.metrics);
-                replica.lag = report.lag;
-            }
-        }
         let is_unreachable = |it: &ReplicaSnapshot| it.state == ReplicaState::UpButUnreachable;
         let responds =
             |it: &ReplicaSnapshot| matches!(it.state, ReplicaState::Up | ReplicaState::NotReady(_));
@@ -126,7 +143,7 @@ impl From<ClusterResponses> for ClusterSnapshot {
         Self {
             selected,
             shard_count: status.shard_count,
-            copy_progress: (!status.settled).then(|| copy_progress(status)),
+            copy_progress: (!status.settled).then(|| CopyProgress::of(status)),
             only_selected_is_reachable: replicas.iter().any(is_unreachable)
                 && !others.any(responds),
             stable_age_s,
@@ -136,7 +153,7 @@ impl From<ClusterResponses> for ClusterSnapshot {
     }
 }
 
-/// Returns the snapshot of one member. The caller must still fill in the metrics and the lag.
+/// Returns the snapshot of one member.
 fn describe(
     responses: &ClusterResponses,
     member: &MemberStatus,
@@ -149,7 +166,7 @@ fn describe(
     let unseen = peers.filter(|peer| !peer.up).map(|peer| peer.address);
     let is_serving = |peer| responses.report(peer).is_some_and(NodeReport::is_serving);
     let missing_since_s = missing_since_s(responses, address);
-    ReplicaSnapshot {
+    let mut replica = ReplicaSnapshot {
         address,
         state: state(responses, member, selected_links),
         shard: member.shard_id.clone(),
@@ -157,14 +174,20 @@ fn describe(
         metrics: Metrics::default(),
         zone: None,
         links: Vec::new(),
-        lag: None,
+        lag: responses
+            .members
+            .get(&address)
+            .and_then(|it| it.lag.clone()),
         unseen_peers: unseen
             .filter(|peer| *peer != address && is_serving(*peer))
             .collect(),
         diverges_from: diverging_peer(responses, address),
         lacks_digest: report.is_some_and(NodeReport::lacks_digest),
+        digest: report.and_then(|it| it.digest.clone()),
         denial: responses.denials.get(&address).cloned(),
-    }
+    };
+    replica.set_metrics(report.map(|it| it.metrics.clone()).unwrap_or_default());
+    replica
 }
 
 fn state(
@@ -187,7 +210,7 @@ fn state(
 /// Returns the earliest Unix time, in seconds, at which a peer lost contact with `address`.
 fn missing_since_s(responses: &ClusterResponses, address: Address) -> Option<u64> {
     const FAMILY: &str = "causet_member_missed_timestamp_seconds";
-    let (reports, address) = (responses.reports.iter().flatten(), address.to_string());
+    let (reports, address) = (responses.reports(), address.to_string());
     let times = reports.filter_map(|it| it.metrics.labelled_value(FAMILY, "member", &address));
     times.min()
 }
@@ -197,9 +220,9 @@ fn diverging_peer(responses: &ClusterResponses, address: Address) -> Option<Addr
     let comparable_digest = |address| {
         // A forgotten replica serves no clients and is skipped: it may be missing writes that the
         // other digests' clocks no longer list, which would look like divergence.
-        let report = responses.report(address);
-        let report = report.filter(|report| report.is_serving() && report.is_unchanged);
-        report?.digest.as_ref()
+        let member = responses.members.get(&address);
+        let member = member.filter(|it| it.report.is_serving() && it.is_unchanged);
+        member?.report.digest.as_ref()
     };
     let digest = comparable_digest(address)?;
     let mut peers = responses.status.members.iter().map(|it| it.address);
@@ -208,7 +231,7 @@ fn diverging_peer(responses: &ClusterResponses, address: Address) -> Option<Addr
 
 /// Returns the ID and the owners of each shard. A shard has no owners if the cluster has forgotten
 /// (stopped waiting for) all of them. The result includes such shards.
-pub(super) fn shards(
+pub(crate) fn shards(
     cluster: &ClusterSnapshot,
 ) -> impl Iterator<Item = (String, Vec<&ReplicaSnapshot>)> {
     (0..cluster.shard_count).map(|number| {

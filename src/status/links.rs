@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::admin_client::Metrics;
+use super::metrics::Metrics;
 use crate::core::id::Address;
 
 /// The time bounds of a fast network grow by this many round trips (contract §3).
 const ROUND_TRIPS_ALLOWED: u32 = 10;
-/// A longer round trip adds no further time, so that a congested link cannot stall the command.
+/// A longer round trip adds no further time, so that a congested link cannot stall a poll.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LinkState {
+pub(crate) enum LinkState {
     Broken,
     Settling,
     Steady,
@@ -29,7 +29,7 @@ impl LinkState {
         }
     }
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Broken => "broken",
             Self::Settling => "settling",
@@ -40,20 +40,20 @@ impl LinkState {
 
 /// One node's link to one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Link {
-    pub(super) peer: Address,
-    pub(super) state: LinkState,
+pub(crate) struct Link {
+    pub(crate) peer: Address,
+    pub(crate) state: LinkState,
     /// `None` if the node reports none. A broken link has its last measurement.
-    pub(super) round_trip: Option<Duration>,
+    pub(crate) round_trip: Option<Duration>,
     /// How long the peer has lacked a write that the node accepted. `None` if the node reports no
     /// lag, as for a peer in another shard.
-    pub(super) lag: Option<Duration>,
+    pub(crate) lag: Option<Duration>,
     /// `None` if the link is broken, or the node's version does not report this.
-    pub(super) is_encrypted: Option<bool>,
+    pub(crate) is_encrypted: Option<bool>,
 }
 
 /// Returns the links in a node's metrics, sorted by peer.
-pub(super) fn links(metrics: &Metrics) -> Vec<Link> {
+pub(crate) fn links(metrics: &Metrics) -> Vec<Link> {
     let states: BTreeMap<Address, u64> = metrics.by_peer("causet_link_state");
     let round_trips = metrics.by_peer("causet_link_round_trip_seconds");
     let lags = metrics.by_peer("causet_replication_lag_seconds");
@@ -74,12 +74,12 @@ pub(super) fn links(metrics: &Metrics) -> Vec<Link> {
 }
 
 /// Returns the longest round trip of the links that are not broken.
-pub(super) fn longest_round_trip(links: &[Link]) -> Option<Duration> {
+pub(crate) fn longest_round_trip(links: &[Link]) -> Option<Duration> {
     let working = links.iter().filter(|link| link.state != LinkState::Broken);
     working.filter_map(|link| link.round_trip).max()
 }
 
 /// Returns the time to add to a bound of a fast network, on a network with this round trip.
-pub(super) fn allowance(round_trip: Duration) -> Duration {
+pub(crate) fn allowance(round_trip: Duration) -> Duration {
     round_trip.min(ROUND_TRIP_MAX) * ROUND_TRIPS_ALLOWED
 }

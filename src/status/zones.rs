@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::finding::Finding;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, shards};
-use crate::cli::output::{and_list, pluralize};
 use crate::core::sharding::map::REPLICAS_MIN;
+use crate::prose::{and_list, pluralize};
 
 /// Returns one warning for each zone that holds all replicas of some shards, if the cluster has
 /// several zones. As in a reshard, the nodes without a zone count as one zone.

@@ -1,0 +1,125 @@
+//! Gets the reports of all members for `causet status`.
+//!
+//! The selected node gathers them, so one reachable port is enough. The command also contacts each
+//! member at the address that its peers use, because only a client can find out whether its
+//! credentials work there. It gathers the reports at those addresses itself if the selected node
+//! cannot: if that node runs an older release, or is cut off from a member that responds here.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use crate::admin_client::{AdminClient, AdminError, Endpoint};
+use crate::core::id::Address;
+use crate::status::links::allowance;
+use crate::status::metrics::Metrics;
+use crate::status::poll::{ClusterResponses, MEMBER_TIMEOUT, ReportSource, poll};
+use crate::status::report::{ClusterStatus, CredentialFailure, NodeReport};
+
+/// The longest wait for the selected node's reports. A distant cluster with a silent member and a
+/// lagging one needs most of it.
+const GATHER_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// The outcome of contacting one member from this machine.
+enum Contact {
+    Responded,
+    Denied(CredentialFailure),
+    Failed,
+}
+
+/// Returns the responses of all members. Fails only if `node` itself cannot be queried.
+pub(super) async fn gather(
+    client: &AdminClient,
+    node: &Endpoint,
+) -> Result<ClusterResponses, AdminError> {
+    let start = Instant::now();
+    let status = client.status(node).await?;
+    let direct = DirectSource {
+        client,
+        node,
+        selected: status.own_address(),
+    };
+    let patient = client.with_timeout(GATHER_TIMEOUT);
+    let timeout = MEMBER_TIMEOUT + allowance(start.elapsed() / 2);
+    let (gathered, contacts) =
+        tokio::join!(patient.reports(node), direct.contact_all(&status, timeout));
+    let is_complete = |responses: &ClusterResponses| {
+        let mut responding = contacts
+            .iter()
+            .filter(|(_, it)| matches!(it, Contact::Responded));
+        responding.all(|(address, _)| responses.members.contains_key(address))
+    };
+    let mut responses = match gathered {
+        Ok(responses) if is_complete(&responses) => responses,
+        _ => poll(&direct).await?,
+    };
+    for (address, contact) in contacts {
+        if let Contact::Denied(failure) = contact {
+            responses.denials.insert(address, failure);
+        }
+    }
+    Ok(responses)
+}
+
+/// Queries the members from this machine, by their public routes.
+struct DirectSource<'a> {
+    client: &'a AdminClient,
+    node: &'a Endpoint,
+    /// The address by which the peers know `node`.
+    selected: Address,
+}
+
+impl DirectSource<'_> {
+    fn endpoint(&self, member: Address) -> Endpoint {
+        if member == self.selected {
+            self.node.clone()
+        } else {
+            self.node.of_member(member)
+        }
+    }
+
+    async fn contact_all(
+        &self,
+        status: &ClusterStatus,
+        timeout: Duration,
+    ) -> BTreeMap<Address, Contact> {
+        let client = self.client.with_timeout(timeout);
+        let contacts = status.members.iter().map(async |member| {
+            let contact = match client.status(&self.endpoint(member.address)).await {
+                Ok(status) if status.own_address() == member.address => Contact::Responded,
+                Err(AdminError::Denied { denial, .. }) => Contact::Denied(denial.into()),
+                _ => Contact::Failed,
+            };
+            (member.address, contact)
+        });
+        join_all(contacts).await.into_iter().collect()
+    }
+}
+
+impl ReportSource for DirectSource<'_> {
+    type Error = AdminError;
+
+    async fn selected(&self) -> Result<(ClusterStatus, Metrics), AdminError> {
+        let (client, node) = (self.client, self.node);
+        let (status, metrics) = tokio::join!(client.status(node), client.metrics(node));
+        Ok((status?, metrics.unwrap_or_default()))
+    }
+
+    async fn report(&self, member: Address, timeout: Duration) -> Option<NodeReport> {
+        let (client, node) = (self.client.with_timeout(timeout), self.endpoint(member));
+        let (status, readiness, digest, metrics) = tokio::join!(
+            client.status(&node),
+            client.readiness(&node),
+            client.digest(&node),
+            client.metrics(&node)
+        );
+        Some(NodeReport {
+            status: status.ok()?,
+            readiness: readiness.ok()?,
+            digest: digest.ok(),
+            metrics: metrics.unwrap_or_default(),
+        })
+    }
+}

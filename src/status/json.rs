@@ -1,0 +1,101 @@
+//! The JSON form of the status, which `GET /status` returns and `causet status --json` prints.
+
+use serde_json::{Value, json};
+
+use super::diagnosis::Diagnosis;
+use super::digest::Digest;
+use super::finding::Finding;
+use super::links::Link;
+use super::report::CopyProgress;
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+
+/// The figures shown for each replica, as (table column, JSON field, metric name).
+pub(crate) const FIGURES: [(&str, &str, &str); 6] = [
+    ("KEYS", "keys", "causet_keys"),
+    ("DELETES", "deletes", "causet_tombstones"),
+    ("STORE", "store-bytes", "causet_store_bytes"),
+    ("MEMORY", "memory-bytes", "process_resident_memory_bytes"),
+    ("DISK", "disk-bytes", "causet_directory_bytes"),
+    ("FREE", "disk-free-bytes", "causet_directory_free_bytes"),
+];
+
+/// Returns the state of the cluster and the verdict on it.
+pub(crate) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value {
+    let listed = |problems: &[Finding]| -> Vec<Value> {
+        let one = |problem: &Finding| json!({"what": problem.what, "next": problem.next});
+        problems.iter().map(one).collect()
+    };
+    let replicas = cluster.replicas.iter();
+    let replicas: Vec<_> = replicas
+        .map(|it| replica_json(it, cluster.now_ms))
+        .collect();
+    json!({
+        "well": diagnosis.is_well(),
+        "summary": diagnosis.is_well().then(|| cluster.summary()),
+        "problems": listed(&diagnosis.problems),
+        "warnings": listed(&diagnosis.warnings),
+        "asked": cluster.selected.to_string(),
+        "time-ms": cluster.now_ms,
+        "reshard": cluster.copy_progress.as_ref().map(reshard_json),
+        "shard-count": cluster.shard_count,
+        "settled": cluster.copy_progress.is_none(),
+        "stable-age-seconds": cluster.stable_age_s,
+        "replicas": replicas,
+    })
+}
+
+fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
+    let state = match replica.state {
+        ReplicaState::Up | ReplicaState::UpButUnreachable => "up",
+        ReplicaState::NotReady(_) => "not-ready",
+        ReplicaState::Silent => "silent",
+        ReplicaState::Down => "down",
+    };
+    let reason = match &replica.state {
+        ReplicaState::NotReady(reason) => Some(reason),
+        _ => None,
+    };
+    let lag = replica.lag.as_ref();
+    let mut value = json!({
+        "socket-address": replica.address.to_string(),
+        "state": state,
+        "reason": reason,
+        "requests": replica.metrics.key_requests(),
+        "clock": replica.digest.as_ref().map(clock_json),
+        "shard-id": replica.shard,
+        "missed-for-seconds": replica.missing_for_s,
+        "behind-seconds": lag.map_or(0, |lag| lag.seconds(now_ms)),
+        "behind": lag.map(|lag| &lag.writers),
+        "zone": replica.zone,
+        "links": replica.links.iter().map(link_json).collect::<Value>(),
+    });
+    for (_, name, family) in FIGURES {
+        value[name] = json!(replica.metrics.value(family));
+    }
+    value
+}
+
+fn link_json(link: &Link) -> Value {
+    json!({
+        "peer": link.peer.to_string(),
+        "state": link.state.name(),
+        "round-trip-seconds": link.round_trip.map(|time| time.as_secs_f64()),
+        "lag-seconds": link.lag.map(|time| time.as_secs_f64()),
+        "encrypted": link.is_encrypted,
+    })
+}
+
+fn reshard_json(progress: &CopyProgress) -> Value {
+    json!({
+        "description": progress.to_string(),
+        "nodes": progress.nodes,
+        "ready": progress.ready(),
+        "copying": progress.copying,
+    })
+}
+
+fn clock_json(digest: &Digest) -> Value {
+    let mut writers = digest.latest.clone();
+    writers.extend(digest.clock.clone());
+    json!({"range": digest.domain, "writers": writers, "watermarks": digest.watermarks})
+}

@@ -1,0 +1,202 @@
+//! Queries all members of a cluster concurrently, and queries them again while they disagree.
+//!
+//! The times below hold on a fast network. Each grows by the [`allowance`] for the round trip.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::digest::{Digest, Lag};
+use super::links::{allowance, links, longest_round_trip};
+use super::metrics::Metrics;
+use super::refusals::foreign_peers;
+use super::report::{ClusterStatus, CredentialFailure, NodeReport};
+use crate::core::id::Address;
+
+/// A member that takes longer than this to respond is treated as not responding. A query takes a
+/// lookup and two round trips, each of which may take 600 ms, and a lost packet adds a second. The
+/// allowance covers a TLS handshake.
+pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time that peers need to notice a failure. A link breaks after 500 ms without a heartbeat.
+const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
+/// The number of extra queries while replicas disagree. They give writes in flight time to arrive.
+const RECHECKS: u32 = 4;
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A way to reach the members of a cluster. One of them, the *selected node*, lists the others.
+pub(crate) trait ReportSource {
+    type Error;
+
+    /// Returns the selected node's list of members, and its metrics.
+    async fn selected(&self) -> Result<(ClusterStatus, Metrics), Self::Error>;
+
+    /// Returns the report of the node at `member`, or `None` if it sends none within `timeout`.
+    async fn report(&self, member: Address, timeout: Duration) -> Option<NodeReport>;
+}
+
+/// The responses of all members.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ClusterResponses {
+    /// The list of members, as reported by the selected node.
+    pub(crate) status: ClusterStatus,
+    /// The members that have responded.
+    pub(crate) members: BTreeMap<Address, PolledMember>,
+    /// The members at which a command's credentials fail. Only that command can know them.
+    #[serde(skip)]
+    pub(crate) denials: BTreeMap<Address, CredentialFailure>,
+}
+
+/// A member's latest report, and the result of comparing it with the others.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PolledMember {
+    pub(super) report: NodeReport,
+    /// How far this replica is behind the replica that it trails most. `None` if it misses no
+    /// write.
+    pub(super) lag: Option<Lag>,
+    /// True if the replica's values have not changed since the first query. Values are compared
+    /// only between such replicas, because an expiring key makes replicas differ briefly.
+    pub(super) is_unchanged: bool,
+}
+
+/// Asks the selected node for the list of members, and then each member for its report. Fails only
+/// if the selected node cannot be queried.
+pub(crate) async fn poll<S: ReportSource>(source: &S) -> Result<ClusterResponses, S::Error> {
+    let start = Instant::now();
+    let (status, metrics) = source.selected().await?;
+    let among_members = longest_round_trip(&links(&metrics)).unwrap_or_default();
+    // A request on a new connection takes two round trips. No member should be further from the
+    // source than by way of the selected node.
+    let timeout = MEMBER_TIMEOUT + allowance(start.elapsed() / 2 + among_members);
+    let queries = status.members.iter().map(async |member| {
+        let report = query(source, member.address, timeout).await?;
+        Some((member.address, PolledMember::new(report)))
+    });
+    let members = join_all(queries).await.into_iter().flatten().collect();
+    let mut responses = ClusterResponses {
+        status,
+        members,
+        denials: BTreeMap::new(),
+    };
+    responses.discard_foreign();
+    if responses.has_silent_member() {
+        sleep_until(start + FAILURE_DETECTION_TIME + allowance(among_members)).await;
+        responses.update_liveness(source.selected().await?);
+    }
+    responses.measure_lag(source, timeout, among_members).await;
+    Ok(responses)
+}
+
+/// Returns the report of `member`, unless another node has responded at its address.
+async fn query(
+    source: &impl ReportSource,
+    member: Address,
+    timeout: Duration,
+) -> Option<NodeReport> {
+    let report = source.report(member, timeout).await?;
+    (report.status.own_address() == member).then_some(report)
+}
+
+impl PolledMember {
+    fn new(report: NodeReport) -> Self {
+        Self {
+            report,
+            lag: None,
+            is_unchanged: true,
+        }
+    }
+
+    /// Takes the digest and the metrics from a later report, if it has them.
+    fn refresh(&mut self, later: NodeReport) {
+        if let Some(digest) = later.digest {
+            let previous = self.report.digest.as_ref();
+            self.is_unchanged &= previous.is_some_and(|old| !old.values_differ(&digest));
+            self.report.digest = Some(digest);
+        }
+        if !later.metrics.is_empty() {
+            self.report.metrics = later.metrics;
+        }
+    }
+}
+
+impl ClusterResponses {
+    /// Returns the report of the member at `address`, if it responded.
+    pub(super) fn report(&self, address: Address) -> Option<&NodeReport> {
+        Some(&self.members.get(&address)?.report)
+    }
+
+    pub(super) fn reports(&self) -> impl Iterator<Item = &NodeReport> {
+        self.members.values().map(|member| &member.report)
+    }
+
+    /// True if a member has not responded although the selected node considers it up.
+    fn has_silent_member(&self) -> bool {
+        let mut members = self.status.members.iter();
+        members.any(|it| it.up && !self.members.contains_key(&it.address))
+    }
+
+    /// Discards the responses that came from nodes of another cluster. Such a node may have taken
+    /// over a member's address. The metrics of the selected node name these addresses.
+    fn discard_foreign(&mut self) {
+        let selected = self.status.own_address();
+        let report = self.report(selected);
+        let foreign = report.map_or_else(Vec::new, |report| foreign_peers(&report.metrics));
+        (self.members).retain(|address, _| *address == selected || !foreign.contains(address));
+    }
+
+    /// Updates which members are up, from a newer response of the selected node. Ignores members
+    /// that appear only in that response.
+    fn update_liveness(&mut self, (later, metrics): (ClusterStatus, Metrics)) {
+        for member in &mut self.status.members {
+            member.up = later.member(member.address).is_some_and(|now| now.up);
+        }
+        if let Some(selected) = self.members.get_mut(&later.own_address()) {
+            selected.report.metrics = metrics;
+        }
+    }
+
+    /// Sets the `lag` of each member. A replica lags if it misses a write that another replica had
+    /// at the first query. While any replica lags or holds different values, this method queries
+    /// all replicas again: [`RECHECKS`] times, and for the allowance for `round_trip`.
+    async fn measure_lag(
+        &mut self,
+        source: &impl ReportSource,
+        timeout: Duration,
+        round_trip: Duration,
+    ) {
+        let deadline = Instant::now() + RECHECK_INTERVAL * RECHECKS + allowance(round_trip);
+        let initial: Vec<Digest> = self.digests().cloned().collect();
+        for recheck in 0.. {
+            for member in self.members.values_mut() {
+                let digest = member.report.digest.as_ref();
+                let lags = initial.iter().filter_map(|other| digest?.lag_behind(other));
+                member.lag = lags.min_by_key(|lag| lag.since_ms);
+            }
+            if self.all_agree() || (recheck >= RECHECKS && Instant::now() >= deadline) {
+                return;
+            }
+            sleep(RECHECK_INTERVAL).await;
+            let refreshes = self.members.iter_mut().map(async |(address, member)| {
+                if let Some(later) = query(source, *address, timeout).await {
+                    member.refresh(later);
+                }
+            });
+            join_all(refreshes).await;
+        }
+    }
+
+    /// True if every replica that serves clients has sent its digest, no replica misses a write, and
+    /// replicas with the same writes hold the same values.
+    fn all_agree(&self) -> bool {
+        let mut members = self.members.values();
+        let diverges = |one| self.digests().any(|other| other.diverges_from(one));
+        members.all(|member| member.lag.is_none() && !member.report.lacks_digest())
+            && !self.digests().any(diverges)
+    }
+
+    fn digests(&self) -> impl Iterator<Item = &Digest> {
+        self.reports().filter_map(|report| report.digest.as_ref())
+    }
+}
