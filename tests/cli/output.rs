@@ -131,7 +131,11 @@ fn status_escapes_the_text_that_a_node_reports() {
     let odd_zone = scripted_node::editing(&replica, "/metrics", |_, body| {
         body.insert_str(0, "causet_zone{zone=\"a\x1b[2J\u{9b}\"} 1\n");
     });
-    for node in [not_ready, odd_zone] {
+    let gathered = scripted_node::editing(&replica, "/status?reports", |_, body| {
+        let reason = r#""readiness":{"not-ready":"a\u001b[2J\u009b"}"#;
+        *body = body.replace(r#""readiness":"ready""#, reason);
+    });
+    for node in [not_ready, odd_zone, gathered] {
         for format in ["--links", "--json"] {
             let output = run(causet(&["status", format, "--node", &node]));
             assert_escaped(&output, r"a\u001b[2J\u009b");

@@ -23,7 +23,8 @@ pub(super) fn start(respond: impl Fn(&str) -> (u16, String) + Send + Sync + 'sta
 }
 
 /// Starts a server that passes GET requests to `replica`, and lets `edit` change the status and the
-/// body of the responses for `path`.
+/// body of the responses for `path`. Unless `path` names it, the server has no `/status`, like an
+/// older release, so `causet status` asks for each part of a report by its own route.
 pub(super) fn editing(
     replica: &Replica,
     path: &'static str,
@@ -35,6 +36,8 @@ pub(super) fn editing(
         let (mut status, mut body) = (response.status, response.text().to_owned());
         if target == path {
             edit(&mut status, &mut body);
+        } else if target.starts_with("/status") {
+            (status, body) = (404, r#"{"error":"No such route"}"#.to_owned());
         }
         (status, body)
     })

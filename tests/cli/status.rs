@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{await_output, scripted_node};
 use crate::support::ports::{self, loopback};
-use crate::support::{Cluster, Metadata, TIMEOUT, causet, run, until};
+use crate::support::{Cluster, Metadata, Request, TIMEOUT, causet, http, run, until};
 
 #[test]
 fn a_healthy_cluster_is_well_and_its_keys_are_counted() {
@@ -137,10 +137,45 @@ fn serve_mock_replica(listener: &TcpListener, peers: [String; 2]) {
     }
 }
 
-/// When replicas run in containers, `causet status` can often reach only one of them, through a
-/// published port. It then shows the others as that replica sees them.
+/// When replicas run in containers, `causet status` can often reach only one of them.
 #[test]
-fn unreachable_peers_are_shown_as_the_selected_node_sees_them() {
+fn all_replicas_are_compared_through_one_published_port() {
+    let cluster = Cluster::start(3);
+    cluster[1].create("soup", "1");
+    let (upstream, peers) = (cluster[0].client_address(), cluster.names_of(&[1, 2]));
+    let closed = loopback(ports::take()).to_string();
+    // The command learns the addresses that it contacts itself from `/shard/status`.
+    let node = scripted_node::start(move |target| {
+        let response = http::request(upstream, &Request::new("GET", target)).unwrap();
+        let hidden = peers.iter().filter(|_| target == "/shard/status");
+        let body = hidden.fold(response.text().to_owned(), |it, peer| {
+            it.replace(peer, &closed)
+        });
+        (response.status, body)
+    });
+    let well = "well: 3 of 3 replicas are up and agree\n";
+    await_output(&cluster[0], &["status", "--node", &node], 0, well);
+    let output = cluster[0].cli(&["status", "--json", "--node", &node]);
+    let report: Value = serde_json::from_str(&output.stdout).unwrap();
+    assert_eq!(report["replicas"][2]["keys"], 1, "{report}");
+}
+
+/// The selected node cannot tell a partition from a crash, but the command reaches both sides.
+#[test]
+fn a_replica_that_only_the_command_reaches_is_not_reported_as_down() {
+    let cluster = Cluster::start(2);
+    let node = scripted_node::editing(&cluster[0], "/status?reports", |_, body| {
+        let mut responses: Value = serde_json::from_str(body).unwrap();
+        responses["members"] = json!({});
+        *body = responses.to_string();
+    });
+    let well = "well: 2 of 2 replicas are up and agree\n";
+    await_output(&cluster[0], &["status", "--node", &node], 0, well);
+}
+
+/// An older release has no `/status`, so the figures of its unreachable peers are missing.
+#[test]
+fn unreachable_peers_of_an_older_release_are_shown_as_it_sees_them() {
     let ports = ports::take_range(3);
     let node = loopback(ports.start);
     let peers = [1, 2].map(|index| loopback(ports.start + index).to_string());

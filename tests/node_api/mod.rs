@@ -50,6 +50,7 @@ mod shards;
 mod short_wait;
 mod shutdown;
 mod startup;
+mod status;
 mod stored;
 mod timing;
 mod values;
