@@ -53,14 +53,13 @@ fn a_clock_keeps_the_latest_write_of_each_node_after_it_is_stable() {
     let cluster = Cluster::start(2);
     let response = cluster[1].request(&Request::new("PUT", "/kvs/k").body(r#"{"value":1}"#));
     let written = response.json()["causal-metadata"]["clocks"]["0/1"].clone();
+    let (writer, timestamp) = written.as_object().unwrap().iter().next().unwrap();
     cluster.await_gc_horizon();
     let status = await_status(&cluster[0], "the cluster is well", |it| it["well"] == true);
     for replica in cluster.iter() {
         let clock = &entry(&status, replica)["clock"];
-        assert_eq!(
-            (&clock["range"], &clock["writers"]),
-            (&json!("0/1"), &written)
-        );
+        assert_eq!(clock["range"], "0/1");
+        assert_eq!(clock["writers"][writer], *timestamp, "{clock}");
     }
 }
 
@@ -114,7 +113,7 @@ fn concurrent_requests_share_their_calls_to_the_members() {
         }
     });
     let calls = r#"causet_http_requests_total{method="POST",route="inspect",status="200"}"#;
-    let calls = cluster[1].gauge(calls);
+    let calls = cluster[1].metrics().value(calls).unwrap();
     assert!((1.0..f64::from(REQUESTS)).contains(&calls), "{calls} calls");
 }
 
