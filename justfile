@@ -12,6 +12,7 @@ test:
 lint:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
+    scripts/lint-js
     RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
 
 # Build the container image
