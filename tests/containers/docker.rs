@@ -12,14 +12,14 @@ pub(super) fn is_available() -> bool {
     try_run(&["version", "--format", "{{.Server.Version}}"]).is_ok()
 }
 
-pub(super) fn command(arguments: &[&str]) -> Command {
+pub(crate) fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new("docker");
     command.args(arguments);
     command
 }
 
 /// Runs `docker` and returns its trimmed standard output, or a description of the failure.
-pub(super) fn try_run(arguments: &[&str]) -> Result<String, String> {
+pub(crate) fn try_run(arguments: &[&str]) -> Result<String, String> {
     let failed = |reason: &str| format!("docker {}: {reason}", arguments.join(" "));
     let output = command(arguments).output();
     let output = output.map_err(|error| failed(&error.to_string()))?;
@@ -33,12 +33,12 @@ pub(super) fn try_run(arguments: &[&str]) -> Result<String, String> {
 
 /// Like [`try_run`], but panics on failure.
 #[track_caller]
-pub(super) fn run(arguments: &[&str]) -> String {
+pub(crate) fn run(arguments: &[&str]) -> String {
     try_run(arguments).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Returns the last 40 lines of a container's standard output and standard error.
-pub(super) fn logs(container: &str) -> String {
+pub(crate) fn logs(container: &str) -> String {
     let output = command(&["logs", "--tail", "40", container]).output();
     output.map_or_else(
         |error| error.to_string(),
@@ -47,29 +47,29 @@ pub(super) fn logs(container: &str) -> String {
 }
 
 /// Checks that `docker inspect --format` prints `expected`. The error includes the container's log.
-pub(super) fn check(container: &str, format: &str, expected: &str) -> Result<(), String> {
+pub(crate) fn check(container: &str, format: &str, expected: &str) -> Result<(), String> {
     let found = try_run(&["inspect", "--format", format, container])?;
     let error = || format!("{format} is {found}\n{}", logs(container));
     (found == expected).then_some(()).ok_or_else(error)
 }
 
 /// Returns the host address at which the container's port 8090 is published.
-pub(super) fn published(container: &str) -> SocketAddr {
+pub(crate) fn published(container: &str) -> SocketAddr {
     run(&["port", container, "8090/tcp"]).parse().unwrap()
 }
 
 /// Returns a name for a test's Docker objects. The name is unique among concurrent test runs.
-pub(super) fn unique_name(test: &str) -> String {
+pub(crate) fn unique_name(test: &str) -> String {
     format!("causet-test-{test}-{}", std::process::id())
 }
 
 /// Returns the `--label` argument that marks an object as owned by this process.
-pub(super) fn label() -> String {
+pub(crate) fn label() -> String {
     format!("{LABEL}={}/{}", hostname(), std::process::id())
 }
 
 /// Creates a network on a free subnet `10.231.N.0/24` and returns `N`.
-pub(super) fn create_network(name: &str) -> u8 {
+pub(crate) fn create_network(name: &str) -> u8 {
     let first = u8::try_from(std::process::id() % 256).unwrap();
     for subnet in (0..=255).map(|offset: u8| first.wrapping_add(offset)) {
         let range = format!("--subnet=10.231.{subnet}.0/24");

@@ -15,7 +15,7 @@ const DOCKERFILE: &str = include_str!("../../Dockerfile");
 ///
 /// # Panics
 /// If `CAUSET_CONTAINER_IMAGE` names an image but Docker is unavailable, or if the build fails.
-pub(super) fn acquire() -> Option<&'static str> {
+pub(crate) fn acquire() -> Option<&'static str> {
     static IMAGE: OnceLock<Result<Option<String>, String>> = OnceLock::new();
     let image = IMAGE.get_or_init(prepare).as_ref();
     let image = image.unwrap_or_else(|error| panic!("{error}")).as_deref();

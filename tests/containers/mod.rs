@@ -13,8 +13,8 @@
 //! test.
 
 mod cluster;
-mod docker;
-mod image;
+pub(crate) mod docker;
+pub(crate) mod image;
 mod lost_writes;
 mod membership;
 mod partition;
