@@ -1,67 +1,19 @@
 //! The metrics that alerts need: limits beside their gauges, and counters that start at 0.
+//!
+//! `tests/deploy/operations/series.rs` holds the alert rules against the series of real nodes.
 
 use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use crate::support::credentials::Credentials;
-use crate::support::files::{path_in, temp_dir};
-use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually, secured_mode};
-
-const GUIDE: &str = include_str!("../../docs/guides/operate.md");
-
-/// Gauges that have a series only for a peer with that fault. Their own tests provoke the faults.
-const ONLY_WITH_A_FAULT: [&str; 3] = [
-    "causet_peer_incompatible",
-    "causet_peer_refused",
-    "causet_peer_secret_mismatch",
-];
+use crate::support::{Cluster, Metadata, Replica, Request, TIMEOUT, eventually};
 
 /// Returns all series of the replica, each written as `name` or `name{labels}`.
-fn series(replica: &Replica) -> BTreeSet<String> {
+pub(crate) fn series(replica: &Replica) -> BTreeSet<String> {
     let metrics = replica.fetch("/metrics").expect_status(200);
     let samples = metrics.text().lines().filter(|line| !line.starts_with('#'));
     let names = samples.filter_map(|line| line.rsplit_once(' '));
     names.map(|(name, _)| name.to_owned()).collect()
-}
-
-/// Returns the name and the label matchers, such as `kind="client"`, of each selector in the
-/// guide's rules.
-fn selectors() -> Vec<(&'static str, Vec<&'static str>)> {
-    let rules = GUIDE
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("expr: "));
-    let words = rules.flat_map(|rule| rule.split([' ', '(', ')', '[']));
-    let selectors = words.filter(|it| it.starts_with("causet_") || it.starts_with("process_"));
-    let split = |selector: &'static str| {
-        let mut parts = selector.split_terminator(['{', ',', '}']);
-        (parts.next().unwrap(), parts.collect())
-    };
-    selectors.map(split).collect()
-}
-
-#[cfg(target_os = "linux")]
-#[test]
-fn every_rule_of_the_guide_selects_series_that_a_healthy_node_exports() {
-    secured_mode::without_security();
-    let (dir, credentials) = (temp_dir(), Credentials::new());
-    let secured = || Replica::builder().settings(&credentials.settings());
-    let with_disk = secured().settings(&[("data-dir", &path_in(&dir, "data"))]);
-    let cluster = Cluster::spawn(vec![with_disk, secured()]);
-    cluster.await_ready();
-    let mut selectors = selectors();
-    assert!(selectors.len() > GUIDE.matches("- alert: ").count());
-    selectors.retain(|(name, _)| !ONLY_WITH_A_FAULT.contains(name));
-    eventually(TIMEOUT, "every selector has a series", || {
-        let series = series(&cluster[0]);
-        let missing = selectors.iter().find(|(name, labels)| {
-            let mut family = series
-                .iter()
-                .filter(|it| it.split('{').next() == Some(name));
-            !family.any(|series| labels.iter().all(|label| series.contains(label)))
-        });
-        missing.map_or(Ok(()), Err)
-    });
 }
 
 #[test]

@@ -6,7 +6,7 @@
 
 mod accidents;
 mod add_member;
-mod alerts;
+pub(crate) mod alerts;
 mod bad_directories;
 mod bodies;
 mod catching_up;

@@ -1,4 +1,4 @@
-//! A real nginx in front of a replica, with the default settings for a proxy.
+//! A real nginx in front of replicas, with its default settings or with a test's own.
 
 use std::fs;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use super::endpoint::Endpoint;
 use super::files::{TempDir, path_in, temp_dir};
 use super::process::Process;
-use super::{http, ports, tools};
+use super::{Connection, TIMEOUT, eventually, http, ports, tools};
 
 /// A running nginx. Dropping it kills the process.
 #[derive(Debug)]
@@ -21,6 +21,19 @@ impl Nginx {
     /// Starts a proxy for `upstream`, which must serve plain HTTP. Returns `None` if nginx is
     /// missing, and the test must then be skipped.
     pub(crate) fn in_front_of(upstream: &Endpoint) -> Option<Self> {
+        let mut endpoint = upstream.clone();
+        endpoint.address = ports::loopback(ports::take());
+        let (listen, upstream) = (endpoint.address, upstream.url());
+        let server =
+            format!("server {{ listen {listen}; location / {{ proxy_pass {upstream}; }} }}");
+        let nginx = Self::serving(endpoint, &server, temp_dir())?;
+        http::await_status(&nginx.endpoint, "/health", 200);
+        Some(nginx)
+    }
+
+    /// Starts nginx with `directives` in its `http` context, and waits until it listens at
+    /// `endpoint`. Relative paths start at `prefix`. Returns `None` if nginx is missing.
+    pub(crate) fn serving(endpoint: Endpoint, directives: &str, prefix: TempDir) -> Option<Self> {
         // On Debian, only root has `/usr/sbin` in its `PATH`.
         let mut programs = ["nginx", "/usr/sbin/nginx"].into_iter();
         let program = programs.find(|program| tools::succeeds(program, &["-v"]));
@@ -28,13 +41,11 @@ impl Nginx {
             "nginx (Debian package `nginx-light`)",
             program,
         )?);
-        let (prefix, mut endpoint) = (temp_dir(), upstream.clone());
-        endpoint.address = ports::loopback(ports::take());
         let file = path_in(&prefix, "nginx.conf");
-        fs::write(&file, configuration(&endpoint, upstream)).expect("a writable directory");
+        fs::write(&file, configuration(directives)).expect("a writable directory");
         command.args(["-p", &path_in(&prefix, ""), "-c", &file]);
         let process = Process::spawn(command);
-        http::await_status(&endpoint, "/health", 200);
+        eventually(TIMEOUT, "nginx listens", || Connection::open(&endpoint));
         Some(Self {
             endpoint,
             _process: process,
@@ -43,9 +54,8 @@ impl Nginx {
     }
 }
 
-/// Apart from `proxy_pass`, the directives only keep nginx in one process and inside its prefix.
-fn configuration(proxy: &Endpoint, upstream: &Endpoint) -> String {
-    let (listen, upstream) = (proxy.address, upstream.url());
+/// Surrounds `directives` with settings that only keep nginx in one process and inside its prefix.
+fn configuration(directives: &str) -> String {
     format!(
         "daemon off;
         master_process off;
@@ -59,10 +69,7 @@ fn configuration(proxy: &Endpoint, upstream: &Endpoint) -> String {
             fastcgi_temp_path fastcgi;
             scgi_temp_path scgi;
             uwsgi_temp_path uwsgi;
-            server {{
-                listen {listen};
-                location / {{ proxy_pass {upstream}; }}
-            }}
+            {directives}
         }}"
     )
 }
