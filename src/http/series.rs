@@ -8,7 +8,7 @@ use crate::metrics::Metrics;
 
 /// Each route's label, a method, and the statuses of its responses.
 #[rustfmt::skip] // One route and method per line, so that it reads as a table.
-const RESPONSES: &[(&str, &str, &str)] = &[
+pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/kvs", "GET", "200 400 401 403 404 408 413 415 503"),
     ("/kvs", "PUT", "200 201 400 401 403 408 409 413 415 503 507"),
     ("/kvs", "DELETE", "200 400 401 403 404 408 409 413 415 503"),
