@@ -27,7 +27,33 @@ macro_rules! console_files {
 }
 
 /// The files below `/console/`.
-const FILES: &[(&str, &str)] = console_files![];
+const FILES: &[(&str, &str)] = console_files![
+    "access.js",
+    "alarm.js",
+    "app.js",
+    "base.css",
+    "causality-view.js",
+    "causality.css",
+    "charts.js",
+    "clocks.js",
+    "cluster-view.js",
+    "cluster.css",
+    "controls.css",
+    "dom.js",
+    "draft.js",
+    "editor.js",
+    "experiment.js",
+    "format.js",
+    "icon.svg",
+    "keys-view.js",
+    "keys.css",
+    "listing.js",
+    "monitor.js",
+    "route.js",
+    "sign-in.js",
+    "tabs.js",
+    "widgets.js",
+];
 
 /// True if the request names HTML in its `Accept` header, as a browser does when it opens a page.
 pub(in crate::http) fn accepts_html(headers: &HeaderMap) -> bool {
