@@ -33,8 +33,8 @@ fn a_restarted_node_passes_only_with_the_writes_that_it_missed() {
     cluster[1].restart();
     cluster[1].await_ready();
 
-    let (node, none) = (&cluster[1], Metadata::none());
-    node.get("missed", &none).expect_status(404);
+    let (node, fresh) = (&cluster[1], Metadata::none());
+    node.get("missed", &fresh).expect_status(404);
     for plain in ["/ready?", "/ready?verbose", "/ready?not-caught-up"] {
         node.fetch(plain).expect_status(200);
     }
@@ -57,7 +57,7 @@ fn a_restarted_node_passes_only_with_the_writes_that_it_missed() {
 
     cluster[0].thaw();
     await_caught_up(node);
-    node.get("missed", &none).expect_status(200);
+    node.get("missed", &fresh).expect_status(200);
     health().expect_code(0);
 }
 
