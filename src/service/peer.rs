@@ -63,8 +63,7 @@ pub async fn handle_call(
         }
         Call::Inspect => {
             decode::<()>(handle, call, payload)?;
-            let report = status::own_report(handle).await?;
-            serde_json::to_vec(&report).expect("a report has only string keys")
+            status::own_report(handle).await?.to_json()
         }
     };
     Ok(response.into())

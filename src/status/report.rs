@@ -23,6 +23,10 @@ pub(crate) struct NodeReport {
 }
 
 impl NodeReport {
+    pub(crate) fn to_json(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a report has only string keys")
+    }
+
     /// True if the member serves clients, but its data cannot be compared with that of its peers.
     pub(super) fn lacks_digest(&self) -> bool {
         self.is_serving() && self.digest.is_none()

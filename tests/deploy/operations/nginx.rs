@@ -199,7 +199,7 @@ fn every_method_fails_over_from_killed_nodes() {
 #[test]
 fn only_a_read_is_repeated_after_a_node_has_received_it() {
     secured_mode::without_security();
-    let (fake, node, none) = (FakeNode::new(), Replica::start(), Metadata::none());
+    let (fake, node, fresh) = (FakeNode::new(), Replica::start(), Metadata::none());
     node.create("k", "1");
     let lose = |request: &Request| -> Option<Response> {
         let nginx = start([fake.address(), node.address(), node.address()])?;
@@ -207,13 +207,16 @@ fn only_a_read_is_repeated_after_a_node_has_received_it() {
         drop(upstream);
         Some(client.read_response().unwrap())
     };
-    for write in [requests::put("k", "2", &none), requests::delete("k", &none)] {
+    for write in [
+        requests::put("k", "2", &fresh),
+        requests::delete("k", &fresh),
+    ] {
         let Some(response) = lose(&write) else {
             return;
         };
         assert_eq!(response.expect_status(502).header("retry-after"), None);
     }
-    let read = lose(&requests::get("k", &none)).unwrap();
+    let read = lose(&requests::get("k", &fresh)).unwrap();
     assert_eq!(read.expect_status(200).json()["value"], 1);
 }
 
