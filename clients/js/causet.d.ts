@@ -16,7 +16,13 @@ export interface SessionOptions {
   metadata?: object | null;
   /** A call that no node has served after this time throws `Unavailable`. The default is 10. */
   deadline?: number;
-  /** Replaces the global `fetch`. */
+  /**
+   * The path of a PEM file with the certificates to trust instead of those of Node.js. It is read
+   * again for each new connection, and then ignored if it is missing or damaged. The constructor
+   * throws a `TypeError` for an unusable file, a node without a scheme, and outside Node.js.
+   */
+  caFile?: string | null;
+  /** Sends all requests, so no GET has a body. It cannot be combined with `caFile`. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
 

@@ -4,6 +4,7 @@
 // interface. Each section uses only the sections above it:
 //
 //   errors, JSON, time, access tokens     foundations
+//   transport                             `fetch`, or the modules of Node.js
 //   nodes                                 one request to one node
 //   attempts                              one call at one node, with proof that metadata arrived
 //   failover                              one call at all nodes
@@ -509,6 +510,209 @@ class TokenSource {
 }
 
 // ------------------------------------------------------------------------------------------------
+// Transport
+//
+// `fetch` sends no body with a GET, and takes no CA file. Node.js has modules that can do both.
+// They are looked up at run time, because browsers and bundlers would fail on an import.
+// ------------------------------------------------------------------------------------------------
+
+const PROCESS = Reflect.get(globalThis, "process");
+/** Only Node.js says why a request has failed. A browser hides the cause from scripts. */
+const IS_NODE_JS = Boolean(PROCESS?.versions?.node);
+/** Deno and Bun imitate the modules, and are not known to apply their TLS options. */
+const HAS_NODE_MODULES =
+  IS_NODE_JS && "getBuiltinModule" in PROCESS && !PROCESS.versions.deno && !PROCESS.versions.bun;
+/** An idle connection is closed after this time, before its server is likely to close it. */
+const IDLE_MAX = 4;
+/** A system's whole bundle of certificates is a tenth of this. */
+const CA_FILE_MAX_BYTES = 4 * 1024 * 1024;
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[\s\w+/=]+-----END CERTIFICATE-----/g;
+
+/** @param {string} name @returns {any} */
+function nodeModule(name) {
+  return PROCESS.getBuiltinModule(`node:${name}`);
+}
+
+/** The certificates to trust: the last valid contents of a PEM file. */
+class CaFile {
+  #path;
+  #text = "";
+  #context;
+
+  /** @param {string} path */
+  constructor(path) {
+    // A change of the working directory must not lose the file.
+    this.#path = nodeModule("path").resolve(wellFormed(path, "caFile"));
+    try {
+      this.#context = this.#load();
+    } catch (error) {
+      const { code, message } = /** @type {any} */ (error);
+      const name = /causet_\w{16}/.test(path) ? "(its name looks like a token)" : path;
+      throw new TypeError(`the CA file ${name} ${code ? `cannot be read: ${code}` : message}`);
+    }
+  }
+
+  /** Returns an agent of `node:https` that reads the file again for each new connection. */
+  agent() {
+    const [tls, { Agent }] = [nodeModule("tls"), nodeModule("https")];
+    const agent = new Agent({ keepAlive: true, timeout: IDLE_MAX * 1000 });
+    // Only the subjectAltName names a host, as in the other libraries.
+    const checkServerIdentity = (/** @type {string} */ host, /** @type {object} */ certificate) =>
+      tls.checkServerIdentity(host, { ...certificate, subject: {} });
+    // The agent's own method resumes TLS sessions, which would outlast a change of the file.
+    agent.createConnection = (/** @type {object} */ options) => {
+      const checks = { secureContext: this.#reload(), rejectUnauthorized: true };
+      return tls.connect({ ...options, ...checks, checkServerIdentity }).setNoDelay();
+    };
+    return agent;
+  }
+
+  #reload() {
+    try {
+      // A pipe is not read again, because that could block.
+      if (nodeModule("fs").statSync(this.#path).isFile()) this.#context = this.#load();
+    } catch {
+      // The file may be in the middle of its replacement.
+    }
+    return this.#context;
+  }
+
+  /** @returns {unknown} */
+  #load() {
+    const text = this.#read();
+    if (this.#context && text === this.#text) return this.#context;
+    const count = text.split("-----BEGIN CERTIFICATE-----").length - 1;
+    if (count === 0) throw new Error("has no certificate; expected PEM");
+    // Node.js would skip a damaged certificate without an error.
+    const ca = (text.match(CERTIFICATE) ?? []).filter(isCertificate);
+    if (ca.length < count) throw new Error("has an incomplete or damaged certificate");
+    // A certificate that is itself in the file needs no issuer.
+    const context = nodeModule("tls").createSecureContext({ ca, allowPartialTrustChain: true });
+    this.#text = text;
+    return context;
+  }
+
+  #read() {
+    const [fs, bytes] = [nodeModule("fs"), new Uint8Array(CA_FILE_MAX_BYTES + 1)];
+    const file = fs.openSync(this.#path);
+    let size = 0;
+    try {
+      for (let count = 1; count > 0 && size < bytes.length; size += count) {
+        count = fs.readSync(file, bytes.subarray(size));
+      }
+    } finally {
+      fs.closeSync(file);
+    }
+    if (size > CA_FILE_MAX_BYTES) throw new Error("is larger than 4 MiB");
+    // PEM is ASCII, so in UTF-16 of either byte order it is enough to drop the zero bytes.
+    return new TextDecoder().decode(bytes.subarray(0, size)).replaceAll("\0", "");
+  }
+}
+
+/** @param {string} pem */
+function isCertificate(pem) {
+  try {
+    return Boolean(new (nodeModule("crypto").X509Certificate)(pem));
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Does the work of `fetch` with the modules of Node.js. It follows no redirect. An error has
+ * `isUnsent` if the TLS handshake was not complete.
+ * @param {string} url @param {RequestInit} init A body is a `Uint8Array`.
+ * @param {unknown} agent @returns {Promise<Response>}
+ */
+function nodeFetch(url, { method, headers, body, signal }, agent) {
+  return new Promise((resolve, reject) => {
+    const { request: start } = nodeModule(url.startsWith("https:") ? "https" : "http");
+    const request = start(url, { method, headers, agent });
+    request.setHeader("Cache-Control", "no-cache");
+    // Node.js gives the body of a GET or DELETE neither a length nor chunks by itself.
+    if (body instanceof Uint8Array) request.setHeader("Content-Length", body.length);
+    let isUnsent = true;
+    const fail = (/** @type {Error} */ error) => reject(Object.assign(error, { isUnsent }));
+    const send = () => {
+      isUnsent = false;
+      request.end(body);
+    };
+    request.on("error", fail);
+    const unlink = onAbort(signal ?? undefined, () => request.destroy(new Error("aborted")));
+    request.on("close", () => {
+      unlink();
+      fail(new Error("the connection was closed"));
+    });
+    request.on("socket", (/** @type {any} */ socket) => {
+      // A pending write would turn the error of a failed handshake into a bare EPROTO.
+      if (socket.secureConnecting) socket.once("secureConnect", send);
+      else send();
+    });
+    request.on("response", (/** @type {unknown} */ incoming) => {
+      try {
+        resolve(responseOf(incoming));
+      } catch (error) {
+        request.destroy(error);
+      }
+    });
+  });
+}
+
+/**
+ * Throws if the status or a header is one that `Response` does not allow.
+ * @param {any} incoming An `IncomingMessage` of Node.js.
+ */
+function responseOf(incoming) {
+  const { statusCode: status, statusMessage: statusText, headers } = incoming;
+  if ([204, 205, 304].includes(status)) {
+    incoming.resume();
+    return new Response(null, { status, statusText, headers });
+  }
+  const chunks = incoming[Symbol.asyncIterator]();
+  const body = new ReadableStream({
+    async pull(controller) {
+      const { done, value } = await chunks.next();
+      if (done) controller.close();
+      else controller.enqueue(value);
+    },
+  });
+  return new Response(body, { status, statusText, headers });
+}
+
+/** Sends each request with `fetch` if that can do it, and otherwise with the modules of Node.js. */
+class Transport {
+  #fetch;
+  /** @type {unknown} Is present if HTTPS uses a CA file. */
+  #agent;
+
+  /** @param {import("./causet.js").SessionOptions} options @param {boolean} hasHttps */
+  constructor({ fetch: custom, caFile = null }, hasHttps) {
+    this.#fetch = custom;
+    // No request bypasses the program's own `fetch`, which may add credentials or a proxy.
+    this.sendsGetBody = HAS_NODE_MODULES && !custom;
+    if (caFile === null) return;
+    if (!HAS_NODE_MODULES) {
+      throw new TypeError("caFile needs Node.js 20.16 or later; fetch cannot take a CA file");
+    }
+    if (custom) throw new TypeError("a session takes caFile or fetch, not both");
+    if (hasHttps) this.#agent = new CaFile(caFile).agent();
+  }
+
+  get hasCaFile() {
+    return Boolean(this.#agent);
+  }
+
+  /** @param {string} url @param {RequestInit} init */
+  send(url, init) {
+    const agent = url.startsWith("https:") ? this.#agent : undefined;
+    if (agent || (init.method === "GET" && init.body)) return nodeFetch(url, init, agent);
+    // A browser's `fetch` throws if it is called as a method of another object.
+    const send = this.#fetch ?? fetch;
+    return send(url, init);
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
 // Nodes
 // ------------------------------------------------------------------------------------------------
 
@@ -518,9 +722,6 @@ const WAIT_NEEDS = 2;
 const CONNECTED_FOR = 2;
 /** A node sends something every second, so a stream that is silent for this long is frozen. */
 const STREAM_SILENCE = 3;
-const PROCESS = Reflect.get(globalThis, "process");
-/** Only Node.js says why a request has failed. A browser hides the cause from scripts. */
-const IS_NODE_JS = Boolean(PROCESS?.versions?.node);
 
 /**
  * @typedef {object} Message A request, as it is sent.
@@ -567,14 +768,18 @@ function foreignReason(response) {
 
 /**
  * Returns the URL of a node, without a final slash.
- * @param {string | URL} address
+ * @param {string | URL} address @param {boolean} needsScheme
  */
-function baseUrl(address) {
+function baseUrl(address, needsScheme) {
   const text = String(address).trim();
   if (/^[^/]*(\/\/[^/]*)?@|causet_\w{32}/.test(text)) {
     throw new TypeError("a node's address has a user name or a token; give the token separately");
   }
   const url = /^[^/]+:\d+(\/|$)/.test(text) ? `http://${text}` : text;
+  // A forgotten scheme must not mean plaintext.
+  if (needsScheme && url !== text) {
+    throw new TypeError(`a CA file was given, but ${text} has no scheme; write https://${text}`);
+  }
   try {
     if (/^https?:\/\/[^/?#][^?#]*$/i.test(url)) return new URL(url).href.replace(/\/+$/, "");
   } catch {
@@ -586,14 +791,14 @@ function baseUrl(address) {
 
 /**
  * Returns the cause and the remedy of a failed handshake, or null for any other error of Node.js.
- * @param {string} code @param {string} message @param {string} node
+ * @param {string} code @param {string} message @param {string} node @param {boolean} hasCaFile
  */
-function handshakeFault(code, message, node) {
+function handshakeFault(code, message, node, hasCaFile) {
   if (/^UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|SELF_SIGNED_CERT/.test(code)) {
-    const remedy = PROCESS?.env.NODE_EXTRA_CA_CERTS
+    const remedy = hasCaFile
       ? "add the issuer's certificate to the CA file"
-      : "give the issuer's certificate as the CA file";
-    return `its certificate has an unknown issuer; ${remedy} in NODE_EXTRA_CA_CERTS`;
+      : "give the issuer's certificate as the CA file, in caFile or NODE_EXTRA_CA_CERTS";
+    return `its certificate has an unknown issuer; ${remedy}`;
   }
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID") {
     return `its certificate is not valid for ${new URL(node).hostname}`;
@@ -616,7 +821,7 @@ function isUnconnected(cause) {
 
 /** One node, which all sessions of a cluster share. */
 class Peer {
-  #fetch;
+  #transport;
   #tokens;
   #respondedAt = -Infinity;
   /** After a failure, the node is tried last until this time. */
@@ -624,15 +829,11 @@ class Peer {
   /** @type {boolean | undefined} Whether it echoed the latest `Causal-Metadata` header. */
   echoes;
 
-  /**
-   * @param {string} url
-   * @param {TokenSource} tokens
-   * @param {(url: string, init: RequestInit) => Promise<Response>} send
-   */
-  constructor(url, tokens, send) {
+  /** @param {string} url @param {TokenSource} tokens @param {Transport} transport */
+  constructor(url, tokens, transport) {
     this.url = url;
     this.#tokens = tokens;
-    this.#fetch = send;
+    this.#transport = transport;
   }
 
   /**
@@ -712,9 +913,8 @@ class Peer {
 
   /** @param {string} path @param {RequestInit} init @param {Patience} patience */
   async #send(path, init, patience) {
-    // A browser's `fetch` throws if it is called as a method of another object.
-    const [send, signal] = [this.#fetch, patience.signal];
-    const response = await send(this.url + path, { ...init, cache: "no-store", signal });
+    const [url, signal] = [this.url + path, patience.signal];
+    const response = await this.#transport.send(url, { ...init, cache: "no-store", signal });
     this.#respondedAt = now();
     return response;
   }
@@ -722,13 +922,14 @@ class Peer {
   /** @param {any} error @param {Happened} happened @param {Patience} patience */
   #failure(error, happened, patience) {
     this.#respondedAt = -Infinity;
+    if (error?.isUnsent) happened = "no";
     if (patience.hasExpired) {
       return Object.assign(new Failure("timed out", happened), { isTimeout: true });
     }
     const cause = error?.cause ?? error;
     const message = String(cause?.reason || cause?.message || cause?.code || cause);
-    const fault = happened !== "yes" && handshakeFault(String(cause?.code), message, this.url);
-    if (fault) return new HandshakeFailed(fault);
+    const fault = handshakeFault(String(cause?.code), message, this.url, this.#transport.hasCaFile);
+    if (fault && happened !== "yes") return new HandshakeFailed(fault);
     return new Failure(message, isUnconnected(cause) ? "no" : happened);
   }
 }
@@ -918,7 +1119,7 @@ class Needed {
  * one node. Each call starts afresh, so that it notices a repaired proxy.
  *
  * The header takes many tokens, but a proxy may remove it or limit its size. The body takes one
- * token of any size, but a proxy may drop that of a DELETE, and `fetch` sends none with a GET.
+ * token of any size, but a proxy may drop that of a GET or DELETE.
  */
 class Route {
   /** The header is filled up to this size. Two tokens may exceed it: fewer could not be merged. */
@@ -926,12 +1127,19 @@ class Route {
   /** A header of this size is known not to arrive. */
   #headerTooLarge = HEADER_MAX_BYTES;
   #headerFault = "";
-  dropsDeleteBody = false;
+  #sendsGetBody;
+  /** @type {string[]} The methods whose bodies are known not to arrive. */
+  bodiless = [];
   prefersBody = false;
+
+  /** @param {Transport} transport */
+  constructor({ sendsGetBody }) {
+    this.#sendsGetBody = sendsGetBody;
+  }
 
   /** @param {string} method */
   carriesBody(method) {
-    return method === "PUT" || (method === "DELETE" && !this.dropsDeleteBody);
+    return (method !== "GET" || this.#sendsGetBody) && !this.bodiless.includes(method);
   }
 
   /**
@@ -984,11 +1192,11 @@ class Route {
    * @param {string} method
    */
   obstacle(method) {
-    const faults = [this.#headerFault, this.dropsDeleteBody && "drops the body of a DELETE"];
+    const faults = [this.#headerFault, ...this.bodiless.map((it) => `drops the body of a ${it}`)];
     const fault = faults.filter(Boolean).join(" and ");
     const cause = fault ? `a proxy ${fault}` : "the session's metadata is too large for a request";
-    const limit = method === "GET" ? ", and fetch cannot send a GET with a body" : "";
-    return new Undeliverable(cause + limit);
+    if (method !== "GET" || this.#sendsGetBody) return new Undeliverable(cause);
+    return new Undeliverable(`${cause}, and fetch cannot send a GET with a body`);
   }
 }
 
@@ -1087,8 +1295,8 @@ class Attempt {
   /** @param {Operation} operation @param {Envelope} envelope */
   async #probeAndSend(operation, envelope) {
     const message = messageOf(operation, envelope);
-    if (message.body && message.method === "DELETE" && !(await this.#bodyArrives(operation))) {
-      this.#route.dropsDeleteBody = true;
+    if (message.body && message.method !== "PUT" && !(await this.#bodyArrives(operation))) {
+      this.#route.bodiless.push(message.method);
       return null;
     }
     const isRead = message.method === "GET";
@@ -1118,10 +1326,11 @@ class Attempt {
     return this.#arrives(probe, "causal-metadata is malformed");
   }
 
-  /** @param {Operation} operation A DELETE. */
+  /** @param {Operation} operation A GET or DELETE. */
   async #bodyArrives({ method, path, fields }) {
     // Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
-    const probe = { method, path: path + "-".repeat(KEY_MAX_CHARS), body: MALFORMED };
+    const suffix = method === "DELETE" ? "-".repeat(KEY_MAX_CHARS) : "";
+    const probe = { method, path: path + suffix, body: MALFORMED };
     try {
       return await this.#arrives(probe, "Request body is not a JSON object");
     } catch (error) {
@@ -1299,15 +1508,18 @@ class Failures {
 /** Asks one node after another until one serves the call. */
 class Cluster {
   #nodes;
+  #transport;
 
   /**
    * @param {Iterable<string | URL>} addresses
    * @param {import("./causet.js").SessionOptions} options
    */
-  constructor(addresses, { token, deadline = 10, fetch: send = (url, init) => fetch(url, init) }) {
+  constructor(addresses, options) {
+    const { token, deadline = 10, caFile } = options;
     const tokens = new TokenSource(token);
-    const urls = new Set(Array.from(addresses, baseUrl));
-    this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, send));
+    const urls = new Set(Array.from(addresses, (address) => baseUrl(address, Boolean(caFile))));
+    this.#transport = new Transport(options, [...urls].some((url) => url.startsWith("https:")));
+    this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, this.#transport));
     this.deadline = deadline;
     if (urls.size === 0) throw new TypeError("a session needs at least one node");
     if (typeof deadline !== "number" || !(deadline > 0)) {
@@ -1336,7 +1548,7 @@ class Cluster {
     const deadline = now() + this.deadline;
     const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
     const failures = new Failures(operation, this.#nodes);
-    const routes = this.#nodes.map(() => new Route());
+    const routes = this.#nodes.map(() => new Route(this.#transport));
     for await (const node of this.#turns(lastStart, signal, last)) {
       if (failures.excluded.has(node)) continue;
       const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);

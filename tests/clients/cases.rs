@@ -62,32 +62,6 @@ struct Case {
     steps: Vec<Step>,
     /// The number of writes that the replicas must have applied for the client.
     writes: Option<usize>,
-    with_fetch: Option<FetchLimit>,
-}
-
-/// The steps that a client on JavaScript's `fetch` cannot serve. They must fail, in a stated way.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct FetchLimit {
-    because: String,
-    deadline: Option<f64>,
-    /// The numbers of the steps, from 1.
-    steps: Vec<usize>,
-    expect: BTreeMap<String, Value>,
-}
-
-impl Case {
-    fn for_fetch(mut self) -> Self {
-        if let Some(limit) = self.with_fetch.take() {
-            assert!(limit.expect.contains_key("error"), "{}", self.name);
-            self.name = format!("{} (but {})", self.name, limit.because);
-            self.deadline = limit.deadline.or(self.deadline);
-            for number in limit.steps {
-                self.steps[number - 1].expect.clone_from(&limit.expect);
-            }
-        }
-        self
-    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -369,8 +343,7 @@ fn the_python_client_passes_the_shared_cases() {
 fn the_javascript_client_passes_the_shared_cases() {
     if let Some(mut node) = node_js() {
         node.arg("tests/driver.js");
-        let cases: Vec<Case> = cases().into_iter().map(Case::for_fetch).collect();
-        assert_all_pass(&cases, |scripts| run_driver(node, scripts));
+        assert_all_pass(&cases(), |scripts| run_driver(node, scripts));
     }
 }
 

@@ -14,9 +14,9 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(240);
 /// Returns a Node.js command that runs in `clients/js`, or `None` if the test must be skipped.
 #[track_caller]
 pub(super) fn node_js() -> Option<Command> {
-    let is_recent = "process.exitCode = parseInt(process.versions.node) >= 20 ? 0 : 1";
+    let is_recent = "process.exitCode = process.getBuiltinModule ? 0 : 1";
     let found = tools::succeeds("node", &["--eval", is_recent]);
-    let mut node = tools::require("Node.js 20", found.then(|| Command::new("node")))?;
+    let mut node = tools::require("Node.js 20.18", found.then(|| Command::new("node")))?;
     node.current_dir(PACKAGE).stdin(Stdio::null());
     Some(node)
 }
@@ -52,7 +52,8 @@ fn assert_survives_failures(mut node: Command, scheme: &str, settings: &[(&str, 
 #[test]
 fn the_unit_tests_pass() {
     if let Some(node) = node_js() {
-        assert_passes(node, &["session.js", "failover.js", "watch.js"]);
+        let files = ["session.js", "failover.js", "transport.js", "watch.js"];
+        assert_passes(node, &files);
     }
 }
 

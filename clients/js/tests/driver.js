@@ -1,11 +1,9 @@
 // Runs the scripts that tests/clients/cases.rs makes from clients/cases.json, and prints their
 // outcomes as JSON.
 //
-//   node driver.js SCRIPTS.json [INDEX...]
+//   node driver.js SCRIPTS.json
 
-import { execFile } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { promisify } from "node:util";
 
 import { ABSENT, CausetError, KeyChanged, Session, Undecodable } from "causet";
 
@@ -57,7 +55,7 @@ async function outcome(session, [name, ...operands]) {
 
 async function run({ nodes, deadline, access_token, files, tokens, calls }) {
   const token = files.token ? () => readFileSync(files.token, "utf8") : access_token;
-  const session = new Session(nodes, { deadline, token, metadata: tokens });
+  const session = new Session(nodes, { deadline, token, caFile: files.ca, metadata: tokens });
   const outcomes = [];
   for (const call of calls) {
     outcomes.push({ ...(await outcome(session, call)), session: session.metadata });
@@ -65,37 +63,11 @@ async function run({ nodes, deadline, access_token, files, tokens, calls }) {
   return outcomes;
 }
 
-/** Node.js reads its CA file when it starts, so each content of that file needs a process. */
-function groupsByTrust(scripts, isWanted) {
-  const groups = new Map();
-  for (const [index, script] of scripts.entries()) {
-    const trust = script.files.ca && readFileSync(script.files.ca, "utf8");
-    if (isWanted(script)) groups.set(trust, [...(groups.get(trust) ?? []), index]);
-  }
-  return [...groups.values()];
-}
-
-async function runInChildren(file, scripts) {
-  const outcomes = [];
-  const runGroup = async (indexes) => {
-    const env = { ...process.env, NODE_EXTRA_CA_CERTS: scripts[indexes[0]].files.ca };
-    const command = [process.argv[1], file, ...indexes];
-    const child = promisify(execFile)(process.execPath, command, { env, maxBuffer: Infinity });
-    JSON.parse((await child).stdout).forEach((it, at) => (outcomes[indexes[at]] = it));
-  };
-  // Scripts share one thread, so those with large values could use up a short deadline.
-  await Promise.all(groupsByTrust(scripts, ({ deadline }) => deadline < 10).map(runGroup));
-  await Promise.all(groupsByTrust(scripts, ({ deadline }) => deadline >= 10).map(runGroup));
-  return outcomes;
-}
-
-const [file, ...indexes] = process.argv.slice(2);
-const scripts = JSON.parse(readFileSync(file, "utf8"));
-// Node.js loads `fetch` at its first use, which must not count against a deadline either.
+const scripts = JSON.parse(readFileSync(process.argv[2], "utf8"));
+// Node.js loads `fetch` at its first use, which must not count against a deadline.
 await fetch("data:,");
-// The scripts of a process run at once, because most of them only wait.
-const outcomes = indexes.length
-  ? await Promise.all(indexes.map((index) => run(scripts[index])))
-  : await runInChildren(file, scripts);
-// `fetch` keeps trying a stalled handshake for some seconds after its request was aborted.
-process.stdout.write(JSON.stringify(outcomes), () => process.exit());
+// Scripts run at once, because most of them only wait. Those with a short deadline go first: all
+// share one thread, which large values keep busy.
+const early = await Promise.all(scripts.map((it) => (it.deadline < 10 ? run(it) : null)));
+const outcomes = await Promise.all(scripts.map((it, index) => early[index] ?? run(it)));
+process.stdout.write(JSON.stringify(outcomes));

@@ -6,7 +6,8 @@ import { test } from "node:test";
 
 import { ABSENT, Session } from "causet";
 
-import { hangUp, pretender, proxyError, refusal, served, silence, until } from "./pretender.js";
+import { browserModule, hangUp, pretender, proxyError, refusal } from "./pretender.js";
+import { served, silence, until } from "./pretender.js";
 
 const ONCE = { ifUnchanged: ABSENT };
 
@@ -44,12 +45,7 @@ test("a conditional write that may have been applied is not repeated", async (t)
 });
 
 test("in a browser, a conditional write passes over a node that is down", async (t) => {
-  // The module looks for `process` once, when it loads.
-  const node = Object.getOwnPropertyDescriptor(process, "versions");
-  Object.defineProperty(process, "versions", { value: {} });
-  const inBrowser = await import("../causet.js?browser");
-  Object.defineProperty(process, "versions", node);
-
+  const inBrowser = await browserModule();
   const opaqueFetch = (url, init) =>
     fetch(url, init).catch(() => Promise.reject(new TypeError("Failed to fetch")));
   const [good, down] = [await pretender(t, served(1)), await pretender(t)];

@@ -1,6 +1,6 @@
 // Kills the first node of a running cluster and freezes the second, in the middle of writes and of
 // a watch. NODES has the addresses of three replicas, PIDS the process IDs of the first two, and
-// TOKEN the access token, if one is needed.
+// TOKEN the access token, if one is needed. NODE_EXTRA_CA_CERTS names the CA file for HTTPS.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -41,7 +41,9 @@ test("no call fails, no read goes back, and a watch misses no final state", asyn
   const copy = new Map();
   let interruptions = 0;
   const onInterrupt = () => interruptions++;
-  const watch = new Session(nodes, options).watch({ prefix: "m/", onInterrupt });
+  // Over HTTPS, the watch thus uses `node:https`, while the calls use `fetch`.
+  const caFile = process.env.NODE_EXTRA_CA_CERTS;
+  const watch = new Session(nodes, { ...options, caFile }).watch({ prefix: "m/", onInterrupt });
   const follow = async () => {
     for await (const { type, key, value } of watch) {
       if (type === "reset") copy.clear();
