@@ -39,8 +39,9 @@ function identify(children, path = "", found = new Map()) {
     } else if (typeof child === "string" || typeof child === "number") {
       found.set(`${path}${index}`, String(child));
     } else if (child) {
-      const { key = index } = child.attributes;
-      found.set(`${path}${child.tag}:${key}`, child);
+      // A key may be any text, including the index of a sibling.
+      const { key } = child.attributes;
+      found.set(`${path}${child.tag}${key === undefined ? `@${index}` : `=${key}`}`, child);
     }
   });
   return found;
