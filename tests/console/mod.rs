@@ -1,1 +1,23 @@
-//! The web console in a headless browser.
+//! The web console in headless Chromium, against the files that are embedded in the binary.
+//!
+//! A browser takes seconds to start, so each test is one visit with several steps. Every test ends
+//! by checking the browser's log; see [`browser::Browser::expect_no_errors`].
+
+mod access;
+mod browser;
+mod cluster;
+mod keys;
+mod proxy;
+
+use crate::support::{Cluster, secured_mode};
+
+/// Starts six nodes in two shards, with plain HTTP: the browser does not trust the tests' CA.
+fn six_nodes(settings: &[(&str, &str)]) -> Cluster {
+    secured_mode::without_security();
+    Cluster::with_settings(6, &[&[("shard-count", "2")], settings].concat())
+}
+
+/// Returns the selector of the card or the row of the node with this address.
+fn node(address: &str) -> String {
+    format!("[data-node='{address}']")
+}
