@@ -120,7 +120,7 @@ impl PeerLink {
     /// which the peer's heartbeats then wait.
     pub(super) fn count_call_progress(&mut self) {
         if let Some(at) = self.parts.transport.last_response_bytes(self.peer) {
-            self.link.record_bytes(self.parts.uptime.at(at));
+            self.link.record_call_bytes(self.parts.uptime.at(at));
         }
     }
 }

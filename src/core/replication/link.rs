@@ -22,6 +22,14 @@ use crate::core::replication::round_trip::RoundTrip;
 /// that the peer is simply absent.
 const TRANSITION_MAX_MS: Millis = 3_000;
 
+/// Responses to calls stand in for the link's own bytes for at most this long. A path with a longer
+/// queue could not complete a handshake, so the link's connection is taken for dead.
+const CALLS_ONLY_MAX_MS: Millis = 5_000;
+
+/// The size from which the response to a call is a sign of life. Smaller responses cannot delay the
+/// link's heartbeats.
+pub const BULK_RESPONSE_BYTES: usize = 8 << 10;
+
 /// The durations that govern a [`Link`] on a fast network, in milliseconds. Distance and sparse
 /// heartbeats add the same time to `break_ms` and `outage_long_ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +78,8 @@ pub struct Link {
     absence: Option<(Contact, Millis)>,
     /// When the last byte from the peer arrived; `None` if the peer was never heard.
     last_heard: Option<Millis>,
+    /// When the last byte arrived on the link's own connection.
+    connection_heard: Millis,
     /// The peer sends a heartbeat once in this many heartbeat intervals.
     stride: u64,
     round_trip: RoundTrip,
@@ -90,6 +100,7 @@ impl Link {
             peer_generation: Generation::UNKNOWN,
             absence: Some((Contact::Pending, now)),
             last_heard: None,
+            connection_heard: now,
             stride: 1,
             round_trip: RoundTrip::default(),
             steady_from: 0,
@@ -115,6 +126,7 @@ impl Link {
             }
         };
         (self.peer_generation, self.absence, self.last_heard) = (generation, None, Some(now));
+        self.connection_heard = now;
         // The new connection may take another path, so the old samples no longer apply.
         self.round_trip = RoundTrip::default();
         self.round_trip.record(round_trip_us);
@@ -147,9 +159,22 @@ impl Link {
         }
     }
 
-    /// Records that bytes from the peer arrived at `at`. Does nothing if the link was broken by
-    /// then: only a new connection ends an outage.
+    /// Records that bytes arrived on the link's connection at `at`. A link that was broken by then
+    /// stays broken: only a new connection ends an outage.
     pub fn record_bytes(&mut self, at: Millis) {
+        self.connection_heard = at;
+        self.record_sign_of_life(at);
+    }
+
+    /// Records that bytes of a large response to a call arrived at `at`. They can fill a queue in
+    /// which the peer's heartbeats wait, but must not hide for long that the connection is dead.
+    pub fn record_call_bytes(&mut self, at: Millis) {
+        if at <= self.connection_heard + CALLS_ONLY_MAX_MS {
+            self.record_sign_of_life(at);
+        }
+    }
+
+    fn record_sign_of_life(&mut self, at: Millis) {
         if self.last_heard.is_some_and(|last| last < at) && !self.is_silent(at) {
             self.last_heard = Some(at);
             self.settling_since = self.settling_since.filter(|_| at < self.steady_from);

@@ -15,6 +15,7 @@ use super::Network;
 use super::flow::Flow;
 use super::segment::Segment;
 use crate::core::id::Address;
+use crate::core::replication::link::BULK_RESPONSE_BYTES;
 use crate::node::Node;
 use crate::service::{PeerError, peer};
 use crate::transport::{Call, CallError};
@@ -65,8 +66,10 @@ impl Exchange {
         }
         let on_response_piece = |_| {
             progressed.set(Instant::now());
-            let mut state = state.borrow_mut();
-            state.response_bytes.insert((to, from), Instant::now());
+            if response.len() >= BULK_RESPONSE_BYTES {
+                let mut state = state.borrow_mut();
+                state.response_bytes.insert((to, from), Instant::now());
+            }
         };
         self.travel((to, from), response.clone(), on_response_piece)
             .await;

@@ -115,6 +115,19 @@ fn part_of_a_frame_or_of_a_response_keeps_the_link_alive() {
 }
 
 #[test]
+fn an_endless_stream_of_responses_does_not_hide_a_dead_connection() {
+    in_virtual_time(async {
+        let mut link = Fixture::steady().await;
+        for _ in 0..24 {
+            pass(250).await;
+            link.transport.last_response_bytes.set(Some(Instant::now()));
+            link.tick().await;
+        }
+        assert!(link.remote().was_reset());
+    });
+}
+
+#[test]
 fn the_deadline_follows_the_round_trip_of_the_handshake() {
     in_virtual_time(async {
         let link = Fixture::dialling().await;

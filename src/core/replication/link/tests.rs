@@ -128,3 +128,20 @@ fn pending_and_left_end_after_three_seconds_but_incompatible_stays() {
     link.record_absence(Contact::Absent, 250);
     assert_eq!(contacts(&link), [Contact::Left, Contact::Absent]);
 }
+
+#[test]
+fn responses_to_calls_keep_a_silent_connection_alive_for_five_seconds() {
+    let mut link = steady_until(1_000);
+    let mut receive_calls = |times: std::ops::RangeInclusive<Millis>, bytes_at| {
+        for at in times.clone().step_by(250) {
+            link.record_call_bytes(at);
+            if Some(at) == bytes_at {
+                link.record_bytes(at);
+            }
+        }
+        link.state(*times.end())
+    };
+    assert_eq!(receive_calls(1_250..=6_000, Some(6_000)), LinkState::Steady);
+    assert_eq!(receive_calls(6_250..=11_250, None), LinkState::Steady);
+    assert_eq!(receive_calls(11_500..=11_500, None), LinkState::Broken);
+}
