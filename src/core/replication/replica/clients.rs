@@ -2,7 +2,10 @@
 //!
 //! The replica *admits* (serves) a request unless it is still waiting for one of the request's
 //! dependencies in the requested slots (protocol §2). If the replica lacks a dependency but has
-//! stopped waiting for it, the response reports that dependency as lost.
+//! stopped waiting for it, the response reports that dependency as lost (protocol §7).
+//!
+//! An entry of the metadata stands for all writes of its writer up to its timestamp, in any slot.
+//! A loss must not free the client from those of them that have survived.
 
 use std::sync::Arc;
 
@@ -201,17 +204,43 @@ impl Replica {
         }
     }
 
-    /// True if a request need not wait for this write: the replica has applied it or has stopped
-    /// waiting for it. For a write from a node that is not a member, the replica stops waiting once
-    /// every member's watermark has reached the write's timestamp.
+    /// True if a request need not wait for this write: the replica has applied it, or has stopped
+    /// waiting for it and may remove its entry from the client's metadata.
+    ///
+    /// The entry may go only once all owners have the writes that it stands for and that have
+    /// survived. The GC horizon proves that.
     fn is_write_met(&self, range_state: &RangeState, id: &WriteId) -> bool {
-        let has_watermark_passed = || {
-            let watermark = &range_state.coverage.watermark;
-            let mut members = self.cluster.members();
-            !self.cluster.is_member(id.writer.member)
-                && members.all(|member| watermark.get(&member) >= id.timestamp)
+        let applied = range_state.coverage.clock.get(&id.writer);
+        if id.timestamp <= applied {
+            return true;
+        }
+        let all_owners_have = |timestamp| {
+            let survivor = WriteId { timestamp, ..*id };
+            self.has_passed(&range_state.gc_horizon, &survivor)
         };
-        !range_state.coverage.awaits(id) || has_watermark_passed()
+        self.has_passed(&range_state.coverage.watermark, id)
+            && (id.timestamp <= range_state.history.untracked_upto
+                || all_owners_have(id.timestamp)
+                || all_owners_have(applied) && self.is_lost_in_all_slots(id, applied))
+    }
+
+    /// True if this replica holds all slots of the write's shard range, and none of them has or
+    /// awaits a write of its writer after `applied` and up to `id`.
+    fn is_lost_in_all_slots(&self, id: &WriteId, applied: Timestamp) -> bool {
+        let holds_range = |own: Writer| [id.writer.range, ShardRange::ALL].contains(&own.range);
+        self.writer.is_some_and(holds_range)
+            && self.range_states.iter().all(|it| {
+                it.coverage.clock.get(&id.writer) <= applied
+                    && self.has_passed(&it.coverage.watermark, id)
+            })
+    }
+
+    /// True if `watermark` has reached the write. For a write from a node that is not a member, it
+    /// suffices that the entries of all members have.
+    fn has_passed(&self, watermark: &Watermark, id: &WriteId) -> bool {
+        let has_reached = |member| watermark.get(&member) >= id.timestamp;
+        has_reached(id.writer.member)
+            || !self.cluster.is_member(id.writer.member) && self.cluster.members().all(has_reached)
     }
 
     /// True if a request can stop waiting for this dependency. If `writer` is set, the dependency

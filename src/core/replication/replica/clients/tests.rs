@@ -2,6 +2,7 @@ use super::*;
 use crate::core::causality::write::Value;
 use crate::core::membership::cluster::ClusterState;
 use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::slots::SlotSet;
 use crate::core::testing::{
     CONFIG, batch, bootstrapped, heartbeat, member, replica, wall, write_after, write_id, writer,
 };
@@ -144,6 +145,89 @@ fn a_lost_dependency_is_reported_once_and_is_not_passed_on_by_a_write() {
             .unwrap()
             .has_losses()
     );
+}
+
+/// Makes both replicas tick at `ms` and exchange heartbeats. The first round raises the watermark
+/// of `replica`. The second raises its GC horizon, unless `peer` lacks a write.
+fn exchange_progress(replica: &mut Replica, peer: &mut Replica, ms: u64) {
+    peer.tick(ms, wall(ms));
+    replica.receive_heartbeat(heartbeat(peer, ms), ms);
+    replica.tick(ms, wall(ms));
+    peer.receive_heartbeat(heartbeat(replica, ms), ms);
+}
+
+#[test]
+fn a_write_is_not_lost_before_all_owners_have_the_writes_that_precede_it() {
+    let (mut replica, mut behind) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+    let (survivor, sent) = (write_after(3, 20, &[]), observing(&[write_id(3, 30)]));
+    replica.deliver(batch(0, vec![survivor]));
+    for _ in 0..3 {
+        exchange_progress(&mut replica, &mut behind, 40);
+        assert!(replica.admit(RequestScope::Any, &sent).is_err());
+    }
+    let repaired = replica.range_states.iter().next().unwrap();
+    behind.range_states.merge(repaired);
+    exchange_progress(&mut replica, &mut behind, 40);
+    let admission = replica.admit(RequestScope::Any, &sent).unwrap();
+    assert!(admission.has_losses());
+    let response = admission.response_metadata(sent, None);
+    assert!(response.deps.clock.is_empty());
+}
+
+#[test]
+fn a_write_that_survives_in_other_slots_is_not_lost_before_all_owners_have_it() {
+    let (mut replica, mut behind) = (bootstrapped(1, &[2]), bootstrapped(2, &[1]));
+    let (id, key) = (write_id(3, 30), Key::placeholder());
+    // A repair had reached all other slots when its source died.
+    let mut copied = replica.range_states.iter().next().unwrap().clone();
+    let unreached = SlotSet::between(slot_of(&key), slot_of(&key));
+    copied.slots = copied.slots.difference(&unreached);
+    copied.coverage.clock.raise(id.writer, id.timestamp);
+    replica.range_states.merge(&copied);
+    let (scope, sent) = (RequestScope::Key(&key), observing(&[id]));
+    for _ in 0..3 {
+        exchange_progress(&mut replica, &mut behind, 40);
+        assert!(replica.admit(scope, &sent).is_err());
+        assert!(!replica.is_met(scope, &(Some(id.writer), id.timestamp)));
+    }
+    behind.range_states.merge(&copied);
+    exchange_progress(&mut replica, &mut behind, 40);
+    assert!(replica.admit(scope, &sent).unwrap().has_losses());
+}
+
+#[test]
+fn a_write_whose_range_reaches_into_another_shard_is_lost_only_at_the_gc_horizon() {
+    let nodes = [1, 2, 3, 4];
+    let map = ShardMap::initial(nodes.map(member), 2).unwrap();
+    let mut cluster = ClusterState::new(member(1), writer(1).generation, &[], map);
+    for n in nodes {
+        cluster.record_generation(member(n), writer(n).generation);
+    }
+    let mut replicas = nodes.map(|n| {
+        let cluster = Arc::new(cluster.clone());
+        let mut replica = Replica::new(member(n), writer(n).generation, cluster, CONFIG, 0);
+        assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
+        replica.tick(40, wall(40));
+        replica
+    });
+    let (before_reshard, mut in_own_range) = (write_id(9, 30), write_id(9, 30));
+    in_own_range.writer.range = replicas[0].writer().unwrap().range;
+    // The first round raises the watermarks, and the second the GC horizons.
+    for expected in [[true, false], [true, true]] {
+        let heartbeats = replicas.each_ref().map(|it| heartbeat(it, 40));
+        for replica in &mut replicas {
+            let own = replica.own;
+            for heartbeat in heartbeats.iter().filter(|it| it.from.member != own) {
+                replica.receive_heartbeat(heartbeat.clone(), 40);
+            }
+            replica.tick(40, wall(40));
+        }
+        let is_lost = |id| {
+            let admission = replicas[0].admit(RequestScope::Any, &observing(&[id]));
+            admission.is_ok_and(|it| it.has_losses())
+        };
+        assert_eq!([in_own_range, before_reshard].map(is_lost), expected);
+    }
 }
 
 #[test]
