@@ -129,6 +129,13 @@ fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
 }
 
 #[test]
+fn the_judge_waits_for_reports_that_cross_both_slow_links_and_checkpoints() {
+    run_watched(16_000_884..16_000_885, |seed| {
+        Plan::with_reshards(seed).with_accidents()
+    });
+}
+
+#[test]
 fn fresh_seeds_pass() {
     let (started, mut batch) = (Instant::now(), BatchSummary::default());
     let mut seed = fresh_seed();

@@ -24,9 +24,14 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(6);
 /// The time that the nodes need to notice a fault. Within this time they probe every link.
 const DETECTION_DELAY: Duration = Duration::from_secs(1);
 
-/// The most by which a watermark may lag behind the slowest wall clock, including time for a few
-/// heartbeats. A watermark is the timestamp up to which a node expects no more writes.
+/// The most by which the GC horizon may lag behind the slowest wall clock (protocol §6): the margin
+/// of 2 s, three reports that each wait 250 ms for a heartbeat and 250 ms for the receiver's tick,
+/// and two checkpoints that each wait 1.25 s.
 const WATERMARK_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// On slow links, each of the three reports waits 750 ms longer. Nodes without disks make up for
+/// that, because they wait for no checkpoint.
+const SLOW_REPORTS_DELAY: Duration = Duration::from_millis(3 * 750);
 
 /// The gauge values of an idle node: no writes are queued for peers, and all its links are steady
 /// (healthy and carrying writes).
@@ -189,7 +194,7 @@ impl Run {
         let latest = Timestamp::from_ms(latest.ms() + self.plan.ttl_max_ms());
         let behind_ms = latest.ms().saturating_sub(self.cluster.slowest_clock_ms());
         let reached = Instant::now() + Duration::from_millis(behind_ms);
-        let until = reached + self.plan.cluster.at_distance(WATERMARK_TIMEOUT);
+        let until = reached + self.watermark_timeout();
         loop {
             let why = self.garbage(latest).await?;
             if Instant::now() > until {
@@ -199,6 +204,15 @@ impl Run {
             self.wait_until(Instant::now() + Duration::from_millis(pause_ms))
                 .await;
         }
+    }
+
+    fn watermark_timeout(&self) -> Duration {
+        let cluster = &self.plan.cluster;
+        let timeout = cluster.at_distance(WATERMARK_TIMEOUT);
+        if cluster.slow_heartbeats && cluster.disks.is_some() {
+            return timeout + SLOW_REPORTS_DELAY;
+        }
+        timeout
     }
 
     /// Returns the highest timestamp of the run so far. It looks at all responses, at the recent
