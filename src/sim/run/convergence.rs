@@ -257,6 +257,8 @@ impl Run {
                 it.unstable_writes().next().is_none()
                     && it.coverage.clock.recent().len() <= self.cluster.addresses.len()
                     && it.coverage.watermark.highest() >= latest
+                    // The final reads may depend on a lost write, and wait for the horizon.
+                    && it.gc_horizon.highest().ms() + self.plan.ttl_max_ms() > latest.ms()
             };
             // Range states stay separate only if their clocks differ, as after a repair whose only
             // source crashed.
