@@ -1,4 +1,4 @@
-//! Drives headless Chromium through chromedriver, by the WebDriver protocol.
+//! Drives headless Chromium through chromedriver, by the `WebDriver` protocol.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use crate::support::{Connection, Process, TIMEOUT, eventually, ports, slots, too
 
 /// A name for 127.0.0.1 that the browser does not treat as a secure origin, unlike that address.
 pub(super) const INSECURE_HOST: &str = "console.test";
-/// WebDriver's code for the Enter key.
+/// `WebDriver`'s code for the Enter key.
 pub(super) const ENTER: &str = "\u{e007}";
 /// Ctrl-A, the release of Ctrl, and Backspace.
 const ERASE: &str = "\u{e009}a\u{e000}\u{e003}";
@@ -31,7 +31,7 @@ const FLAGS: &[&str] = &[
 /// A browser with one or more windows. Dropping it ends its processes.
 pub(super) struct Browser {
     address: SocketAddr,
-    /// The path of the WebDriver session.
+    /// The path of the `WebDriver` session.
     session: String,
     _driver: Process,
     _home: TempDir,
