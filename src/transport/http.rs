@@ -30,6 +30,7 @@ use super::progress::Progress;
 use super::stream::Stream;
 use super::{Call, CallError, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport, tls};
 use crate::core::id::Address;
+use crate::core::replication::link::BULK_RESPONSE_BYTES;
 use crate::core::wire::envelope::Rejection;
 use crate::security::peer_key::{KeyId, PeerKey, Purpose};
 use crate::security::reload::Reloaded;
@@ -38,10 +39,6 @@ use crate::security::secret::SecretList;
 /// A connection is not reused after this time. A pool uses its connections in turn, so it would
 /// otherwise never shrink after a burst.
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
-
-/// Only a response of this size counts for `last_response_bytes`. Smaller ones cannot delay the
-/// link's heartbeats, and a steady stream of them must not hide that its connection is dead.
-const BULK_RESPONSE_BYTES: usize = 8 << 10;
 
 /// The default limit on the time to connect for a call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
