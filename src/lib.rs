@@ -16,6 +16,7 @@
 //! | [`http`] | the HTTP interface: parses, calls the service, prints |
 //! | [`node`] | assembles and runs one node |
 //! | [`admin_client`] | the HTTP client that operators' commands use |
+//! | `bench` | the load generator of `causet bench` |
 //! | [`cli`] | the `causet` command |
 //!
 //! Three modules test the system: [`checker`] checks recorded histories for causal consistency,
@@ -27,6 +28,7 @@
 
 pub mod actors;
 pub mod admin_client;
+mod bench;
 pub mod checker;
 pub mod cli;
 pub mod config;

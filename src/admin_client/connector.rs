@@ -23,6 +23,7 @@ use tokio::net::TcpStream;
 use super::credentials::Credentials;
 use super::denial::Denial;
 use super::endpoint::Endpoint;
+use super::error::RequestError;
 use super::progress::{Progress, Watched};
 
 /// The kernel accepts no more of a request while this many bytes wait to be sent. Without the limit
@@ -140,8 +141,41 @@ impl Layer {
     }
 }
 
+/// Opens connections to one node, for a caller that speaks HTTP itself.
+#[derive(Debug)]
+pub(crate) struct NodeConnector {
+    uri: Uri,
+    dialer: Dialer,
+    layer: Layer,
+}
+
+impl NodeConnector {
+    pub(crate) fn new(node: &Endpoint, credentials: &Credentials) -> Self {
+        let uri = format!("http://{node}/").parse();
+        Self {
+            uri: uri.expect("an endpoint is the authority of a URI"),
+            dialer: Dialer::new(&node.to_string()),
+            layer: if node.uses_tls() {
+                Layer::Tls(credentials.tls())
+            } else {
+                Layer::Plain(credentials.clone())
+            },
+        }
+    }
+
+    /// Opens a connection. The caller sets the time limit.
+    pub(crate) async fn connect(&self) -> Result<Box<dyn Stream>, RequestError> {
+        let stream = async {
+            let stream = self.dialer.connect().await?;
+            stream.set_nodelay(true)?;
+            self.layer.wrap(stream, &self.uri).await
+        };
+        stream.await.map_err(RequestError::of_connecting)
+    }
+}
+
 /// A TCP connection, with or without TLS.
-trait Stream: AsyncRead + AsyncWrite + Unpin + std::fmt::Debug {
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + std::fmt::Debug {
     fn socket(&self) -> &TcpStream;
 }
 

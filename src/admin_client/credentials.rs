@@ -47,7 +47,7 @@ impl Credentials {
     }
 
     /// Returns the value of the `Authorization` header.
-    pub(super) fn header(&self) -> Option<String> {
+    pub(crate) fn header(&self) -> Option<String> {
         Some(self.token.as_ref()?.source.header())
     }
 

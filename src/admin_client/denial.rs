@@ -42,7 +42,7 @@ pub(crate) enum DenialKind {
 
 impl Denial {
     /// Returns the denial that `response` expresses, if it is one.
-    pub(super) fn of_response(response: &Response, token_origin: Option<&str>) -> Option<Self> {
+    pub(crate) fn of_response(response: &Response, token_origin: Option<&str>) -> Option<Self> {
         if !matches!(response.status, 401 | 403) {
             return None;
         }

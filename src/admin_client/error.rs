@@ -41,16 +41,21 @@ impl RequestError {
             SendRequestError::Connect(ConnectError::Timeout) => {
                 Self::ConnectTimedOut(connect_timeout)
             }
-            SendRequestError::Connect(ConnectError::Io(error)) => match error.downcast() {
-                Ok(denial) => Self::Denied(denial),
-                Err(error) => Self::ConnectFailed(error.to_string()),
-            },
+            SendRequestError::Connect(ConnectError::Io(error)) => Self::of_connecting(error),
             SendRequestError::Connect(error) => Self::ConnectFailed(error.to_string()),
             SendRequestError::Url(error) => Self::ConnectFailed(error.to_string()),
             SendRequestError::Response(error) => {
                 Self::Interrupted(format!("cannot read an HTTP response: {error}"))
             }
             error => Self::Interrupted(error.to_string()),
+        }
+    }
+
+    /// Converts an error from opening a connection, which may hold a [`Denial`].
+    pub(super) fn of_connecting(error: std::io::Error) -> Self {
+        match error.downcast() {
+            Ok(denial) => Self::Denied(denial),
+            Err(error) => Self::ConnectFailed(error.to_string()),
         }
     }
 

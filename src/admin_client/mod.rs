@@ -32,6 +32,7 @@ use awc::http::header::AUTHORIZATION;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::cluster::{ForgetOutcome, ViewOutcome};
+pub(crate) use self::connector::{NodeConnector, Stream};
 pub use self::credentials::Credentials;
 pub(crate) use self::credentials::exposure_warning;
 pub(crate) use self::denial::{Denial, DenialKind};

@@ -4,6 +4,7 @@
 //! code is 0 for success, 1 for failure, and 2 for a usage error. A usage error starts nothing.
 //! Commands on keys also use 3 for an absent key, and 4 for a failed `--if-unchanged` check.
 
+mod bench;
 mod cluster;
 mod credential_args;
 mod credentials;
@@ -92,6 +93,7 @@ enum Command {
     Import(import::ImportArgs),
     /// Test a running cluster for causal consistency
     Verify(verify::VerifyArgs),
+    Bench(bench::BenchArgs),
     Get(keys::GetArgs),
     Put(keys::PutArgs),
     Delete(keys::DeleteArgs),
@@ -131,6 +133,7 @@ pub fn run() -> ExitCode {
         Command::Export(args) => export::run(&args, &variables),
         Command::Import(args) => import::run(&args, &variables),
         Command::Verify(args) => verify::run(&args, &variables),
+        Command::Bench(args) => bench::run(&args, &variables),
     }
 }
 

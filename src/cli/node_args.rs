@@ -64,7 +64,7 @@ impl NodeArgs {
 #[derive(Debug)]
 pub(super) struct Candidates {
     /// Never empty.
-    nodes: Vec<Endpoint>,
+    pub(super) nodes: Vec<Endpoint>,
     pub(super) credentials: Credentials,
 }
 

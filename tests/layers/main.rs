@@ -40,10 +40,11 @@ const LAYERS: &[(&str, &str)] = &[
         "checker config core disk messages node service time transport",
     ),
     ("admin_client", "core status"),
+    ("bench", "admin_client"),
     ("verify", "admin_client checker time"),
     (
         "cli",
-        "admin_client checker config core encoding node prose security status time verify",
+        "admin_client bench checker config core encoding node prose security status time verify",
     ),
 ];
 

@@ -1,0 +1,44 @@
+//! The checks before a run writes its first key.
+
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::api::Operation;
+use super::error::BenchError;
+use super::keys::NUMBER_DIGITS;
+use super::session::Session;
+use super::settings::Settings;
+
+/// More connections at once could overflow a server's queue of connections to accept.
+const CONNECTING_MAX: usize = 64;
+
+/// Checks each node with its first session, and then opens all connections, so that no latency
+/// includes a handshake.
+pub(super) async fn check_and_connect(
+    sessions: &mut [Session],
+    settings: &Settings,
+) -> Result<(), BenchError> {
+    for session in sessions.iter_mut().take(settings.nodes.len()) {
+        check_node(session, settings).await?;
+    }
+    let connecting = stream::iter(sessions).map(Session::connect);
+    connecting
+        .buffer_unordered(CONNECTING_MAX)
+        .try_collect()
+        .await
+}
+
+async fn check_node(session: &mut Session, settings: &Settings) -> Result<(), BenchError> {
+    let node = session.node.endpoint.clone();
+    match session.insist(Operation::Read, 0).await {
+        Err(BenchError::Rejected { summary, .. }) if summary == "400 Key is too long" => {
+            let key_chars = settings.prefix.chars().count() + NUMBER_DIGITS;
+            return Err(BenchError::PrefixTooLong { node, key_chars });
+        }
+        result => result?,
+    }
+    if settings.fills && session.finds_keys().await? {
+        let prefix = settings.prefix.clone();
+        return Err(BenchError::PrefixInUse { node, prefix });
+    }
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! The flags and the help text of `causet bench`.
+
+use std::time::Duration;
+
+use clap::builder::RangedU64ValueParser;
+
+use crate::admin_client::Credentials;
+use crate::bench::{Api, Distribution, Settings, fresh_prefix};
+use crate::cli::node_args::NodeArgs;
+use crate::cli::variables::Variables;
+
+const SECONDS_MAX: f64 = 1_000_000.0;
+
+/// Measure the throughput and latency of a running cluster.
+///
+/// The command writes its keys under a prefix of its own, warms up, measures, and deletes the keys
+/// that it wrote, also after Ctrl-C. Each connection is one client, which carries the causal
+/// metadata of its last response.
+///
+/// By default, each connection sends its next request as soon as it has a response (a closed loop).
+/// With --rate, requests start on a schedule, and their latency includes any wait for a free
+/// connection (an open loop).
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = AFTER_HELP, mut_arg("nodes", |nodes| nodes.help(NODES_HELP)))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(in crate::cli) struct BenchArgs {
+    #[command(flatten)]
+    node: NodeArgs,
+    /// The number of connections, over all nodes
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = count(1, 100_000))]
+    connections: usize,
+    /// How long to measure; fractions are allowed
+    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = parse_seconds)]
+    duration: Duration,
+    /// How long to send the same load before measuring
+    #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = parse_seconds)]
+    warmup: Duration,
+    /// Start this many requests per second, over all connections [default: as many as are answered]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
+    rate: Option<u64>,
+    /// The share of reads; the other requests are writes
+    #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(0..=100))]
+    reads: u32,
+    /// The number of keys
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = count(1, 1_000_000_000))]
+    keys: usize,
+    /// How keys are chosen; with zipf, a few keys get most requests
+    #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
+    distribution: Distribution,
+    /// The length of each value
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = count(0, 64 << 20))]
+    value_bytes: usize,
+    /// Send no causal metadata
+    #[arg(long)]
+    no_metadata: bool,
+    /// The start of every key; 16 digits follow. No key may have it yet [default: a fresh one, bench-XXXXXX/]
+    #[arg(long, value_name = "TEXT", value_parser = parse_prefix)]
+    pub(super) prefix: Option<String>,
+    /// Do not write all keys first; use, and overwrite, those that an earlier run kept under --prefix
+    #[arg(long)]
+    no_fill: bool,
+    /// Do not delete the keys afterwards
+    #[arg(long)]
+    keep: bool,
+    /// The servers' protocol, to compare causet with Redis behind webdis or with etcd's JSON gateway
+    #[arg(long, value_enum, default_value_t = Api::Causet)]
+    api: Api,
+    /// Print the result as one line of JSON
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+const NODES_HELP: &str = "The replicas over which the connections are spread, separated by commas \
+    [env: CAUSET_NODE] [default: http://127.0.0.1:8090]";
+
+const AFTER_HELP: &str = "\
+Examples:
+
+  causet bench --node 127.0.0.1:8090,127.0.0.1:8091,127.0.0.1:8092
+  causet bench --rate 5000 --reads 90 --distribution zipf --duration 60 --json
+
+A token needs the grants read and write on bench-. With a token for another prefix, such as app/, add \
+--prefix app/bench/.
+
+Exit codes: 0 measured, even if some requests were refused or failed; 1 the run failed or was interrupted, \
+no request succeeded, or the clean-up failed; 2 bad arguments.";
+
+impl BenchArgs {
+    /// Combines the flags with the variables. An error is a usage error.
+    pub(super) fn resolve(&self, variables: &Variables) -> Result<(Settings, Credentials), String> {
+        let candidates = self.node.candidates(variables)?;
+        let mut nodes = candidates.nodes;
+        nodes.truncate(self.connections);
+        let settings = Settings {
+            nodes,
+            api: self.api,
+            connections: self.connections,
+            warmup: self.warmup,
+            duration: self.duration,
+            rate: self.rate,
+            read_percent: self.reads,
+            keys: self.keys,
+            distribution: self.distribution,
+            value_bytes: self.value_bytes,
+            carries_metadata: self.api == Api::Causet && !self.no_metadata,
+            prefix: self.prefix.clone().unwrap_or_else(fresh_prefix),
+            fills: !self.no_fill,
+            cleans_up: !self.keep,
+        };
+        Ok((settings, candidates.credentials))
+    }
+}
+
+fn count(min: u64, max: u64) -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(min..=max)
+}
+
+fn parse_seconds(text: &str) -> Result<Duration, String> {
+    let seconds = text
+        .parse()
+        .ok()
+        .filter(|it| (0.0..=SECONDS_MAX).contains(it));
+    let duration = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    duration.ok_or_else(|| format!("expected a number of seconds from 0 to {SECONDS_MAX}"))
+}
+
+fn parse_prefix(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() {
+        return Err("the keys need a prefix of their own");
+    }
+    Ok(text.to_owned())
+}
