@@ -18,6 +18,7 @@ import tempfile
 import time
 
 REPOSITORY = pathlib.Path(__file__).resolve().parent.parent
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
 # Below the range from which kernels take the ports of outgoing connections, so that none takes ours.
 PORTS = range(20_000, 30_000)
 VALUE = "v0" * 50
@@ -34,8 +35,7 @@ def binary(given=None):
         if not os.access(path, os.X_OK):
             raise Violation(f"{path}: no such program; give --binary the path of a built causet")
         return path
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
-    path = target / "release" / "causet"
+    path = TARGET / "release" / "causet"
     if subprocess.run(["cargo", "build", "--release", "--locked", "--bin", "causet"], cwd=REPOSITORY).returncode != 0:
         raise Violation("`cargo build --release` failed")
     return path
@@ -54,6 +54,12 @@ def free_port(taken):
         except OSError:
             continue
     raise Violation(f"no free port found between {PORTS.start} and {PORTS.stop}")
+
+
+def cpu_seconds(pid: int) -> float:
+    """The CPU time of all threads of a process, exact to the nanosecond. /proc counts ticks of 10 ms."""
+    # This is the id that clock_getcpuclockid(3) returns on Linux. Python lacks that function.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 class Client:
@@ -173,10 +179,7 @@ class Replica:
 
     def cpu_seconds(self):
         """CPU time that the process has used so far, user and system."""
-        stat = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text()
-        # The second field, the command's name, may hold spaces: count from its closing bracket.
-        fields = stat.rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return cpu_seconds(self.process.pid)
 
     def reset_peak_memory(self):
         pathlib.Path(f"/proc/{self.process.pid}/clear_refs").write_text("5")

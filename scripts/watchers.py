@@ -1,6 +1,7 @@
 """Watchers for scripts/ratios: many idle ones, and one that times the events of causet or etcd.
 
-Not a command of its own. The sockets are raw, so that both stores get the same thin client.
+Not a command of its own. The sockets are raw, so that all stores get the same thin client.
+scripts/benchmark uses them too.
 """
 
 import base64

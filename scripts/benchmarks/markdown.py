@@ -1,0 +1,60 @@
+"""Formats numbers, tables and paragraphs, and replaces the generated blocks of a page."""
+
+import re
+import textwrap
+from collections.abc import Iterable, Sequence
+
+from .figures import Spread
+
+END_MARKER = "<!-- /benchmark -->"
+
+
+def number(value: float) -> str:
+    """Three significant digits, or all digits before the point."""
+    return f"{value:,.{0 if abs(value) >= 99.95 else 1 if abs(value) >= 9.995 else 2}f}"
+
+
+def with_range(spread: Spread) -> str:
+    return f"{number(spread.median)} ({number(spread.low)}–{number(spread.high)})"
+
+
+def duration(microseconds: float) -> str:
+    if microseconds < 10_000:
+        return f"{microseconds:,.0f} µs"
+    return f"{number(microseconds / 1e3)} ms" if microseconds < 1e6 else f"{number(microseconds / 1e6)} s"
+
+
+def percent(share: float) -> str:
+    return f"{100 * share:.1f} %"
+
+
+def mebibytes(count: float) -> str:
+    return f"{count / 2**20:,.0f} MiB"
+
+
+def listing(items: Sequence[str]) -> str:
+    return " and ".join(filter(None, [", ".join(items[:-1]), items[-1]]))
+
+
+def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    first, *rest = (f"| {' | '.join(row)} |" for row in (header, *rows))
+    return "\n".join([first, "|---" * len(header) + "|", *rest])
+
+
+def paragraph(text: str) -> str:
+    return textwrap.fill(text, 110, break_long_words=False, break_on_hyphens=False)
+
+
+def blocks(*parts: str) -> str:
+    return "\n\n".join(filter(None, parts))
+
+
+def replace_block(page: str, name: str, content: str) -> str:
+    """Replaces the text between a block's markers. Raises ValueError unless the page has them once."""
+    start = f"<!-- benchmark: {name} -->"
+    # A block without its end marker must not swallow the text up to the end of the next block.
+    pattern = f"{start}(?:(?!<!-- benchmark:).)*?{END_MARKER}"
+    replaced, count = re.subn(pattern, lambda _: blocks(start, content, END_MARKER), page, flags=re.DOTALL)
+    if count != 1:
+        raise ValueError(f"expected one pair of the markers {start} and {END_MARKER}, found {count}")
+    return replaced

@@ -1,0 +1,89 @@
+"""Runs Redis with two replicas, alone or behind webdis."""
+
+# mypy: allow-untyped-calls
+
+import contextlib
+import json
+import os
+import shlex
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from local_cluster import Client, wait_until
+from watchers import connect
+
+from .processes import Servers, free_addresses, running
+
+COMMON = "--save '' --loglevel warning --repl-diskless-sync-delay 0"
+IN_MEMORY = f"{COMMON} --appendonly no"
+ON_DISK = f"{COMMON} --appendonly yes --appendfsync everysec"
+# A single connection for each thread lets webdis send the most commands to Redis in one write.
+WEBDIS_SETTINGS = {"threads": len(os.sched_getaffinity(0)), "pool_size": 1, "verbosity": 0, "daemonize": False}
+
+
+def describe(flags: str) -> str:
+    return f"A primary and two replicas (`--replicaof`), each `redis-server {flags}`"
+
+
+def describe_with_webdis(flags: str) -> str:
+    return f"{describe(flags)}. One webdis before the primary, with `{json.dumps(WEBDIS_SETTINGS)}`"
+
+
+def ask(address: str, command: str) -> bytes:
+    """The start of the response to an inline command. Empty if the server does not respond."""
+    with contextlib.suppress(OSError), connect(address) as connection:
+        connection.sendall(f"{command}\r\n".encode())
+        return connection.recv(1 << 16)
+    return b""
+
+
+@contextlib.contextmanager
+def redis_cluster(flags: str) -> Iterator[Servers]:
+    """Yields the primary and its replicas, once both replicas receive its writes."""
+    with contextlib.ExitStack() as stack:
+        primary, *replicas = addresses = free_addresses(3)
+
+        def start(address: str, *role: str) -> int:
+            host, port = address.split(":")
+            directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="redis-"))
+            place = "--bind", host, "--port", port, "--dir", directory
+            pid = stack.enter_context(running("redis-server", *place, *shlex.split(flags), *role))
+            wait_until(10, "Redis responds", lambda: ask(address, "PING"))
+            return pid
+
+        pids = [start(primary), *(start(replica, "--replicaof", *primary.split(":")) for replica in replicas)]
+        # After the first copy, the primary holds back writes until the replica's next acknowledgement.
+        ask(primary, "SET started yes")
+        wait_until(10, "the replicas have copied", lambda: all(b"yes" in ask(it, "GET started") for it in replicas))
+        ask(primary, "DEL started")
+        wait_until(10, "the replicas follow", lambda: all(ask(it, "DBSIZE") == b":0\r\n" for it in replicas))
+        yield Servers(addresses, pids)
+
+
+@contextlib.contextmanager
+def webdis(redis: str) -> Iterator[Servers]:
+    [address] = free_addresses(1)
+    settings: dict[str, object] = {**WEBDIS_SETTINGS, "logfile": os.devnull}
+    for side, (host, port) in {"redis": redis.split(":"), "http": address.split(":")}.items():
+        settings |= {f"{side}_host": host, f"{side}_port": int(port)}
+
+    def responds() -> bool:
+        with contextlib.suppress(OSError), contextlib.closing(Client(address)) as client:
+            return "PONG" in client.text("GET", "/PING")[1]
+        return False
+
+    with tempfile.TemporaryDirectory(prefix="webdis-") as directory:
+        file = Path(directory, "webdis.json")
+        file.write_text(json.dumps(settings))
+        with running("webdis", file) as pid:
+            wait_until(10, "webdis responds", responds)
+            yield Servers([address], [pid])
+
+
+@contextlib.contextmanager
+def redis_behind_webdis(flags: str, gateways: int = 1) -> Iterator[Servers]:
+    """Yields the addresses of the gateways: the first serves the primary, and the others a replica each."""
+    with redis_cluster(flags) as redis, contextlib.ExitStack() as stack:
+        fronts = [stack.enter_context(webdis(address)) for address in redis.addresses[:gateways]]
+        yield Servers([it.addresses[0] for it in fronts], redis.pids + [it.pids[0] for it in fronts])

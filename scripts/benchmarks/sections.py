@@ -1,0 +1,140 @@
+"""Renders the text and the tables of each section."""
+
+from collections.abc import Callable
+
+from . import figures, targets
+from .markdown import (
+    blocks,
+    duration,
+    mebibytes,
+    number,
+    paragraph,
+    percent,
+    table,
+    with_range,
+)
+from .results import (
+    BARE,
+    ENOUGH_REACH,
+    LOADS,
+    Costs,
+    Delays,
+    Keys,
+    Overload,
+    Results,
+    Sample,
+    Values,
+)
+
+
+def speed(samples: list[Sample]) -> list[str]:
+    """The cells for the CPU time, the throughput and the latency."""
+    it = figures.typical(samples)
+    return [f"{number(it['cpu_us'])} µs", f"{it['rate']:,.0f}", duration(it["p50_us"]), duration(it["p99_us"])]
+
+
+SPEED = "CPU", "requests a second", "p50", "p99"
+
+
+def costs(results: Costs) -> str:
+    samples = results["samples"]
+    parts = [f"Rounds: {len(samples[BARE][LOADS[0]])}, with {results['seconds']:g} s for each load."]
+    for load in LOADS:
+        rows = [[name, with_range(figures.cost(results, name, load)), *speed(samples[name][load])] for name in samples]
+        parts.append(table([load, "CPU in B", *SPEED], rows))
+    return blocks(*parts)
+
+
+def visibility(results: dict[str, list[Delays]]) -> str:
+    def row(name: str, rounds: list[Delays]) -> list[str]:
+        from_request = [time for it in rounds for time in it["from_request_us"]]
+        times = [with_range(figures.delay(rounds, rank)) for rank in (50, 99)]
+        times += [number(figures.percentile(from_request, rank)) for rank in (50, 99)]
+        at_once = sum(it["reads"].count(1) for it in rounds)
+        return [name, *times, percent(at_once / len(from_request)), f"{len(from_request):,}"]
+
+    header = ["subject", "µs from the acknowledgement, p50", "p99", "µs from the request, p50", "p99", "seen by the first read", "writes"]
+    return table(header, [row(*entry) for entry in results.items()])
+
+
+def keys(results: Keys) -> str:
+    count, few = results["count"], results["few_count"]
+    sizes = [[name, number(it["writer"]), number(it["peer"])] for name, it in results["resident"].items()]
+    ratio = with_range(figures.cpu_ratio(results["many"], results["few"]))
+    return blocks(
+        paragraph(
+            f"The growth of a process's resident memory, {results['settle_seconds']:g} s after {count:,} keys were "
+            "written, divided by their number. The figures for Redis leave out webdis."
+        ),
+        table(["subject", "bytes at the writing node", "bytes at the larger peer"], sizes),
+        paragraph(f"A PUT among {count:,} keys takes {ratio} times the CPU of a PUT among {few:,}. Rounds: {len(results['few'])}."),
+        table(["keys", *SPEED], [[f"{few:,}", *speed(results["few"])], [f"{count:,}", *speed(results["many"])]]),
+    )
+
+
+def values(results: Values) -> str:
+    steps = ["", *map(with_range, figures.growth(results))]
+    rows = [[f"{entry['size']:,}", step, *speed(entry["samples"])] for entry, step in zip(results["sizes"], steps)]
+    return blocks(
+        paragraph(
+            f"PUTs of {results['keys']} keys on {results['connections']} connections, with three replicas. The CPU time "
+            f"is counted until the replicas agree. Rounds: {len(results['sizes'][0]['samples'])}."
+        ),
+        table(["bytes in the value", "CPU ÷ that of the row above", *SPEED], rows),
+    )
+
+
+def overload_method(results: Overload) -> str:
+    others = results["generator_cores"]
+    generator = f"has the other {'core' if others == 1 else f'{others} cores'}" if others else "shares it"
+    rivals = f" with {results['busy_loops']} busy loops" if results["busy_loops"] else ""
+    caveat = "" if results["generator_reach"] >= ENOUGH_REACH else " The generator itself therefore limits the load."
+    return paragraph(
+        f"Three replicas share one core{rivals}, and the load generator {generator}. The replicas then sustain "
+        f"{results['offered_rate'] / 2:,.0f} PUTs a second in a closed loop. An open loop offers {results['offered_rate']:,.0f} a second "
+        f"for {results['seconds']:g} s, on {results['connections']:,} connections. Latency counts from a request's intended start. "
+        "A request is never sent if no connection becomes free for it before the end. With the bare handler in place of the replicas, "
+        f"{percent(results['generator_reach'])} of the same load is answered.{caveat}"
+    )
+
+
+def overload(results: Overload) -> str:
+    def outcome(name: str, count: int, latency: dict[str, float]) -> list[str]:
+        times = [duration(latency[rank]) if latency else "" for rank in ("p50", "p99", "max")]
+        return [name, f"{count:,}", percent(count / targets.offered(results)), *times]
+
+    outcomes = [
+        outcome("Accepted", results["succeeded"], results["accepted_us"]),
+        outcome("Refused with 503", results["refused"], results["refusals_us"]),
+        outcome("Failed", results["failed"], {}),
+        outcome("Never sent", results["unsent"], {}),
+    ]
+    usage = [["Resident memory", mebibytes(results["peak_bytes"]), mebibytes(results["allowed_bytes"])]]
+    usage += [[f"`{name}`", f"{it['peak']:,.0f}", f"{it['limit']:,.0f}"] for name, it in results["gauges"].items()]
+    return blocks(
+        overload_method(results),
+        table(["outcome", "requests", "share", "p50", "p99", "longest"], outcomes),
+        table(["at any node", "peak", "limit"], usage),
+        paragraph(
+            f"The largest node had {mebibytes(results['bytes_before'])} before the load, and a peak of "
+            f"{mebibytes(results['peak_bytes_halfway'])} in its first half. The limit for memory is the "
+            "[node's estimate](limits.md#memory), with the stored bytes in place of `--store-max-bytes`. The gauges are "
+            f"sampled about once a second. After the load, the replicas took {targets.agreement(results)} to reach equal digests."
+        ),
+    )
+
+
+RENDERERS: dict[str, Callable[[Results], str]] = {
+    "requests": lambda results: costs(results["requests"]),
+    "clusters": lambda results: costs(results["clusters"]),
+    "visibility": lambda results: visibility(results["visibility"]),
+    "keys": lambda results: keys(results["keys"]),
+    "values": lambda results: values(results["values"]),
+    "overload": lambda results: overload(results["overload"]),
+}
+
+
+def render(section: str, results: Results) -> str:
+    missing = results["setups"][section]["missing"]
+    notes = [f"{name} is left out: {reason}." for name, reason in missing.items()]
+    return blocks(RENDERERS[section](results), paragraph(" ".join(notes)))

@@ -1,0 +1,83 @@
+"""Measures the time from a write's acknowledgement until a read at a peer returns it."""
+
+import base64
+import re
+import socket
+import time
+
+from local_cluster import Violation
+from watchers import connect, receive, request
+
+from . import subjects
+from .plan import Plan
+from .results import Delays
+
+WRITES = 400
+PAUSE_SECONDS = 0.005
+PATIENCE_NS = 10 * 10**9
+KEY = "timed"
+ETCD_KEY = base64.b64encode(KEY.encode()).decode()
+
+
+def write_request(api: str, address: str, value: str) -> bytes:
+    if api == "etcd":
+        return request(address, "POST", "/v3/kv/put", {"key": ETCD_KEY, "value": value})
+    if api == "webdis":
+        return request(address, "GET", f"/SET/{KEY}/{value}")
+    return request(address, "PUT", f"/kvs/{KEY}", {"value": value})
+
+
+def read_request(api: str, address: str) -> bytes:
+    if api == "etcd":
+        return request(address, "POST", "/v3/kv/range", {"key": ETCD_KEY, "serializable": True})
+    return request(address, "GET", f"/GET/{KEY}" if api == "webdis" else f"/kvs/{KEY}")
+
+
+def exchange(connection: socket.socket, message: bytes) -> tuple[bytes, int]:
+    """The response to a request, and the time in nanoseconds at which the kernel received its end."""
+    connection.sendall(message)
+    response = b""
+    while True:
+        data, arrived = receive(connection)
+        response += data
+        head, separator, body = response.partition(b"\r\n\r\n")
+        length = re.search(rb"(?i)content-length: *(\d+)", head)
+        if separator and (len(body) >= int(length[1]) if length else body.endswith(b"\r\n\r\n")):
+            return response, arrived
+
+
+def time_writes(api: str, addresses: list[str], count: int) -> Delays:
+    """Writes at the first address and polls the second."""
+    delays = Delays(from_acknowledgement_us=[], from_request_us=[], reads=[])
+    poll = read_request(api, addresses[1])
+    with connect(addresses[0]) as writer, connect(addresses[1]) as reader:
+        # The writes with negative numbers warm up the servers.
+        for number in range(-count // 10, count):
+            # All stores return this text unchanged, because it is also valid base64.
+            value = f"{number + count:0100d}"
+            write, expected = write_request(api, addresses[0], value), value.encode()
+            time.sleep(PAUSE_SECONDS)
+            sent = time.time_ns()
+            response, acknowledged = exchange(writer, write)
+            if not response.startswith(b"HTTP/1.1 20"):
+                raise Violation(f"a write to {api} has failed: {response!r}")
+            reads, response, seen = 0, b"", acknowledged
+            while expected not in response:
+                if seen - acknowledged > PATIENCE_NS:
+                    raise Violation(f"a write to {api} has not reached the peer: {response!r}")
+                response, seen = exchange(reader, poll)
+                reads += 1
+            if number >= 0:
+                delays["from_acknowledgement_us"].append((seen - acknowledged) / 1e3)
+                delays["from_request_us"].append((seen - sent) / 1e3)
+                delays["reads"].append(reads)
+    return delays
+
+
+def measure(plan: Plan) -> dict[str, list[Delays]]:
+    present = plan.available(subjects.causet(plan.causet), subjects.webdis(gateways=2), subjects.etcd_gateway())
+    delays: dict[str, list[Delays]] = {subject.name: [] for subject in present}
+    for subject in plan.turns(present, rounds=3):
+        with subject.start() as servers:
+            delays[subject.name].append(time_writes(subject.api, servers.addresses, int(WRITES * plan.scale)))
+    return delays
