@@ -11,14 +11,15 @@ import contextlib
 import http.client
 import os
 import sys
+import threading
 import time
 from collections.abc import Iterator
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from local_cluster import Cluster, Violation
 
-from .load import Generator, Load, Report
+from .load import Generator, Load
 from .plan import Plan
 from .processes import resident_bytes, running
 from .results import ENOUGH_REACH, Gauge, Overload
@@ -67,11 +68,11 @@ def peak_bytes(cluster: Cluster) -> int:
     return 1024 * max(int(replica.peak_memory()) for replica in cluster.replicas)
 
 
-def observe(cluster: Cluster, load: Future[Report], seconds: float) -> tuple[dict[str, float], int]:
+def observe(cluster: Cluster, ended: threading.Event, seconds: float) -> tuple[dict[str, float], int]:
     """The highest samples of the gauges until the load ends, and the peak of memory in its first half."""
     clients, middle = cluster.clients(), time.monotonic() + seconds / 2
     peaks, halfway = dict.fromkeys([*QUEUES, "causet_store_bytes"], 0.0), 0
-    while not load.done():
+    while not ended.is_set():
         if time.monotonic() <= middle:
             halfway = peak_bytes(cluster)
         for client in clients:
@@ -80,7 +81,7 @@ def observe(cluster: Cluster, load: Future[Report], seconds: float) -> tuple[dic
                 for series, value in client.gauges(peaks).items():
                     name = series.partition("{")[0]
                     peaks[name] = max(peaks.get(name, 0), value)
-        wait([load], timeout=1)
+        ended.wait(1)
     return peaks, halfway
 
 
@@ -132,8 +133,6 @@ def measure(plan: Plan) -> Overload:
     node_cores, generator_cores = cores[:1], cores[1:] or cores
     with contextlib.ExitStack() as stack:
         stack.enter_context(confined(generator_cores))
-        # The pool is left after the cluster, so that an interrupted run does not wait for the load.
-        pool = stack.enter_context(ThreadPoolExecutor(1))
         with confined(node_cores):
             cluster = stack.enter_context(Cluster(plan.causet))
         generator, limits = Generator(plan.causet, cluster.url()), read_limits(cluster)
@@ -144,9 +143,13 @@ def measure(plan: Plan) -> Overload:
         before = max(map(resident_bytes, servers_of(cluster).pids))
         for replica in cluster.replicas:
             replica.reset_peak_memory()
-        offering = pool.submit(generator.offer, load)
-        peaks, halfway = observe(cluster, offering, load.seconds)
-        report, agreement = offering.result(), time_to_agree(cluster)
+        ended = threading.Event()
+        observing = stack.enter_context(ThreadPoolExecutor(1)).submit(observe, cluster, ended, load.seconds)
+        try:
+            report = generator.offer(load)
+        finally:
+            ended.set()
+        agreement, (peaks, halfway) = time_to_agree(cluster), observing.result()
         return Overload(
             seconds=load.seconds,
             connections=load.connections,
