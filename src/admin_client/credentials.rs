@@ -35,6 +35,14 @@ impl Credentials {
         self
     }
 
+    /// Returns only the trusted certificates, for a server that must not get the token.
+    pub(crate) fn without_token(self) -> Self {
+        Self {
+            tls: self.tls,
+            ..Self::default()
+        }
+    }
+
     /// Trusts the certificates of `connector` instead of the system's.
     pub(crate) fn with_trust(mut self, connector: TlsConnector) -> Self {
         self.tls = Some(connector);

@@ -130,11 +130,8 @@ impl Requests {
             Api::Webdis => {
                 // A backslash makes any character of a pattern literal.
                 let pattern: String = self.prefix.chars().flat_map(|it| ['\\', it]).collect();
-                let (cursor, pattern) = (encode(cursor.unwrap_or("0")), encode(&pattern));
-                (
-                    format!("GET /SCAN/{cursor}/MATCH/{pattern}*/COUNT/1000"),
-                    None,
-                )
+                // SCAN would be gentler, but some releases of webdis print its keys as `null`.
+                (format!("GET /KEYS/{}*", encode(&pattern)), None)
             }
             Api::Etcd => {
                 let mut end = self.prefix.clone().into_bytes();
@@ -185,10 +182,7 @@ impl Api {
         let body: Value = serde_json::from_slice(body).ok()?;
         let (is_empty, cursor) = match self {
             Self::Causet => (body["keys"].as_array()?.is_empty(), body["after"].as_str()),
-            Self::Webdis => {
-                let cursor = body["SCAN"][0].as_str().filter(|cursor| *cursor != "0");
-                (body["SCAN"][1].as_array()?.is_empty(), cursor)
-            }
+            Self::Webdis => (body["KEYS"].as_array()?.is_empty(), None),
             Self::Etcd => {
                 body.get("header")?;
                 (body["kvs"][0].is_null(), None)
@@ -231,6 +225,19 @@ mod tests {
     }
 
     #[test]
+    fn webdis_gets_the_value_as_the_body_and_etcd_gets_it_in_base64() {
+        for (api, end) in [
+            (Api::Webdis, "3\r\n\r\nabc"),
+            (Api::Etcd, r#""value":"YWJj"}"#),
+        ] {
+            let (requests, mut out) = (Requests::new(api, "k", "abc".into()), Vec::new());
+            let (headers, metadata) = ("", None);
+            requests.for_key(&mut out, Operation::Write, 0, Sender { headers, metadata });
+            assert!(out.ends_with(end.as_bytes()), "{api:?}");
+        }
+    }
+
+    #[test]
     fn an_absent_key_is_a_success_and_an_error_of_redis_is_not() {
         for (api, status, body, expected) in [
             (Api::Causet, 404, r#"{"error":"Key does not exist"}"#, true),
@@ -259,9 +266,8 @@ mod tests {
                 r#"{"keys":["a"],"after":"a"}"#,
                 Some(Search::Found),
             ),
-            (Api::Webdis, r#"{"SCAN":["0",[]]}"#, Some(Search::Empty)),
-            (Api::Webdis, r#"{"SCAN":["17",[]]}"#, next("17")),
-            (Api::Webdis, r#"{"SCAN":["0",["a"]]}"#, Some(Search::Found)),
+            (Api::Webdis, r#"{"KEYS":[]}"#, Some(Search::Empty)),
+            (Api::Webdis, r#"{"KEYS":["a"]}"#, Some(Search::Found)),
             (Api::Etcd, r#"{"header":{}}"#, Some(Search::Empty)),
             (
                 Api::Etcd,

@@ -18,7 +18,14 @@ pub(super) async fn check_and_connect(
     settings: &Settings,
 ) -> Result<(), BenchError> {
     for session in sessions.iter_mut().take(settings.nodes.len()) {
-        check_node(session, settings).await?;
+        check_node(session, settings)
+            .await
+            .map_err(|error| match error {
+                BenchError::Rejected { node, summary } if !summary.starts_with("503") => {
+                    BenchError::Unusable { node, summary }
+                }
+                error => error,
+            })?;
     }
     let connecting = stream::iter(sessions).map(Session::connect);
     connecting

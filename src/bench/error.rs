@@ -11,6 +11,9 @@ pub(crate) enum BenchError {
     /// A request that the run depends on got an error response.
     #[error("{node} responded with {summary}")]
     Rejected { node: Endpoint, summary: String },
+    /// A node's first responses do not fit the API. Nothing was written.
+    #[error("{node} responded with {summary}; check --node and --api")]
+    Unusable { node: Endpoint, summary: String },
     /// A node does not accept keys of this length. Nothing was written.
     #[error(
         "the prefix is too long for {node}: with {NUMBER_DIGITS} digits, a key has {key_chars} \

@@ -44,7 +44,9 @@ fn help_lists_the_commands_and_the_defaults_of_cluster() {
     for arguments in [["--help"], ["-h"]] {
         let help = run(causet(&arguments));
         assert_eq!(help.code, Some(0));
-        for command in ["replica", "cluster", "health", "forget", "verify", "watch"] {
+        for command in [
+            "replica", "cluster", "health", "forget", "verify", "bench", "watch",
+        ] {
             assert!(
                 help.stdout.contains(&format!("\n  {command} ")),
                 "{}",

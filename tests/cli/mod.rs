@@ -1,5 +1,6 @@
 //! The `causet` command as an operator uses it: processes, exit codes and output.
 
+mod bench;
 mod chunked;
 mod cluster;
 mod default_command;

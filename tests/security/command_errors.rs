@@ -22,13 +22,14 @@ const COMMANDS: &[(&str, &str)] = &[
     ("forget 127.0.0.1:1 --yes", "grant"),
     ("export", "grant"),
     ("verify", "--read verify- --write verify-"),
+    ("bench", "--read bench- --write bench-"),
 ];
 
 /// An import lists the entries that lack a grant, and otherwise fails like the other commands.
 const IMPORTS: [&str; 2] = ["import", "import --dry-run"];
 
 /// One command for each way of reading the settings.
-const KINDS: [&str; 3] = ["get k", "status", "verify"];
+const KINDS: [&str; 4] = ["get k", "status", "verify", "bench"];
 
 fn all_commands() -> impl Iterator<Item = &'static str> {
     COMMANDS.iter().map(|(line, _)| *line).chain(IMPORTS)

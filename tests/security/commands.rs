@@ -94,6 +94,34 @@ fn every_command_works_in_a_secured_sharded_cluster_with_the_grants_that_it_docu
 }
 
 #[test]
+fn bench_stays_within_the_prefix_of_its_token() {
+    let credentials = Credentials::new();
+    let own = credentials.add_token("own", &["--read", "bench-", "--write", "bench-"]);
+    let app = credentials.add_token("app", &["--read", "app/", "--write", "app/"]);
+    let reader = credentials.add_token("reader", &["--read", "bench-"]);
+    let replica = Replica::builder().settings(&credentials.settings()).start();
+    let bench = |token: &str, flags: &[&str]| {
+        let brief = [
+            "bench",
+            "--duration=0.2",
+            "--warmup=0",
+            "--keys=9",
+            "--connections=2",
+        ];
+        run(command_as(token, &replica, &[&brief, flags].concat()))
+    };
+    assert_says(&bench(&own, &[]).expect_code(0), " 0 failed");
+    bench(&app, &["--prefix=app/bench/"]).expect_code(0);
+    assert_says(&bench(&app, &[]).expect_code(1), "or a --prefix that");
+    for flags in [&[][..], &["--no-fill", "--reads=0"]] {
+        let output = bench(&reader, flags).expect_code(1);
+        assert_says(&output, "write grant");
+        assert!(!output.stderr.contains("may remain"), "{output:?}");
+    }
+    assert_eq!(replica.cli(&["list"]).expect_code(0).stdout, "");
+}
+
+#[test]
 fn a_member_that_denies_a_command_is_not_called_down() {
     let (credentials, other) = (Credentials::new(), Credentials::new());
     let token = credentials.token();

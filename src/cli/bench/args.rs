@@ -22,6 +22,7 @@ const SECONDS_MAX: f64 = 1_000_000.0;
 /// connection (an open loop).
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = AFTER_HELP, mut_arg("nodes", |nodes| nodes.help(NODES_HELP)))]
+#[command(allow_negative_numbers = true)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(in crate::cli) struct BenchArgs {
     #[command(flatten)]
@@ -107,7 +108,12 @@ impl BenchArgs {
             fills: !self.no_fill,
             cleans_up: !self.keep,
         };
-        Ok((settings, candidates.credentials))
+        // A profile may set the token for all commands, and other servers have no use for it.
+        let credentials = match self.api {
+            Api::Causet => candidates.credentials,
+            Api::Webdis | Api::Etcd => candidates.credentials.without_token(),
+        };
+        Ok((settings, credentials))
     }
 }
 

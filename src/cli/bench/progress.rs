@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::bench::{Phase, Settings};
+use crate::prose::pluralize;
 
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -72,8 +73,9 @@ impl<'a> ProgressLine<'a> {
     fn describe(&self, requests: u64) -> String {
         let (settings, seconds) = (self.settings, self.phase.1.elapsed().as_secs());
         let timed = |name: &str, length: Duration| {
+            let requests = pluralize(requests, "request");
             format!(
-                "{name}: {seconds} of {} s, {requests} requests",
+                "{name}: {seconds} of {} s, {requests}",
                 length.as_secs_f64()
             )
         };
@@ -82,7 +84,7 @@ impl<'a> ProgressLine<'a> {
             Phase::Fill => format!("filling: {requests} of {} keys", settings.keys),
             Phase::WarmUp => timed("warming up", settings.warmup),
             Phase::Measure => timed("measuring", settings.duration),
-            Phase::CleanUp => format!("cleaning up: {requests} deletes"),
+            Phase::CleanUp => format!("cleaning up: {}", pluralize(requests, "delete")),
         }
     }
 }

@@ -1,0 +1,163 @@
+//! `causet bench` against real replicas: its results, its errors, and the data that it leaves.
+
+mod wire;
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::support::{Cluster, Finished, Process, Replica, TIMEOUT, causet, ports, run, until};
+
+/// Runs `causet bench` without a warm-up.
+fn bench(nodes: &str, flags: &str) -> Finished {
+    run(command(nodes, flags))
+}
+
+fn command(nodes: &str, flags: &str) -> std::process::Command {
+    let mut command = causet(&["bench", "--node", nodes]);
+    command.args(flags.split(' '));
+    if !flags.contains("--warmup") {
+        command.arg("--warmup=0");
+    }
+    command
+}
+
+#[track_caller]
+fn result(output: &Finished) -> Value {
+    assert_eq!(output.stdout.lines().count(), 1, "{output:?}");
+    serde_json::from_str(&output.stdout).unwrap()
+}
+
+#[track_caller]
+fn count(result: &Value, pointer: &str) -> u64 {
+    let count = result.pointer(pointer).and_then(Value::as_u64);
+    count.unwrap_or_else(|| panic!("no {pointer} in {result}"))
+}
+
+fn keys(replica: &Replica) -> Vec<String> {
+    let list = replica.cli(&["list"]).expect_code(0).stdout;
+    list.lines().map(str::to_owned).collect()
+}
+
+#[test]
+fn a_run_loads_every_node_and_leaves_only_the_users_keys() {
+    let cluster = Cluster::start(3);
+    cluster[0].create("bench-mine", "1");
+    let nodes: Vec<String> = cluster.iter().map(Replica::url).collect();
+    let flags = "--connections=6 --keys=50 --warmup=0.1 --duration=0.5 --json";
+    let result = result(&bench(&nodes.join(","), flags).expect_code(0));
+    let [reads, writes] = ["/reads/requests", "/writes/requests"].map(|it| count(&result, it));
+    assert_eq!(count(&result, "/succeeded"), reads + writes);
+    assert_eq!(
+        count(&result, "/requests"),
+        reads + writes + count(&result, "/refused")
+    );
+    assert_eq!(result["seconds"], 0.5);
+    let kind = if reads > 0 { "reads" } else { "writes" };
+    let quantiles = ["p50", "p90", "p99", "p999", "max"];
+    let latencies = quantiles.map(|name| count(&result, &format!("/{kind}/latency-us/{name}")));
+    assert!(latencies[0] > 0 && latencies.is_sorted(), "{result}");
+    for replica in cluster.iter() {
+        until(TIMEOUT, "only the user's key is left", || {
+            keys(replica) == ["bench-mine"]
+        });
+    }
+    let status = cluster[0].fetch("/status").json();
+    for replica in status["replicas"].as_array().unwrap() {
+        assert!(count(replica, "/requests") > 3, "{replica}");
+    }
+}
+
+#[test]
+fn kept_keys_are_reused_only_on_request_and_only_written_keys_are_deleted() {
+    let replica = Replica::start();
+    let bench = |flags: &str| {
+        bench(
+            &replica.url(),
+            &format!("--prefix=key- --connections=2 {flags}"),
+        )
+    };
+    let filled = bench("--keys=3 --value-bytes=7 --duration=0 --keep").expect_code(0);
+    assert_eq!(filled.last_stderr_line(), r#"kept 3 keys under "key-""#);
+    let names = [0, 1, 2].map(|number| format!("key-{number:016}"));
+    assert_eq!(keys(&replica), names);
+    let value = replica.fetch(&format!("/kvs/{}", names[0])).json();
+    assert_eq!(value["value"].as_str().map(str::len), Some(7));
+
+    let refused = bench("--keys=3").expect_code(1);
+    assert!(refused.stderr.contains("already has keys"), "{refused:?}");
+    let table = bench("--keys=3 --no-fill --reads=100 --duration=0.2")
+        .expect_code(0)
+        .stdout;
+    assert!(
+        table.contains("\nreads ") && !table.contains("\nwrites "),
+        "{table}"
+    );
+    assert_eq!(keys(&replica), names);
+
+    bench("--keys=1 --no-fill --reads=0 --duration=0.2").expect_code(0);
+    assert_eq!(keys(&replica), names[1..]);
+}
+
+#[test]
+fn an_interrupted_run_reports_and_cleans_up() {
+    let replica = Replica::start();
+    let flags = "--keys=20 --connections=2 --rate=200 --duration=600 --json";
+    let bench = Process::spawn(command(&replica.url(), flags));
+    bench.await_stderr_line("measuring");
+    bench.signal(Signal::INT);
+    let output = bench.finish().expect_code(1);
+    assert_eq!(output.last_stderr_line(), "causet: interrupted");
+    assert!(result(&output)["seconds"].as_f64().unwrap() < 600.0);
+    assert_eq!(keys(&replica), [""; 0]);
+}
+
+#[test]
+fn a_second_interrupt_says_what_remains() {
+    let replica = Replica::start();
+    let flags = "--keys=20 --connections=2 --rate=200 --duration=600 --prefix=p/";
+    let bench = Process::spawn(command(&replica.url(), flags));
+    bench.await_stderr_line("measuring");
+    replica.freeze();
+    bench.signal(Signal::INT);
+    bench.await_stderr_line("Ctrl-C again");
+    bench.signal(Signal::INT);
+    let output = bench.finish().expect_code(1);
+    replica.thaw();
+    let expected = r#"20 keys under "p/" may remain"#;
+    assert!(output.last_stderr_line().ends_with(expected), "{output:?}");
+}
+
+#[test]
+fn mistakes_are_explained_and_write_nothing() {
+    let replica = Replica::start();
+    let long_prefix = format!("--prefix={}", "p".repeat(35));
+    for (flags, code, text) in [
+        ("--reads=101", 2, "0..=100"),
+        ("--connections=0", 2, "--connections"),
+        ("--keys=0", 2, "--keys"),
+        ("--rate=0", 2, "--rate"),
+        ("--duration -1", 2, "expected a number of seconds"),
+        ("--duration=NaN", 2, "expected a number of seconds"),
+        ("--prefix=", 2, "a prefix of their own"),
+        (&long_prefix, 1, "a key has 51 characters"),
+        ("--api=etcd", 1, "No such route; check --node and --api"),
+        (
+            "--connections=1 --value-bytes=9000000",
+            1,
+            "413 Value is too large",
+        ),
+    ] {
+        let output = bench(&replica.url(), flags).expect_code(code);
+        assert!(output.last_stderr_line().contains(text), "{output:?}");
+        assert_eq!(output.stdout, "");
+    }
+    let absent = ports::unused_address();
+    let output = bench(&format!("{},{absent}", replica.url()), "--json").expect_code(1);
+    assert!(
+        output
+            .stderr
+            .contains(&format!("no response from {absent}")),
+        "{output:?}"
+    );
+    assert_eq!(keys(&replica), [""; 0]);
+}
