@@ -42,6 +42,20 @@ impl ParseIdError {
     }
 }
 
+/// True if `value` prints exactly as `text`. It does not allocate, because every request checks the
+/// identifiers in its metadata.
+fn prints_as(value: &impl fmt::Display, text: &str) -> bool {
+    struct Remainder<'a>(&'a str);
+    impl fmt::Write for Remainder<'_> {
+        fn write_str(&mut self, part: &str) -> fmt::Result {
+            self.0 = self.0.strip_prefix(part).ok_or(fmt::Error)?;
+            Ok(())
+        }
+    }
+    let mut remainder = Remainder(text);
+    fmt::write(&mut remainder, format_args!("{value}")).is_ok() && remainder.0.is_empty()
+}
+
 /// The index of a shard, printed as `s0`, `s1` and so on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShardId(pub u32);

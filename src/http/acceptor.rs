@@ -94,6 +94,8 @@ pub struct ConnectionLimits {
     pub overflow: usize,
     /// The number of threads that share the connections.
     pub workers: usize,
+    /// The connections that the actors' thread serves itself, in place of a worker.
+    pub inline: usize,
 }
 
 impl ConnectionLimits {
@@ -105,6 +107,7 @@ impl ConnectionLimits {
             waiting: 2_048,
             overflow: OVERFLOW_MAX,
             workers,
+            inline: 0,
         }
     }
 
@@ -119,6 +122,21 @@ impl ConnectionLimits {
         let places = |count| u32::try_from(count).unwrap_or(u32::MAX);
         let timeout = OVERFLOW_TIMEOUT * places(self.overflow) / places(OVERFLOW_MAX);
         timeout.max(OVERFLOW_TIMEOUT_MIN)
+    }
+}
+
+/// A connection that may be served as HTTP. It can still move to another thread.
+#[derive(Debug)]
+pub(super) struct Admitted {
+    pub(super) stream: Stream,
+    channel: Channel,
+    timeouts: Timeouts,
+    slot: OwnedSemaphorePermit,
+}
+
+impl From<Admitted> for Connection<Stream> {
+    fn from(admitted: Admitted) -> Self {
+        Self::new(admitted.stream, admitted.channel, admitted.timeouts).holding(admitted.slot)
     }
 }
 
@@ -179,11 +197,7 @@ impl Acceptor {
     }
 
     /// Waits until `socket` may be served as HTTP. Returns `None` if it was a link, or was closed.
-    pub(super) async fn admit(
-        &self,
-        socket: TcpStream,
-        sender: IpAddr,
-    ) -> Option<Connection<Stream>> {
+    pub(super) async fn admit(&self, socket: TcpStream, sender: IpAddr) -> Option<Admitted> {
         let mut place = self.take_place();
         let patience = self.patience(&place, CLIENT_IDLE_TIMEOUT);
         let Ok(start) = timeout(patience, peek_start(&socket)).await else {
@@ -270,7 +284,7 @@ impl Acceptor {
     }
 
     /// Hands a link over, or exchanges the `place` of any other connection for a slot.
-    async fn seat(&self, stream: Stream, kind: Kind, place: Place) -> Option<Connection<Stream>> {
+    async fn seat(&self, stream: Stream, kind: Kind, place: Place) -> Option<Admitted> {
         let (reserved_slot, idle) = match kind {
             Kind::Peer(Purpose::Link) => {
                 self.hand_over_link(stream);
@@ -300,7 +314,12 @@ impl Acceptor {
             Kind::Peer(_) => Channel::Peer,
         };
         let request = self.request_timeout;
-        Some(Connection::new(stream, channel, Timeouts { request, idle }).holding(slot))
+        Some(Admitted {
+            stream,
+            channel,
+            timeouts: Timeouts { request, idle },
+            slot,
+        })
     }
 
     fn hand_over_link(&self, stream: Stream) {

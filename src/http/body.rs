@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use actix_web::dev::Payload;
 use actix_web::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
-use actix_web::web::Payload;
 use bytes::{Bytes, BytesMut};
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use tokio::time::{Instant, timeout_at};
 
 use super::budget::Reservation;
@@ -58,10 +58,14 @@ async fn collect(
     limits: BodyLimits,
     reservation: &mut Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
-    let (limit_bytes, started) = (limits.bytes, Instant::now());
+    let (limit_bytes, mut first_wait) = (limits.bytes, None);
     let mut next_chunk = async || {
+        // Most bodies have arrived with their head, and need no timer.
+        if let Some(chunk) = payload.next().now_or_never() {
+            return Ok(chunk);
+        }
         let deadline = match limits.timeout {
-            BodyTimeout::Total(timeout) => started + timeout,
+            BodyTimeout::Total(timeout) => *first_wait.get_or_insert_with(Instant::now) + timeout,
             BodyTimeout::Stall(timeout) => Instant::now() + timeout,
         };
         let chunk = timeout_at(deadline, payload.next()).await;

@@ -6,15 +6,18 @@
 //! connection with an unread body cannot be reused. The steps are a wrapper function because
 //! middleware would box one more future for each request.
 
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use actix_http::ConnectionType;
 use actix_web::body::{BodySize, MessageBody};
+use actix_web::dev::{Payload, ServiceRequest, ServiceResponse};
 use actix_web::http::header::{HeaderValue, RETRY_AFTER};
 use actix_web::http::{Method, StatusCode, Version};
-use actix_web::web::{self, Data, Payload};
 use actix_web::{HttpRequest, HttpResponse};
+use futures::future::LocalBoxFuture;
+use prometheus::{Histogram, IntCounter};
 use tokio::time::Instant;
 
 use super::access::{self, Caller};
@@ -32,16 +35,24 @@ use crate::metrics::Metrics;
 /// Some clients read the response only after sending the whole body.
 const DRAIN_FACTOR: usize = 4;
 
+/// A body above this size takes milliseconds to parse, so it waits for a turn of its own.
+const LARGE_BODY_BYTES: usize = 256 << 10;
+
 /// An async function that answers a [`Request`].
 pub(super) trait Handler:
-    AsyncFn(&Request<'_>) -> Result<HttpResponse, ApiError> + Clone + 'static
+    AsyncFn(&Request<'_>) -> Result<HttpResponse, ApiError> + 'static
 {
 }
 
-impl<H> Handler for H where
-    H: AsyncFn(&Request<'_>) -> Result<HttpResponse, ApiError> + Clone + 'static
-{
-}
+impl<H> Handler for H where H: AsyncFn(&Request<'_>) -> Result<HttpResponse, ApiError> + 'static {}
+
+/// Answers the requests of one entry of the route table.
+pub(super) type RouteService = Rc<
+    dyn Fn(
+        ServiceRequest,
+        Rc<Worker>,
+    ) -> LocalBoxFuture<'static, actix_web::Result<ServiceResponse>>,
+>;
 
 /// The kind of body that a route receives. It selects the size limit and the memory budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,39 +69,53 @@ pub(super) enum BodyKind {
 }
 
 /// The settings for the requests of one handler.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(super) struct Endpoint {
     /// `None` if the handler answers requests with an unknown path or method.
-    pub(super) route: Option<Route>,
+    route: Option<Route>,
     /// The `route` label in the request metrics.
-    pub(super) label: Rc<str>,
-    pub(super) body: BodyKind,
+    label: String,
+    body: BodyKind,
+    /// The series that this endpoint has used, by method and status. Finding a series by its labels
+    /// takes a hash and a lock.
+    counters: RefCell<Vec<((&'static str, StatusCode), IntCounter)>>,
+    latency: OnceCell<Histogram>,
 }
 
 impl Endpoint {
-    /// Returns an actix-web route that authorizes the request, reads the body, calls `handler`,
-    /// turns an error into a response, and records metrics.
-    pub(super) fn to(self, handler: impl Handler) -> actix_web::Route {
-        web::to(
-            move |http: HttpRequest, payload: Payload, worker: Data<Worker>| {
-                let (this, handler) = (self.clone(), handler.clone());
-                async move {
-                    let started = Instant::now();
-                    let result = this.call(handler, &http, payload, &worker).await;
-                    let response = this.finish(result, &http, &worker.shared);
-                    if let Some(router) = worker.router() {
-                        let metrics = router.handle().metrics();
-                        this.record(metrics, http.method(), response.status(), started.elapsed());
-                    }
-                    response
+    pub(super) fn new(route: Option<Route>, label: String, body: BodyKind) -> Self {
+        Self {
+            route,
+            label,
+            body,
+            counters: RefCell::default(),
+            latency: OnceCell::new(),
+        }
+    }
+
+    /// Returns a service that authorizes the request, reads the body, calls `handler`, turns an
+    /// error into a response, and records metrics.
+    pub(super) fn to(self, handler: impl Handler) -> RouteService {
+        let parts = Rc::new((self, handler));
+        Rc::new(move |request, worker| {
+            let parts = parts.clone();
+            Box::pin(async move {
+                let ((this, handler), started) = (&*parts, Instant::now());
+                let (http, payload) = request.into_parts();
+                let result = this.call(handler, &http, payload, &worker).await;
+                let response = this.finish(result, &http, &worker.shared);
+                if let Some(router) = worker.router() {
+                    let metrics = router.handle().metrics();
+                    this.record(metrics, http.method(), response.status(), started.elapsed());
                 }
-            },
-        )
+                Ok(ServiceResponse::new(http, response))
+            })
+        })
     }
 
     async fn call(
         &self,
-        handler: impl Handler,
+        handler: &impl Handler,
         http: &HttpRequest,
         payload: Payload,
         worker: &Worker,
@@ -105,6 +130,9 @@ impl Endpoint {
         let body = body::read(http.headers(), payload, limits, &mut reservation).await?;
         if self.body == BodyKind::Client && !body.is_empty() {
             body::check_encoding(http.headers())?;
+        }
+        if body.len() > LARGE_BODY_BYTES {
+            worker.await_turn().await;
         }
         let Some(router) = worker.router() else {
             return operator::while_loading(http);
@@ -174,9 +202,16 @@ impl Endpoint {
     }
 
     fn record(&self, metrics: &Metrics, method: &Method, status: StatusCode, elapsed: Duration) {
-        let labels = [&*self.label, method_label(method), status.as_str()];
-        metrics.requests.with_label_values(&labels).inc();
-        let latency = metrics.latency.with_label_values(&[&*self.label]);
+        let (key, mut counters) = ((method_label(method), status), self.counters.borrow_mut());
+        let index = counters.iter().position(|(known, _)| *known == key);
+        let index = index.unwrap_or_else(|| {
+            let labels = [&self.label, key.0, status.as_str()];
+            counters.push((key, metrics.requests.with_label_values(&labels)));
+            counters.len() - 1
+        });
+        counters[index].1.inc();
+        let latency =
+            (self.latency).get_or_init(|| metrics.latency.with_label_values(&[&self.label]));
         latency.observe(elapsed.as_secs_f64());
     }
 

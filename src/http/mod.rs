@@ -16,6 +16,7 @@
 //! | `handlers` | one function for each route and method |
 //! | `route`, `routes`, `series` | the routes; their handlers; the request metrics that start at 0 |
 //! | `acceptor` | telling links, peers' calls and clients apart; their connection slots |
+//! | `inline` | serving some connections on the actors' thread |
 //! | `connection`, `cors`, [`server`] | timeouts on each connection; the listener and its workers |
 
 mod acceptor;
@@ -29,6 +30,7 @@ mod credential_metrics;
 mod endpoint;
 mod error;
 mod handlers;
+mod inline;
 mod json;
 #[cfg(test)]
 mod openapi;

@@ -1,18 +1,18 @@
 //! The route table, which gives each [`Route`] its handler.
 //!
-//! Guard functions match the raw path. actix-web's patterns are not used, because they match the
-//! percent-decoded path, and the contract's paths are literal: `/%76iew` is not `/view`. They would
-//! also run a regular expression on every request for a key.
+//! The table matches the raw path. actix-web's router is not used, because it matches the
+//! percent-decoded path, and the contract's paths are literal: `/%76iew` is not `/view`.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use actix_web::HttpResponse;
-use actix_web::guard::{self, Guard};
+use actix_web::dev::{RequestHead, ServiceRequest, fn_service};
 use actix_web::http::Method;
 use actix_web::http::header::HeaderValue;
-use actix_web::web::{self, Data, ServiceConfig};
+use actix_web::web::ServiceConfig;
 
-use super::endpoint::{BodyKind, Endpoint};
+use super::endpoint::{BodyKind, Endpoint, RouteService};
 use super::error::ApiError;
 use super::handlers::{console, keys, list, operator, peer, readiness, shard, view, watch};
 use super::request::Request;
@@ -29,35 +29,30 @@ pub fn configure(config: &mut ServiceConfig, router: Router, shared: SharedState
 
 /// Like [`configure`], for a worker whose node may not have started yet.
 pub(super) fn configure_worker(config: &mut ServiceConfig, worker: Worker) {
-    config.app_data(Data::new(worker));
-    for route in Route::ALL {
-        let scope = web::scope("").guard(request_guard(route, Some(route.methods())));
-        config.service(scope.default_service(handler(route)));
-    }
+    let served = Route::ALL.map(|route| (Guard::new(route, Some(route.methods())), handler(route)));
     let paths = Route::ALL.chunk_by(|a, b| a.pattern() == b.pattern());
     // For every request but a browser's, `/` is an unknown path.
-    for routes in paths.filter(|routes| routes[0] != Route::Console) {
-        let scope = web::scope("").guard(request_guard(routes[0], None));
-        config.service(scope.default_service(wrong_method(routes)));
-    }
-    let unknown_path = Endpoint {
-        route: None,
-        label: "other".into(),
-        body: BodyKind::Ignored,
-    };
-    config.default_service(unknown_path.to(no_such_route));
+    let paths = paths.filter(|routes| routes[0] != Route::Console);
+    let refused = paths.map(|routes| (Guard::new(routes[0], None), wrong_method(routes)));
+    let table: Rc<[_]> = served.into_iter().chain(refused).collect();
+    let unknown_path = Endpoint::new(None, "other".into(), BodyKind::Ignored).to(no_such_route);
+    let worker = Rc::new(worker);
+    config.default_service(fn_service(move |request: ServiceRequest| {
+        let entry = table
+            .iter()
+            .find(|(guard, _)| guard.matches(request.head()));
+        let service = entry.map_or(&unknown_path, |(_, service)| service);
+        service(request, worker.clone())
+    }));
 }
 
-fn handler(route: Route) -> actix_web::Route {
-    let endpoint = Endpoint {
-        route: Some(route),
-        label: route.label().into(),
-        body: match route {
-            Route::Peer(Call::Forward) => BodyKind::Forwarded,
-            Route::Peer(_) => BodyKind::Peer,
-            _ => BodyKind::Client,
-        },
+fn handler(route: Route) -> RouteService {
+    let body = match route {
+        Route::Peer(Call::Forward) => BodyKind::Forwarded,
+        Route::Peer(_) => BodyKind::Peer,
+        _ => BodyKind::Client,
     };
+    let endpoint = Endpoint::new(Some(route), route.label(), body);
     match route {
         Route::ReadKey => endpoint.to(keys::read),
         Route::WriteKey => endpoint.to(keys::write),
@@ -90,7 +85,7 @@ fn handler(route: Route) -> actix_web::Route {
 }
 
 /// Returns the handler for all other methods on the path that `routes` share.
-fn wrong_method(routes: &[Route]) -> actix_web::Route {
+fn wrong_method(routes: &[Route]) -> RouteService {
     let methods = routes.iter().flat_map(|route| route.methods());
     let methods: Vec<&str> = methods.map(Method::as_str).collect();
     let allow = HeaderValue::try_from(methods.join(", ")).expect("method names are ASCII");
@@ -99,11 +94,7 @@ fn wrong_method(routes: &[Route]) -> actix_web::Route {
         Route::ListKeys => ApiError::NoSuchRoute,
         _ => ApiError::MethodNotAllowed { allow },
     };
-    let endpoint = Endpoint {
-        route: None,
-        label: routes[0].label().into(),
-        body: BodyKind::Client,
-    };
+    let endpoint = Endpoint::new(None, routes[0].label(), BodyKind::Client);
     endpoint.to(async move |_: &Request<'_>| Err(error.clone()))
 }
 
@@ -111,15 +102,28 @@ async fn no_such_route(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
     Err(ApiError::NoSuchRoute)
 }
 
-/// Returns a guard for the path of `route` and for `methods`. `None` stands for any method.
-fn request_guard(route: Route, methods: Option<&'static [Method]>) -> impl Guard {
-    let pattern = PathPattern::new(&route.pattern());
-    guard::fn_guard(move |context| {
-        let head = context.head();
-        methods.is_none_or(|it| it.contains(&head.method))
-            && pattern.matches(head.uri.path())
-            && (route != Route::Console || console::accepts_html(&head.headers))
-    })
+/// Selects the requests for the path of a route.
+struct Guard {
+    pattern: PathPattern,
+    /// `None` stands for any method.
+    methods: Option<&'static [Method]>,
+    needs_html: bool,
+}
+
+impl Guard {
+    fn new(route: Route, methods: Option<&'static [Method]>) -> Self {
+        Self {
+            pattern: PathPattern::new(&route.pattern()),
+            methods,
+            needs_html: route == Route::Console,
+        }
+    }
+
+    fn matches(&self, head: &RequestHead) -> bool {
+        self.methods.is_none_or(|it| it.contains(&head.method))
+            && self.pattern.matches(head.uri.path())
+            && (!self.needs_html || console::accepts_html(&head.headers))
+    }
 }
 
 /// A parsed [`Route::pattern`]. Each variant holds the part before the parameter.

@@ -4,20 +4,26 @@
 //! cannot wrap the accepted socket in a `Connection`.
 
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
+use std::rc::Rc;
 use std::time::Duration;
 
 use actix_http::{HttpService, KeepAlive, Request};
-use actix_server::Server;
-use actix_service::{Service, ServiceFactoryExt, apply_fn_factory, fn_service, map_config};
+use actix_server::{GracefulShutdownSignal, Server};
+use actix_service::{
+    Service, ServiceFactory, apply_fn_factory, fn_factory, fn_service, map_config,
+};
 use actix_web::App;
 use actix_web::dev::AppConfig;
 use actix_web::middleware::Condition;
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
 use tokio::net::TcpStream;
 
-use super::acceptor::Acceptor;
+use super::acceptor::{Acceptor, Admitted};
 use super::connection::{Connection, ConnectionState};
 use super::cors;
+use super::inline::InlineThread;
 use super::routes;
 use super::state::{SharedState, Worker};
 use crate::config::Settings;
@@ -25,8 +31,21 @@ use crate::security::tokens::TokenCache;
 use crate::service::Router;
 use crate::transport::stream::Stream;
 
-/// Serves HTTP on `listener`. Each worker thread calls `new_router` until it has a router. Without
-/// one, it answers `/health` and refuses all other requests because the replica is starting.
+/// Serves the requests of a connection on one thread, until the connection ends.
+type ConnectionService = Rc<dyn Fn(Admitted, SocketAddr) -> LocalBoxFuture<'static, ()>>;
+
+/// The parts from which each thread builds its own [`ConnectionService`].
+#[derive(Clone)]
+struct ServiceParts<R> {
+    new_router: R,
+    shared: SharedState,
+    allowed_origins: Vec<String>,
+    stopping: GracefulShutdownSignal,
+}
+
+/// Serves HTTP on `listener`, with worker threads and with the current thread, which must be the
+/// actors'. Each thread calls `new_router` until it has a router. Without one, it answers `/health`
+/// and refuses all other requests because the replica is starting.
 ///
 /// # Errors
 /// If the listener cannot be used.
@@ -37,45 +56,94 @@ pub fn serve(
     mut shared: SharedState,
     new_router: impl Fn() -> Option<Router> + Clone + Send + 'static,
 ) -> io::Result<Server> {
-    let (limits, origins) = (settings.limits, settings.allowed_origins.clone());
-    let workers = acceptor.limits().workers;
+    let limits = *acceptor.limits();
     shared.acceptor = Some(acceptor.clone());
     let server = Server::build()
-        .workers(workers)
-        .max_concurrent_connections(acceptor.limits().total().div_ceil(workers))
+        .workers(limits.workers)
+        .max_concurrent_connections(limits.total().div_ceil(limits.workers))
         .disable_signals();
-    let stopping = server.graceful_shutdown_signal();
-    let service = move || {
-        let (acceptor, stopping) = (acceptor.clone(), stopping.clone());
-        let stopped = move || {
-            let stopping = stopping.clone();
-            async move { stopping.notified().await }
+    let parts = ServiceParts {
+        new_router,
+        shared,
+        allowed_origins: settings.allowed_origins.clone(),
+        stopping: server.graceful_shutdown_signal(),
+    };
+    let (inline, transfers) = InlineThread::with_places(limits.inline);
+    actix_rt::spawn(parts.clone().build().then(async |service| {
+        if let Ok(service) = service {
+            transfers.serve(&*service).await;
+        }
+    }));
+    let worker = move || {
+        let (parts, acceptor, inline) = (parts.clone(), acceptor.clone(), inline.clone());
+        fn_factory(move || {
+            let (parts, acceptor, inline) = (parts.clone(), acceptor.clone(), inline.clone());
+            async move {
+                let thread = Rc::new(WorkerThread {
+                    stopping: parts.stopping.clone(),
+                    service: parts.build().await?,
+                    acceptor,
+                    inline,
+                });
+                Ok::<_, ()>(fn_service(move |socket| thread.clone().accept(socket)))
+            }
+        })
+    };
+    Ok(server.listen("http", listener, worker)?.run())
+}
+
+/// The state with which a worker thread takes new connections.
+struct WorkerThread {
+    acceptor: Acceptor,
+    inline: InlineThread,
+    service: ConnectionService,
+    stopping: GracefulShutdownSignal,
+}
+
+impl WorkerThread {
+    /// Admits a connection, and serves it here unless the actors' thread has room for it.
+    async fn accept(self: Rc<Self>, socket: TcpStream) -> Result<(), ()> {
+        let mut peer = socket.peer_addr().map_err(drop)?;
+        // A dual-stack listener reports an IPv4 client with a mapped IPv6 address.
+        peer.set_ip(peer.ip().to_canonical());
+        let admitted = tokio::select! {
+            biased;
+            admitted = self.acceptor.admit(socket, peer.ip()) => admitted.ok_or(())?,
+            () = self.stopping.notified() => return Err(()),
         };
-        let worker = Worker::new(new_router.clone(), shared.clone());
+        if let Some(admitted) = self.inline.offer(admitted, peer).await {
+            (self.service)(admitted, peer).await;
+        }
+        Ok(())
+    }
+}
+
+impl<R: Fn() -> Option<Router> + 'static> ServiceParts<R> {
+    async fn build(self) -> Result<ConnectionService, ()> {
+        let (origins, stopping) = (&self.allowed_origins, self.stopping);
+        let client_timeout = Duration::from_millis(self.shared.limits.client_timeout_ms);
+        let worker = Worker::new(self.new_router, self.shared);
         let app = App::new()
-            .wrap(Condition::new(
-                !origins.is_empty(),
-                cors::allowing(&origins),
-            ))
+            .wrap(Condition::new(!origins.is_empty(), cors::allowing(origins)))
             .configure(|config| routes::configure_worker(config, worker));
         let app = map_config(app, |()| AppConfig::default());
         let app = apply_fn_factory(app, |request: Request, app: &_| {
             let state = request.conn_data::<ConnectionState>().cloned();
             state.iter().for_each(ConnectionState::begin_request);
-            let response = Service::call(app, request);
-            async move {
-                let response = response.await;
+            Service::call(app, request).inspect(move |_| {
                 state.iter().for_each(ConnectionState::end_request);
-                response
-            }
+            })
         });
         let http = HttpService::build()
-            .graceful_shutdown_signal(stopped.clone())
+            .graceful_shutdown_signal(move || {
+                let stopping = stopping.clone();
+                async move { stopping.notified().await }
+            })
             // `Connection` enforces the idle and head timeouts.
             .keep_alive(KeepAlive::Os)
             .client_request_timeout(Duration::ZERO)
             // A rejected client may keep writing for this long before it reads the response.
-            .client_disconnect_timeout(Duration::from_millis(limits.client_timeout_ms))
+            .client_disconnect_timeout(client_timeout)
             // Cancel the request of a client that has disconnected, even if it is parked.
             .h1_allow_half_closed(false)
             .on_connect_ext(|connection: &Connection<Stream>, data| {
@@ -83,20 +151,10 @@ pub fn serve(
                 data.insert(TokenCache::default());
             })
             .h1(app);
-        fn_service(move |stream: TcpStream| {
-            let (acceptor, stopped) = (acceptor.clone(), stopped());
-            async move {
-                let mut peer = stream.peer_addr().map_err(drop)?;
-                // A dual-stack listener reports an IPv4 client with a mapped IPv6 address.
-                peer.set_ip(peer.ip().to_canonical());
-                tokio::select! {
-                    biased;
-                    admitted = acceptor.admit(stream, peer.ip()) => Ok((admitted.ok_or(())?, Some(peer))),
-                    () = stopped => Err(()),
-                }
-            }
-        })
-        .and_then(http.map_err(drop))
-    };
-    Ok(server.listen("http", listener, service)?.run())
+        let http = http.new_service(()).await?;
+        Ok(Rc::new(move |admitted: Admitted, peer| {
+            let connection = http.call((admitted.into(), Some(peer)));
+            connection.map(drop).boxed_local()
+        }))
+    }
 }

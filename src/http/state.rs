@@ -2,6 +2,8 @@
 
 use std::cell::OnceCell;
 
+use tokio::sync::Mutex;
+
 use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
 use crate::config::Limits;
@@ -53,10 +55,11 @@ impl SharedState {
     }
 }
 
-/// The state of one HTTP worker thread, which actix-web stores as application data.
+/// The state of one thread that serves HTTP.
 pub(super) struct Worker {
     router: OnceCell<Router>,
     new_router: Box<dyn Fn() -> Option<Router>>,
+    turn: Mutex<()>,
     pub(super) shared: SharedState,
 }
 
@@ -69,8 +72,16 @@ impl Worker {
         Self {
             router: OnceCell::new(),
             new_router: Box::new(new_router),
+            turn: Mutex::new(()),
             shared,
         }
+    }
+
+    /// Waits until the thread's other tasks have run since the previous caller went on. Long steps
+    /// of several requests then cannot add up and delay the actors' heartbeats.
+    pub(super) async fn await_turn(&self) {
+        let _turn = self.turn.lock().await;
+        tokio::task::yield_now().await;
     }
 
     /// Returns this thread's router, or `None` while the node is loading its data directory and has

@@ -101,6 +101,7 @@ impl FileBudget {
             waiting: share(full.waiting),
             overflow: share(full.overflow),
             workers,
+            inline: settings.limits.inline_connections(cores),
         };
         // Descriptors beyond all shares let the pools of a large cluster keep their connections.
         let surplus = limit - reserved - SHARES - available;

@@ -20,6 +20,7 @@
 //! A client's JSON library may re-encode the metadata. The parser therefore accepts integers as
 //! doubles ([`JsonInteger`]), `[]` for an empty object, and `null` for an empty or absent field.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -166,10 +167,10 @@ fn push_clock(json: &mut String, clock: &Clock) {
 /// The fields of the JSON form, before validation. `Deserialize` is implemented manually because
 /// the derived implementation would also accept an array of positional fields.
 #[derive(Default)]
-struct RawMetadata {
+struct RawMetadata<'a> {
     timestamp: Option<RawTimestamp>,
     base: Option<JsonInteger>,
-    clocks: Option<Pairs<Pairs<JsonInteger>>>,
+    clocks: Option<Pairs<'a, Pairs<'a, JsonInteger>>>,
     read: Option<JsonInteger>,
 }
 
@@ -191,15 +192,20 @@ enum Field {
 }
 
 /// The fields of a JSON object in input order. Duplicates are kept so that they can be rejected.
-struct Pairs<V>(Vec<(String, V)>);
+struct Pairs<'a, V>(Vec<(Name<'a>, V)>);
 
-impl<V> Default for Pairs<V> {
+/// The name of a field, borrowed from the input unless it contains escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl<V> Default for Pairs<'_, V> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl RawMetadata {
+impl RawMetadata<'_> {
     fn validate(self) -> Result<Metadata, MalformedMetadata> {
         let mut ranges = self.clocks.unwrap_or_default().0;
         // A shard range without entries adds nothing, so its name is not validated.
@@ -228,9 +234,9 @@ impl RawMetadata {
             })?;
         // Allocate the exact size: a version written with this metadata keeps the vector alive.
         let mut clock = Vec::with_capacity(entries);
-        for (range, writers) in ranges {
+        for (Name(range), writers) in ranges {
             let range: ShardRange = range.parse().map_err(malformed)?;
-            for (label, JsonInteger(number)) in writers.0 {
+            for (Name(label), JsonInteger(number)) in writers.0 {
                 let writer = Writer::parse(range, &label).map_err(malformed)?;
                 clock.push((writer, parse_timestamp(number)?));
             }
@@ -272,7 +278,7 @@ fn malformed(error: impl fmt::Display) -> MalformedMetadata {
     MalformedMetadata(error.to_string())
 }
 
-impl<'de> Deserialize<'de> for RawMetadata {
+impl<'de> Deserialize<'de> for RawMetadata<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(RawMetadataVisitor)
     }
@@ -281,13 +287,13 @@ impl<'de> Deserialize<'de> for RawMetadata {
 struct RawMetadataVisitor;
 
 impl<'de> Visitor<'de> for RawMetadataVisitor {
-    type Value = RawMetadata;
+    type Value = RawMetadata<'de>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object with the members stamp, base and clocks")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<RawMetadata, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut raw = RawMetadata::default();
         while let Some(name) = map.next_key()? {
             match name {
@@ -304,7 +310,7 @@ impl<'de> Visitor<'de> for RawMetadataVisitor {
         Ok(raw)
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<RawMetadata, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Self::Value, A::Error> {
         empty_object(items)
     }
 }
@@ -317,7 +323,7 @@ fn empty_object<'de, T: Default, A: SeqAccess<'de>>(mut items: A) -> Result<T, A
     }
 }
 
-impl<'de, V: Deserialize<'de>> Deserialize<'de> for Pairs<V> {
+impl<'de, V: Deserialize<'de>> Deserialize<'de> for Pairs<'de, V> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(PairsVisitor(PhantomData))
     }
@@ -326,13 +332,13 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for Pairs<V> {
 struct PairsVisitor<V>(PhantomData<V>);
 
 impl<'de, V: Deserialize<'de>> Visitor<'de> for PairsVisitor<V> {
-    type Value = Pairs<V>;
+    type Value = Pairs<'de, V>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Pairs<V>, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let mut pairs = Vec::new();
         while let Some(pair) = map.next_entry()? {
             pairs.push(pair);
@@ -340,11 +346,11 @@ impl<'de, V: Deserialize<'de>> Visitor<'de> for PairsVisitor<V> {
         Ok(Pairs(pairs))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Pairs<V>, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Self::Value, A::Error> {
         empty_object(items)
     }
 
-    fn visit_unit<E>(self) -> Result<Pairs<V>, E> {
+    fn visit_unit<E>(self) -> Result<Self::Value, E> {
         Ok(Pairs::default())
     }
 }

@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::ParseIdError;
 use super::host::HostId;
+use super::{ParseIdError, prints_as};
 
 /// The `HOST:PORT` at which peers reach a node. Addresses sort by host, IPv4 first, then by port.
 ///
@@ -67,7 +67,7 @@ impl Address {
             None => Self::parse(text, HostId::from_name)?,
         };
         let is_known = parsed.host().is_some_and(|host| host.name().is_some());
-        let is_canonical = parsed.to_string() == text || parsed.socket().is_none() && !is_known;
+        let is_canonical = prints_as(&parsed, text) || parsed.socket().is_none() && !is_known;
         is_canonical.then_some(parsed).ok_or_else(error)
     }
 
@@ -157,14 +157,23 @@ impl fmt::Display for Address {
         }
         // The same output as the standard library's, but faster. Each entry of client metadata
         // prints an address.
-        let mut digits = itoa::Buffer::new();
-        let mut text = String::with_capacity("255.255.255.255:65535".len());
-        for (octet, end) in self.low.to_be_bytes().into_iter().zip([".", ".", ".", ":"]) {
-            text.push_str(digits.format(octet));
-            text.push_str(end);
+        let (mut text, mut length) = ([0; "255.255.255.255:65535".len()], 0);
+        let mut push = |number: u16, end: &[u8]| {
+            for byte in itoa::Buffer::new()
+                .format(number)
+                .as_bytes()
+                .iter()
+                .chain(end)
+            {
+                text[length] = *byte;
+                length += 1;
+            }
+        };
+        for (octet, end) in self.low.to_be_bytes().into_iter().zip(b"...:") {
+            push(octet.into(), &[*end]);
         }
-        text.push_str(digits.format(self.port()));
-        f.pad(&text)
+        push(self.port(), &[]);
+        f.pad(str::from_utf8(&text[..length]).map_err(|_| fmt::Error)?)
     }
 }
 

@@ -11,7 +11,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::{Address, ParseIdError, ShardId};
+use crate::core::id::{Address, ParseIdError, ShardId, prints_as};
 
 /// A node that belongs to the cluster, up or down, identified by its address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -134,7 +134,7 @@ impl FromStr for Generation {
     fn from_str(text: &str) -> Result<Self, ParseIdError> {
         let error = || ParseIdError::new(text, EXPECTED_GENERATION);
         let value = u64::from_str_radix(text, 16).map_err(|_| error())?;
-        if value != 0 && format!("{value:x}") == text {
+        if value != 0 && prints_as(&Self(value), text) {
             Self::try_from(value)
         } else {
             Err(error())
@@ -217,7 +217,7 @@ impl FromStr for ShardRange {
         });
         numbers
             .and_then(|numbers| Self::try_from(numbers).ok())
-            .filter(|range| range.to_string() == text)
+            .filter(|range| prints_as(range, text))
             .ok_or_else(|| ParseIdError::new(text, EXPECTED_RANGE))
     }
 }

@@ -150,10 +150,7 @@ impl Secured {
     }
 
     /// Sends a request over TLS. Returns the remote end and the admitted connection.
-    async fn admit(
-        &self,
-        config: Arc<ClientConfig>,
-    ) -> (TlsStream<TcpStream>, Option<Connection<Stream>>) {
+    async fn admit(&self, config: Arc<ClientConfig>) -> (TlsStream<TcpStream>, Option<Admitted>) {
         let (remote, socket) = connection(b"").await;
         let request = async {
             let name = "localhost".try_into().unwrap();
@@ -177,7 +174,7 @@ fn client_hello(config: Arc<ClientConfig>) -> Vec<u8> {
 async fn a_full_server_admits_only_proven_peers_and_refuses_clients_over_tls() {
     let mut server = Secured::new();
     let (_remote, client) = server.admit(server.client.clone()).await;
-    assert_eq!(client.as_ref().unwrap().state().channel(), Channel::Tls);
+    assert_eq!(client.as_ref().unwrap().channel, Channel::Tls);
     let _waiting = server.acceptor.take_place();
 
     let (mut remote, refused) = server.admit(server.client.clone()).await;
@@ -196,7 +193,7 @@ async fn a_full_server_admits_only_proven_peers_and_refuses_clients_over_tls() {
     }
 
     let (_remote, call) = server.admit(server.peer(Purpose::Calls)).await;
-    assert_eq!(call.unwrap().state().channel(), Channel::Peer);
+    assert_eq!(call.unwrap().channel, Channel::Peer);
     let (_remote, link) = server.admit(server.peer(Purpose::Link)).await;
     assert!(link.is_none() && server.links.try_recv().unwrap().is_tls());
 }
