@@ -3,6 +3,7 @@
 use std::env;
 use std::process::Command;
 
+use crate::support::replica::WORKERS_ONLY;
 use crate::support::{Process, Replica, TIMEOUT, secured_mode, slots};
 
 /// The modules of `tests/node_api/` that every `cargo test` repeats with security. The others take
@@ -20,6 +21,8 @@ fn the_core_of_the_contract_holds_with_everything_switched_on() {
     filters.push(GUARD.to_owned());
     let mut command = Command::new(env::current_exe().unwrap());
     command.env(secured_mode::VARIABLE, "1");
+    // Most tests open so few connections that the actors' thread would serve them all.
+    command.env(WORKERS_ONLY, "1");
     // The new process has its own slots, so it must leave room for the tests of this one.
     command.arg("--test-threads=3").args(&filters);
     let finished = Process::spawn(command).finish_within(20 * TIMEOUT);

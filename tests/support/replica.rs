@@ -19,6 +19,9 @@ use super::secured_mode::Secured;
 use super::waiting::{TIMEOUT, eventually};
 use super::{ports, requests};
 
+/// If this variable is set, worker threads serve all connections of the replicas.
+pub(crate) const WORKERS_ONLY: &str = "CAUSET_TEST_WORKERS_ONLY";
+
 /// The address and settings of a replica that has not been started yet.
 #[derive(Debug)]
 pub(crate) struct ReplicaBuilder {
@@ -110,6 +113,9 @@ impl ReplicaBuilder {
         command.env("SOCKET_ADDRESS", self.address.to_string());
         if let Some(view) = &self.view {
             command.env("VIEW", view);
+        }
+        if std::env::var_os(WORKERS_ONLY).is_some() {
+            command.env("CAUSET_INLINE_CONNECTIONS", "0");
         }
         command.envs(self.variables.iter().cloned());
         if let Some(listen) = self.listen {

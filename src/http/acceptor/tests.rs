@@ -10,6 +10,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::*;
+use crate::http::inline::InlineThread;
 use crate::security::certificate::Certificate;
 use crate::security::crypto;
 use crate::security::file::FileSource;
@@ -44,6 +45,27 @@ async fn connection(bytes: &[u8]) -> (TcpStream, TcpStream) {
     let mut remote = remote.await.unwrap();
     remote.write_all(bytes).await.unwrap();
     (remote, listener.accept().await.unwrap().0)
+}
+
+#[actix_rt::test]
+async fn the_actors_thread_takes_connections_only_while_it_has_a_place() {
+    let (acceptor, _links) = smallest();
+    let (inline, transfers) = InlineThread::with_places(1);
+    actix_rt::spawn(transfers.serve(async |mut admitted: Admitted, _| {
+        tokio::io::copy(&mut admitted.stream, &mut tokio::io::sink()).await
+    }));
+    let peer = (SENDER, 1).into();
+    let ((first_remote, first), (second_remote, second)) =
+        (connection(REQUEST).await, connection(CALL).await);
+    let first = acceptor.admit(first, SENDER).await.unwrap();
+    let second = acceptor.admit(second, SENDER).await.unwrap();
+
+    let mut first = pin!(inline.offer(first, peer));
+    assert!(futures::poll!(&mut first).is_pending());
+    let second = inline.offer(second, peer).await.expect("no place is free");
+    drop((first_remote, second_remote));
+    assert!(first.await.is_none());
+    assert!(inline.offer(second, peer).await.is_none());
 }
 
 #[tokio::test]
