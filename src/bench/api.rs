@@ -15,17 +15,10 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::keys::digits;
+use super::keys::{Operation, digits};
 use super::settings::Api;
 
 const ENCODED_IN_KEYS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
-    Read,
-    Write,
-    Delete,
-}
 
 /// The parts of a request that belong to its session.
 #[derive(Debug, Clone, Copy)]

@@ -2,9 +2,8 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::api::Operation;
 use super::error::BenchError;
-use super::keys::NUMBER_DIGITS;
+use super::keys::{NUMBER_DIGITS, Operation};
 use super::session::Session;
 use super::settings::Settings;
 

@@ -4,7 +4,6 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rand_distr::Zipf;
 
-use super::api::Operation;
 use super::settings::Distribution;
 
 /// A key is the prefix and a number with this many digits, so all keys have the same length.
@@ -12,6 +11,13 @@ pub(crate) const NUMBER_DIGITS: usize = 16;
 
 /// The skew that YCSB uses, so that results can be compared with published ones.
 const ZIPF_EXPONENT: f64 = 0.99;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operation {
+    Read,
+    Write,
+    Delete,
+}
 
 /// Returns a prefix that no other run is likely to use, such as `bench-3fa91c/`.
 pub(crate) fn fresh_prefix() -> String {

@@ -10,9 +10,10 @@ use std::time::Duration;
 use fixedbitset::FixedBitSet;
 use rand::distr::{Alphanumeric, SampleString};
 
-use super::api::{Operation, Requests};
+use super::api::Requests;
 use super::checks::check_and_connect;
 use super::error::BenchError;
+use super::keys::Operation;
 use super::load::Load;
 use super::session::{Node, Session};
 use super::settings::Settings;

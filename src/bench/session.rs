@@ -7,9 +7,10 @@ use std::time::Duration;
 use fixedbitset::FixedBitSet;
 use tokio::time::{Instant, sleep};
 
-use super::api::{Operation, Requests, Search, Sender, metadata_of};
+use super::api::{Requests, Search, Sender, metadata_of};
 use super::connection::{Connection, REQUEST_TIMEOUT};
 use super::error::BenchError;
+use super::keys::Operation;
 use super::settings::{Api, Settings};
 use crate::admin_client::{
     AdminError, Credentials, Denial, Endpoint, NodeConnector, RequestError, Response,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-use super::api::Operation;
+use super::keys::Operation;
 
 /// Further reasons for failures are counted together, because a server chooses their texts.
 const REASONS_MAX: usize = 10;
