@@ -158,9 +158,8 @@ impl Handler<Mail<ApplyWrites>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ApplyWrites>, _: &mut Context<Self>) {
-        for write in self.open_mutation(mail).writes {
-            self.versions.apply(write);
-        }
+        let writes = self.open_mutation(mail).writes;
+        self.versions.apply_all(writes);
         self.serve_feeds();
         self.report_sizes();
     }
@@ -216,10 +215,8 @@ impl Handler<Mail<ReadKey>> for Store {
     fn handle(&mut self, mail: Mail<ReadKey>, _: &mut Context<Self>) {
         let ReadKey { key, now, reply } = mail.open();
         reply.send(match self.versions.get(&key) {
-            Some(version) if version.value_at(now).is_some() => {
-                ClientOutcome::Found(version.clone())
-            }
-            absent => ClientOutcome::Absent(absent.cloned()),
+            Some(version) if version.value_at(now).is_some() => ClientOutcome::Found(version),
+            absent => ClientOutcome::Absent(absent),
         });
     }
 }
@@ -231,12 +228,14 @@ impl Handler<Mail<CheckCondition>> for Store {
         let check = mail.open();
         let write = &check.write;
         let current = self.versions.get(&write.key);
-        let live = current.filter(|version| version.value_at(check.now).is_some());
+        let live = current
+            .as_ref()
+            .filter(|version| version.value_at(check.now).is_some());
         let token = || read_token(&write.key, live.map(|version| version.id));
         if write.if_unchanged.is_some_and(|read| read != token()) {
-            check.reply.send(ClientOutcome::Conflict(current.cloned()));
+            check.reply.send(ClientOutcome::Conflict(current));
         } else if write.value.is_none() && live.is_none() {
-            check.reply.send(ClientOutcome::Absent(current.cloned()));
+            check.reply.send(ClientOutcome::Absent(current));
         } else {
             self.parts
                 .condition_confirmed
@@ -317,6 +316,7 @@ impl Handler<Mail<CollectGarbage>> for Store {
             expire_upto,
             recent_writers,
             gc_horizon,
+            stable_watermark,
             handoff_copies,
         } = mail.open();
         let handoff_keys = self
@@ -326,6 +326,8 @@ impl Handler<Mail<CollectGarbage>> for Store {
         self.parts.metrics.handoff_keys.set(as_gauge(handoff_keys));
         self.versions.expire(expire_upto);
         let collected = self.versions.collect_tombstones(gc_horizon) as u64;
+        self.versions
+            .prune_dependencies(gc_horizon, &stable_watermark);
         self.versions.retain_collected(&recent_writers);
         self.parts.metrics.tombstones_collected.inc_by(collected);
         // This also reports a disk that has filled up while a batch waits for room.

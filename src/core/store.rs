@@ -11,34 +11,44 @@
 //! writes may be applied, and the caller writes the [`StoreChanges`] to disk.
 
 mod changes;
+mod chunked;
 mod expiry;
-mod interning;
+mod ledger;
 mod list;
 mod page;
+mod pruning;
 mod recent_deletes;
 pub mod slot_counters;
 mod snapshot;
+mod sorted_keys;
+mod table;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::hint::black_box;
 use std::sync::Arc;
 
 use self::changes::ChangeLog;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
+use self::ledger::{Ledger, gc_order};
 use self::list::KeyIndex;
 pub use self::list::{ListQuery, ListResult};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
+use self::pruning::PruningPass;
 pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::snapshot::StoreSnapshot;
+pub use self::sorted_keys::SortedKeys;
+use self::table::{KeyHash, Record, SharedParts, VersionTable};
 use crate::core::causality::clock::Clock;
-use crate::core::causality::write::{Content, Version, Write, fingerprint};
+use crate::core::causality::write::{Content, Version, Write, fingerprint, weight};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::{WriteId, Writer};
-use crate::core::sharding::placement::{SLOTS, Slot, slot_of};
+use crate::core::id::writer::Writer;
+use crate::core::sharding::placement::SLOTS;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::interning::Interner;
+
+/// The number of writes whose keys [`Store::apply_all`] loads into the CPU's cache together.
+const PRELOAD_COUNT: usize = 32;
 
 /// The result of applying a write to the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,10 +82,10 @@ pub struct StoreSummary {
 }
 
 impl StoreSummary {
-    fn of(write: &Write) -> Self {
-        let is_live = write.version.content.value().is_some();
-        let hash = || fingerprint(&write.key, Some(write.id()));
-        let (hash, expiring_hash) = match write.version.content {
+    fn of(key: &Key, version: &Version) -> Self {
+        let is_live = version.content.value().is_some();
+        let hash = || fingerprint(key, Some(version.id));
+        let (hash, expiring_hash) = match version.content {
             Content::Value(_) => (hash(), 0),
             Content::Expiring(..) => (0, hash()),
             Content::Tombstone | Content::Expired(_) => (0, 0),
@@ -83,7 +93,7 @@ impl StoreSummary {
         Self {
             keys: u64::from(is_live),
             tombstones: u64::from(!is_live),
-            bytes: write.weight() as u64,
+            bytes: weight(key, version) as u64,
             hash,
             expiring_hash,
         }
@@ -110,7 +120,7 @@ impl StoreSummary {
 /// The current versions of the keys in one slot.
 #[derive(Debug, Clone, Default)]
 struct SlotData {
-    versions: BTreeMap<Key, Arc<Version>>,
+    versions: VersionTable,
     /// An upper bound of the timestamps of the slot's versions.
     newest: Timestamp,
     /// The number of tombstones plus the number of values that have an expiry deadline.
@@ -134,11 +144,9 @@ impl ReleasedSlots {
 #[derive(Debug)]
 pub struct Store {
     slots: Vec<Arc<SlotData>>,
-    /// The keys whose current version is a tombstone, in the order of garbage collection.
-    tombstones: BTreeMap<(Timestamp, WriteId), Key>,
-    /// The keys whose value has an expiry deadline, ordered by deadline. May contain stale entries
-    /// for slots that were removed from the store.
-    expiring: BTreeSet<(Timestamp, Key)>,
+    shared: SharedParts,
+    ledger: Ledger,
+    pruning: PruningPass,
     /// For each writer, the timestamp of its latest garbage-collected tombstone. Includes
     /// tombstones that a peer collected before it repaired this store. A replica that has missed
     /// one of these deletes needs a full repair.
@@ -148,8 +156,6 @@ pub struct Store {
     changed_keys: Option<Vec<Key>>,
     /// The sorted key index for lists and watches. `None` until the store first starts to build it.
     index: Option<KeyIndex>,
-    interner: Interner,
-    summary: StoreSummary,
     /// The changes that are not persisted yet; `None` unless persistence is enabled.
     change_log: Option<ChangeLog>,
 }
@@ -158,14 +164,13 @@ impl Default for Store {
     fn default() -> Self {
         Self {
             slots: std::iter::repeat_n(Arc::default(), SLOTS.into()).collect(),
-            tombstones: BTreeMap::new(),
-            expiring: BTreeSet::new(),
+            shared: SharedParts::default(),
+            ledger: Ledger::default(),
+            pruning: PruningPass::default(),
             collected: Clock::default(),
             recent_deletes: RecentDeletes::default(),
             changed_keys: None,
             index: None,
-            interner: Interner::new(),
-            summary: StoreSummary::default(),
             change_log: None,
         }
     }
@@ -174,50 +179,114 @@ impl Default for Store {
 impl Store {
     /// Makes `write` the current version of its key, unless the key has that version or a later
     /// one.
-    pub fn apply(&mut self, mut write: Write) -> ApplyOutcome {
-        self.interner.intern_deps(&mut write.version);
-        let slot = slot_of(&write.key);
-        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        let old = match data.versions.entry(write.key.clone()) {
-            Entry::Occupied(old) if old.get().id >= write.version.id => {
-                return ApplyOutcome::Superseded;
+    pub fn apply(&mut self, write: Write) -> ApplyOutcome {
+        self.apply_hashed(KeyHash::of(&write.key), write)
+    }
+
+    /// Applies the writes in order. In a large store, this is faster than one call for each write.
+    pub fn apply_all(&mut self, writes: Vec<Write>) {
+        let mut writes = writes.into_iter();
+        while writes.len() > 0 {
+            let mut hashes = [KeyHash::default(); PRELOAD_COUNT];
+            let hashes = &mut hashes[..writes.len().min(PRELOAD_COUNT)];
+            for (hash, write) in hashes.iter_mut().zip(writes.as_slice()) {
+                *hash = KeyHash::of(&write.key);
             }
-            Entry::Occupied(mut old) => Some(old.insert(write.version.clone())),
-            Entry::Vacant(entry) => {
-                if let Some(index) = &mut self.index {
-                    index.add(entry.key().clone());
-                }
-                entry.insert(write.version.clone());
-                None
+            self.preload(hashes);
+            for (hash, write) in hashes.iter().zip(&mut writes) {
+                self.apply_hashed(*hash, write);
             }
-        };
-        data.newest = data.newest.max(write.id().timestamp);
-        self.track(slot, &write);
+        }
+    }
+
+    /// Reads the memory that writes to these keys will need. The reads of each loop are independent
+    /// of each other, so the CPU overlaps their cache misses.
+    fn preload(&self, hashes: &[KeyHash]) {
+        for hash in hashes {
+            self.table(*hash).preload(*hash);
+        }
+        let mut records = [None; PRELOAD_COUNT];
+        for (record, hash) in records.iter_mut().zip(hashes) {
+            *record = self.table(*hash).guess(*hash);
+        }
+        for record in records.into_iter().flatten() {
+            black_box(record.key.as_bytes().first().copied());
+            black_box(record.value.as_ref().map(|it| it.as_ref().first().copied()));
+        }
+    }
+
+    fn apply_hashed(&mut self, hash: KeyHash, write: Write) -> ApplyOutcome {
+        let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
+        let found = data.versions.find(hash, &write.key);
+        if found.is_some_and(|(_, old)| old.id() >= write.id()) {
+            return ApplyOutcome::Superseded;
+        }
         if let Some(change_log) = &mut self.change_log {
             change_log.record_put(&write);
         }
-        self.note_changed(&write.key);
-        let previous = old.as_ref().filter(|old| old.content.value().is_some());
-        let previous_until = previous.map_or(Timestamp::ZERO, |version| {
-            version.absent_from().unwrap_or(Timestamp::MAX)
-        });
-        if let Some(version) = old {
-            let key = write.key;
-            self.untrack(slot, &Write { key, version });
+        if let Some(keys) = &mut self.changed_keys {
+            keys.push(write.key.clone());
         }
+        let (key, version) = (write.key, Arc::unwrap_or_clone(write.version));
+        let position = found.map(|(position, _)| position);
+        let mut previous_until = Timestamp::ZERO;
+        if let Some((_, old)) = found {
+            if old.value.is_some() {
+                previous_until = old.deadline().unwrap_or(Timestamp::MAX);
+            }
+            let old = data.versions.version(hash, old, &self.shared);
+            self.ledger.untrack(data, &key, &old);
+        } else if let Some(index) = &mut self.index {
+            index.add(key.clone());
+        }
+        data.newest = data.newest.max(version.id.timestamp);
+        self.ledger.track(data, &key, &version);
+        (data.versions).set((hash, position), key, version, &mut self.shared);
         ApplyOutcome::Stored { previous_until }
     }
 
-    /// Returns the key's current version, which may be a tombstone or an expired value.
-    pub fn get(&self, key: &Key) -> Option<&Arc<Version>> {
-        self.slots[usize::from(slot_of(key))].versions.get(key)
+    /// Returns the key's current version, which may be a tombstone or an expired value. The version
+    /// shares its value with the store.
+    pub fn get(&self, key: &Key) -> Option<Arc<Version>> {
+        self.version(key).map(Arc::new)
+    }
+
+    /// Like [`Store::get`], but without an allocation.
+    pub fn version(&self, key: &Key) -> Option<Version> {
+        let hash = KeyHash::of(key);
+        let table = self.table(hash);
+        let (_, record) = table.find(hash, key)?;
+        Some(table.version(hash, record, &self.shared))
+    }
+
+    fn record(&self, key: &Key) -> Option<&Record> {
+        let hash = KeyHash::of(key);
+        self.table(hash).find(hash, key).map(|(_, record)| record)
+    }
+
+    /// Returns the version that one of this store's records stands for.
+    fn version_of(&self, record: &Record) -> Version {
+        let hash = KeyHash::of(&record.key);
+        self.table(hash).version(hash, record, &self.shared)
+    }
+
+    /// Returns the write that one of this store's records stands for.
+    fn write_of(&self, record: &Record) -> Write {
+        Write {
+            key: record.key.clone(),
+            version: Arc::new(self.version_of(record)),
+        }
+    }
+
+    fn table(&self, hash: KeyHash) -> &VersionTable {
+        &self.slots[usize::from(hash.slot())].versions
     }
 
     /// Removes the tombstones whose timestamp is at most `upto`, and returns how many it removed.
     /// Keeps the tombstone of an expired value if the value's deadline is after `upto`.
     pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
         let mut collected = 0;
-        while let Some(((collectable_at, id), key)) = self.tombstones.first_key_value() {
+        while let Some(((collectable_at, id), key)) = self.ledger.tombstones.first_key_value() {
             if *collectable_at > upto {
                 break;
             }
@@ -279,11 +348,12 @@ impl Store {
         let mut released = Vec::new();
         for slot in slots.iter() {
             let data = std::mem::take(&mut self.slots[usize::from(slot)]);
-            self.summary.subtract(data.summary);
+            self.ledger.summary.subtract(data.summary);
             if data.summary.tombstones > 0 {
-                let tombstones = data.versions.values();
-                for version in tombstones.filter(|version| version.content.value().is_none()) {
-                    self.tombstones.remove(&version.gc_order());
+                let records = data.versions.records();
+                for record in records.filter(|record| record.value.is_none()) {
+                    let order = gc_order(record.id(), record.deadline());
+                    self.ledger.tombstones.remove(&order);
                 }
             }
             released.push(data);
@@ -293,12 +363,12 @@ impl Store {
 
     /// Returns the summary of the whole store.
     pub fn summary(&self) -> StoreSummary {
-        self.summary
+        self.ledger.summary
     }
 
     /// Returns the summary of the keys in `slots`.
     pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
-        let mut summary = self.summary;
+        let mut summary = self.ledger.summary;
         // Subtracting is usually faster, because few slots lie outside the set.
         for slot in SlotSet::all().difference(slots).iter() {
             summary.subtract(self.slots[usize::from(slot)].summary);
@@ -315,64 +385,16 @@ impl Store {
         if let Some(change_log) = &mut self.change_log {
             change_log.record_remove(key);
         }
-        let slot = slot_of(key);
-        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        if let Some((key, version)) = data.versions.remove_entry(key) {
+        let hash = KeyHash::of(key);
+        let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
+        if let Some((position, record)) = data.versions.find(hash, key) {
+            let version = data.versions.version(hash, record, &self.shared);
+            data.versions.remove(hash, position);
+            self.ledger.untrack(data, key, &version);
             if let Some(index) = &mut self.index {
-                index.remove(&key);
+                index.remove(key);
             }
-            self.untrack(slot, &Write { key, version });
         }
-    }
-
-    /// Adds a new current version to the summaries and to the expiry and tombstone queues.
-    fn track(&mut self, slot: Slot, write: &Write) {
-        let sizes = StoreSummary::of(write);
-        self.summary.add(sizes);
-        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        data.summary.add(sizes);
-        data.transient += usize::from(write.version.absent_from().is_some());
-        let (key, version) = (&write.key, &write.version);
-        if let Some(deadline) = version.pending_deadline() {
-            self.expiring.insert((deadline, key.clone()));
-        } else if version.content.value().is_none() {
-            self.tombstones.insert(version.gc_order(), key.clone());
-        }
-    }
-
-    /// Removes a version that is no longer current from the summaries and queues. This reverses
-    /// [`track`](Self::track).
-    fn untrack(&mut self, slot: Slot, write: &Write) {
-        let sizes = StoreSummary::of(write);
-        self.summary.subtract(sizes);
-        let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-        data.summary.subtract(sizes);
-        data.transient -= usize::from(write.version.absent_from().is_some());
-        let version = &write.version;
-        if let Some(deadline) = version.pending_deadline() {
-            self.expiring.remove(&(deadline, write.key.clone()));
-        } else if version.content.value().is_none() {
-            self.tombstones.remove(&version.gc_order());
-        }
-    }
-}
-
-impl Version {
-    /// Returns the value's expiry deadline; `None` if it never expires or is already a tombstone.
-    fn pending_deadline(&self) -> Option<Timestamp> {
-        self.absent_from()
-            .filter(|_| self.content.value().is_some())
-    }
-
-    /// Returns a tombstone's sort key in the garbage collection queue. The key starts with the
-    /// tombstone's timestamp, or with its expiry deadline if that is later.
-    fn gc_order(&self) -> (Timestamp, WriteId) {
-        (
-            self.absent_from()
-                .unwrap_or_default()
-                .max(self.id.timestamp),
-            self.id,
-        )
     }
 }
 

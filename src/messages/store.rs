@@ -192,6 +192,8 @@ pub struct CollectGarbage {
     pub recent_writers: BTreeSet<Writer>,
     /// Tombstones at or below this timestamp are removed.
     pub gc_horizon: Timestamp,
+    /// Stored versions drop their dependencies at or below this watermark.
+    pub stable_watermark: Arc<Watermark>,
     /// The slots that this node keeps only until their new owners have copied them. `Store` reports
     /// the number of keys in these slots as a metric.
     pub handoff_copies: SlotSet,

@@ -9,6 +9,7 @@ mod watching;
 mod writes;
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use actix::Actor;
 use causet::actors::store::{Store, StoreParts};
@@ -151,7 +152,7 @@ impl Fixture {
             query,
             shard_range,
             now: at(now_ms),
-            stable_watermark: std::sync::Arc::default(),
+            stable_watermark: Arc::default(),
             reply: ClientReply::new(sender),
         });
         response.await.outcome
@@ -226,6 +227,7 @@ fn listed_keys(outcome: &ClientOutcome) -> Vec<String> {
 /// value expire.
 fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
     CollectGarbage {
+        stable_watermark: Arc::default(),
         expire_upto: at(0),
         recent_writers: [writer(1)].into(),
         gc_horizon: at(gc_horizon_ms),

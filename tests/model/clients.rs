@@ -149,7 +149,7 @@ impl World {
         let Ok(admission) = node.replica.admit(RequestScope::Key(key), &client.metadata) else {
             return false;
         };
-        let current = node.store.get(key).cloned();
+        let current = node.store.get(key);
         let is_live = current
             .as_ref()
             .is_some_and(|it| it.content.value().is_some());

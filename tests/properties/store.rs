@@ -139,7 +139,8 @@ impl Cluster {
             let has_value = |version: &&Arc<Version>| version.content.value().is_some();
             for key in (0..KEYS).map(key) {
                 let expected = latest.get(&key).copied().filter(has_value);
-                prop_assert_eq!(node.store.get(&key).filter(has_value), expected);
+                let stored = node.store.get(&key);
+                prop_assert_eq!(stored.as_ref().filter(has_value), expected);
             }
         }
         Ok(())

@@ -42,6 +42,7 @@ impl Causality {
             expire_upto,
             recent_writers,
             gc_horizon: self.gc_horizon,
+            stable_watermark: self.replica.stable().clone(),
             handoff_copies,
         });
         if let Some((scope, slots)) = digest {

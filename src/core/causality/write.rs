@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::causality::clock::Clock;
 use crate::core::id::Key;
@@ -177,6 +177,9 @@ pub struct Write {
 }
 
 impl Write {
+    /// The part of [`Write::weight`] for each entry in the clock of the dependencies.
+    pub const DEPENDENCY_WEIGHT: usize = 56;
+
     /// Returns the write ID.
     pub fn id(&self) -> WriteId {
         self.version.id
@@ -185,30 +188,57 @@ impl Write {
     /// Estimates the size of the write in memory and on the wire, in bytes: the key, the value, 56
     /// bytes for each dependency, and a fixed overhead.
     pub fn weight(&self) -> usize {
-        const FIXED: usize = 192;
-        const ENTRY: usize = 56;
-        let value = self.version.content.value();
-        let value = value.map_or(0, |value| value.json().len());
-        FIXED + self.key.as_str().len() + value + ENTRY * self.version.deps.clock.len()
+        weight(&self.key, &self.version)
     }
+}
+
+/// Returns the [`Write::weight`] of a key and its version.
+pub fn weight(key: &Key, version: &Version) -> usize {
+    const FIXED: usize = 192;
+    let value = version.content.value();
+    let value = value.map_or(0, |value| value.json().len());
+    FIXED + key.as_bytes().len() + value + Write::DEPENDENCY_WEIGHT * version.deps.clock.len()
 }
 
 /// Hashes a key together with the ID of the key's current write, if there is one. The hash is the
 /// same on every replica and does not depend on how the program was compiled.
 pub fn fingerprint(key: &Key, id: Option<WriteId>) -> u64 {
-    let mut hash = Xxh3::new();
-    hash.update(key.as_str().as_bytes());
-    hash.update(&[0xff]);
+    // Hashing one buffer is several times faster than feeding the parts to a streaming hasher.
+    let key = key.as_bytes();
+    let length = key.len() + if id.is_some() { 17 } else { 1 };
+    let (mut on_stack, mut on_heap) = ([0; 128], Vec::new());
+    let input = on_stack.get_mut(..length).unwrap_or_else(|| {
+        on_heap.resize(length, 0);
+        &mut on_heap
+    });
+    let (start, end) = input.split_at_mut(key.len());
+    start.copy_from_slice(key);
+    end[0] = 0xff;
     if let Some(id) = id {
-        hash.update(&id.timestamp.as_u64().to_le_bytes());
-        hash.update(&id.writer.generation.as_u64().to_le_bytes());
+        end[1..9].copy_from_slice(&id.timestamp.as_u64().to_le_bytes());
+        end[9..].copy_from_slice(&id.writer.generation.as_u64().to_le_bytes());
     }
-    hash.digest()
+    xxh3_64(input)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_fingerprint_is_the_published_hash_for_keys_of_every_length() {
+        let id = crate::core::testing::write_id(1, 5);
+        for length in 1..=Key::MAX_CHARS {
+            let key = Key::new(&"k".repeat(length)).unwrap();
+            let mut hash = xxhash_rust::xxh3::Xxh3::new();
+            hash.update(key.as_bytes());
+            hash.update(&[0xff]);
+            assert_eq!(fingerprint(&key, None), hash.digest());
+            hash.update(&id.timestamp.as_u64().to_le_bytes());
+            hash.update(&id.writer.generation.as_u64().to_le_bytes());
+            assert_eq!(fingerprint(&key, Some(id)), hash.digest());
+        }
+    }
 
     #[test]
     fn nesting_counts_brackets_outside_of_strings_only() {

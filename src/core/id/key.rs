@@ -1,13 +1,46 @@
 //! The keys under which clients store values.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
+use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A client's key: 1 to [`Key::MAX_CHARS`] Unicode scalar values. Cheap to clone.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
-pub struct Key(Arc<str>);
+#[derive(Clone, PartialEq, Eq)]
+pub struct Key(Text);
+
+/// The longest key that needs no allocation, in bytes. With it, a [`Key`] takes 24 bytes.
+const INLINE_BYTES: usize = 22;
+
+/// The UTF-8 text of a key. The length decides the variant, so equal keys have equal fields.
+#[derive(Clone, PartialEq, Eq)]
+enum Text {
+    /// The length, and the bytes padded with zeros.
+    Inline(u8, [u8; INLINE_BYTES]),
+    Shared(Arc<str>),
+}
+
+impl From<&str> for Text {
+    fn from(text: &str) -> Self {
+        match u8::try_from(text.len()) {
+            Ok(length) if text.len() <= INLINE_BYTES => {
+                let mut bytes = [0; INLINE_BYTES];
+                bytes[..text.len()].copy_from_slice(text.as_bytes());
+                Self::Inline(length, bytes)
+            }
+            _ => Self::Shared(text.into()),
+        }
+    }
+}
+
+impl Serialize for Key {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
 
 impl<'de> Deserialize<'de> for Key {
     /// Applies the length limits of [`Key::new`] to a key that a peer has sent.
@@ -48,14 +81,51 @@ impl Key {
     }
 
     /// Returns the key as a string.
+    #[expect(clippy::missing_panics_doc, reason = "the bytes come from a string")]
     pub fn as_str(&self) -> &str {
-        &self.0
+        match &self.0 {
+            Text::Inline(..) => str::from_utf8(self.as_bytes()).expect("a key is UTF-8"),
+            Text::Shared(text) => text,
+        }
+    }
+
+    /// Returns the key's UTF-8 encoding. This is faster than [`Key::as_str`].
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
+        match &self.0 {
+            Text::Inline(length, bytes) => &bytes[..usize::from(*length)],
+            Text::Shared(text) => text.as_bytes(),
+        }
     }
 }
 
 impl Borrow<str> for Key {
     fn borrow(&self) -> &str {
-        &self.0
+        self.as_str()
+    }
+}
+
+impl Ord for Key {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.as_bytes().cmp(other.as_bytes())
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.as_str().hash(state);
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Key").field(&self.as_str()).finish()
     }
 }
 
@@ -67,6 +137,21 @@ mod tests {
     fn a_key_has_1_to_1024_characters_whatever_their_size_in_bytes() {
         assert!(Key::new("é").is_some() && Key::new(&"é".repeat(1_024)).is_some());
         assert!(Key::new("").is_none() && Key::new(&"é".repeat(1_025)).is_none());
+    }
+
+    #[test]
+    fn short_and_long_keys_compare_and_encode_like_their_text() {
+        let mut texts = ["a", "a\0", "b"].map(str::to_owned).to_vec();
+        texts.extend((20..25).flat_map(|length| ["a".repeat(length), "a".repeat(length) + "é"]));
+        for text in &texts {
+            let key = Key::new(text).unwrap();
+            assert_eq!(key.as_str(), text);
+            assert_eq!(postcard::to_stdvec(&key), postcard::to_stdvec(text));
+            for other in &texts {
+                assert_eq!(key.cmp(&Key::new(other).unwrap()), text.cmp(other));
+                assert_eq!(key == Key::new(other).unwrap(), text == other);
+            }
+        }
     }
 
     #[test]

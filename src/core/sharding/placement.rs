@@ -21,12 +21,21 @@ const SLOT_BITS: u32 = 14;
 
 /// Returns the slot of a key.
 pub fn slot_of(key: &Key) -> Slot {
-    slot_of_str(key.as_str())
+    slot_of_hash(key_hash(key.as_bytes()))
 }
 
 /// Returns the slot of a key that is given as unvalidated text.
 pub fn slot_of_str(key: &str) -> Slot {
-    let hash = xxh3_64(key.as_bytes());
+    slot_of_hash(key_hash(key.as_bytes()))
+}
+
+/// Returns the hash that determines the slot of a key.
+pub fn key_hash(key: &[u8]) -> u64 {
+    xxh3_64(key)
+}
+
+/// Returns the slot of the keys with this [`key_hash`]: its highest bits.
+pub fn slot_of_hash(hash: u64) -> Slot {
     u16::try_from(hash >> (u64::BITS - SLOT_BITS)).unwrap_or(0)
 }
 

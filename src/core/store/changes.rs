@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use self::compaction::Compaction;
 use super::Store;
+use super::table::VersionTable;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{Content, Dependencies, Value, Version, Write};
 use crate::core::id::Key;
@@ -167,11 +168,12 @@ impl Store {
         let slots = log.compaction.take_slots(self);
         if !slots.is_empty() {
             log.record_clear(&slots);
-            let versions = slots
+            let tables = slots
                 .iter()
-                .flat_map(|slot| &self.slots[usize::from(slot)].versions);
-            for (key, version) in versions {
-                log.changes.append(&ChangeRef::Put(key, version));
+                .map(|slot| &self.slots[usize::from(slot)].versions);
+            for record in tables.flat_map(VersionTable::records) {
+                let version = self.version_of(record);
+                log.changes.append(&ChangeRef::Put(&record.key, &version));
             }
         }
         // The next batch probably has a similar size.
@@ -230,9 +232,10 @@ impl Store {
                 *ours = theirs;
             }
         }
-        self.tombstones.extend(other.tombstones);
-        self.expiring.extend(other.expiring);
-        self.summary.add(other.summary);
+        self.shared.raise_base(other.shared.base());
+        self.ledger.tombstones.extend(other.ledger.tombstones);
+        self.ledger.expiring.extend(other.ledger.expiring);
+        self.ledger.summary.add(other.ledger.summary);
     }
 }
 

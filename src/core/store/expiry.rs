@@ -8,7 +8,8 @@
 use std::sync::Arc;
 
 use super::Store;
-use crate::core::causality::write::{Content, Version, Write, fingerprint};
+use super::table::{KeyHash, Record};
+use crate::core::causality::write::{Content, fingerprint};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::slot_of;
@@ -23,33 +24,25 @@ impl Store {
     /// call handles at most 10,000 values.
     pub fn expire(&mut self, upto: Timestamp) {
         for _ in 0..EXPIRE_BATCH_MAX {
-            let due = self.expiring.pop_first();
+            let due = self.ledger.expiring.pop_first();
             let Some((deadline, key)) = due else {
                 return;
             };
             if deadline > upto {
-                self.expiring.insert((deadline, key));
+                self.ledger.expiring.insert((deadline, key));
                 return;
             }
-            let slot = slot_of(&key);
-            let data = Arc::make_mut(&mut self.slots[usize::from(slot)]);
-            let current = data.versions.get_mut(&key);
-            let Some(current) =
-                current.filter(|version| version.pending_deadline() == Some(deadline))
-            else {
+            let hash = KeyHash::of(&key);
+            let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
+            let found = data.versions.find(hash, &key);
+            let Some((position, record)) = found.filter(|(_, it)| expires_at(it, deadline)) else {
                 continue;
             };
-            let expired = Arc::new(Version {
-                content: Content::Expired(deadline),
-                ..Version::clone(current)
-            });
-            let version = std::mem::replace(current, expired.clone());
-            let [before, after] = [version, expired].map(|version| Write {
-                key: key.clone(),
-                version,
-            });
-            self.untrack(slot, &before);
-            self.track(slot, &after);
+            let mut version = data.versions.version(hash, record, &self.shared);
+            self.ledger.untrack(data, &key, &version);
+            version.content = Content::Expired(deadline);
+            self.ledger.track(data, &key, &version);
+            (data.versions).set((hash, Some(position)), key, version, &mut self.shared);
         }
     }
 
@@ -60,7 +53,7 @@ impl Store {
         after: Timestamp,
         upto: Timestamp,
     ) -> impl Iterator<Item = &Key> {
-        let later = self.expiring.range((after.next(), Key::least())..);
+        let later = self.ledger.expiring.range((after.next(), Key::least())..);
         let due = later.take_while(move |(deadline, _)| *deadline <= upto);
         due.map(|(_, key)| key)
     }
@@ -76,24 +69,24 @@ impl Store {
         let summary = self.summary_of(slots);
         let all = summary.hash.wrapping_add(summary.expiring_hash);
         let omitted = self.expiring_before(expiring_before, slots);
-        let omitted = omitted.map(|(key, version)| fingerprint(key, Some(version.id)));
+        let omitted = omitted.map(|record| fingerprint(&record.key, Some(record.id())));
         omitted.fold(all, u64::wrapping_sub)
     }
 
-    fn expiring_before(
-        &self,
-        time: Timestamp,
-        slots: &SlotSet,
-    ) -> impl Iterator<Item = (&Key, &Version)> {
+    fn expiring_before(&self, time: Timestamp, slots: &SlotSet) -> impl Iterator<Item = &Record> {
         let due = self
+            .ledger
             .expiring
             .iter()
             .take_while(move |(deadline, _)| *deadline < time);
         due.filter_map(|(deadline, key)| {
-            let version = self
-                .get(key)
-                .filter(|version| version.pending_deadline() == Some(*deadline))?;
-            slots.contains(slot_of(key)).then_some((key, &**version))
+            let record = self.record(key).filter(|it| expires_at(it, *deadline))?;
+            slots.contains(slot_of(key)).then_some(record)
         })
     }
+}
+
+/// True if the record has a value with this deadline.
+fn expires_at(record: &Record, deadline: Timestamp) -> bool {
+    record.value.is_some() && record.deadline() == Some(deadline)
 }

@@ -5,13 +5,11 @@
 //! records the keys that change meanwhile. It applies those changes when the caller installs the
 //! finished index.
 
-use std::collections::BTreeSet;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Store, StoreSnapshot};
+use super::{SortedKeys, Store, StoreSnapshot};
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::Value;
@@ -62,7 +60,7 @@ const VALUE_BYTES_MAX: usize = 1 << 20;
 /// of slots that the store has removed.
 #[derive(Debug, Default)]
 pub(super) struct KeyIndex {
-    keys: BTreeSet<Key>,
+    keys: SortedKeys,
     /// Set while a new index is being built. Holds that build's sequence number, and the keys added
     /// or removed since the build began.
     build: Option<(u64, Vec<Key>)>,
@@ -88,13 +86,9 @@ impl KeyIndex {
         prefix: &'a str,
         after: &str,
     ) -> impl Iterator<Item = &'a Key> + use<'a> {
-        let first = if after < prefix {
-            Bound::Included(prefix)
-        } else {
-            Bound::Excluded(after)
-        };
-        let keys = self.keys.range::<str, _>((first, Bound::Unbounded));
-        keys.take_while(move |key| key.as_str().starts_with(prefix))
+        let mut keys = self.keys.starting_at(prefix.max(after)).peekable();
+        keys.next_if(|key| key.as_str() == after);
+        keys.take_while(move |key| key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
     fn record_change(&mut self, key: &Key) {
@@ -106,10 +100,10 @@ impl KeyIndex {
 
 impl StoreSnapshot {
     /// Returns the snapshot's keys in order, for [`Store::install_index`].
-    pub fn build_index(&self) -> BTreeSet<Key> {
+    pub fn build_index(&self) -> SortedKeys {
         let slots = self.slots.iter();
-        let keys = slots.flat_map(|data| data.versions.keys());
-        keys.cloned().collect()
+        let records = slots.flat_map(|data| data.versions.records());
+        SortedKeys::of(records.map(|record| record.key.clone()).collect())
     }
 }
 
@@ -127,7 +121,7 @@ impl Store {
     /// Installs `keys` as the key index, unless a build later than `number` has started. Returns
     /// the old index, or `keys` if it was not installed. The caller can drop the result on another
     /// thread.
-    pub fn install_index(&mut self, number: u64, keys: BTreeSet<Key>) -> BTreeSet<Key> {
+    pub fn install_index(&mut self, number: u64, keys: SortedKeys) -> SortedKeys {
         let mut index = self.index.take().unwrap_or_default();
         let build = index.build.take_if(|(build, _)| *build == number);
         let Some((_, changed)) = build else {
@@ -136,7 +130,7 @@ impl Store {
         };
         let replaced = std::mem::replace(&mut index.keys, keys);
         for key in changed {
-            if self.get(&key).is_some() {
+            if self.record(&key).is_some() {
                 index.keys.insert(key);
             } else {
                 index.keys.remove(&key);
@@ -198,20 +192,20 @@ impl Store {
             // and adds no dependency. This skips the lookup.
             if data.newest <= stable_upto && data.transient == 0 && is_exact && !query.values {
                 page.observed.timestamp = page.observed.timestamp.max(data.newest);
-                key_bytes += key.as_str().len();
+                key_bytes += key.as_bytes().len();
                 page.keys.push(key.clone());
                 continue;
             }
-            let Some(version) = data.versions.get(key) else {
+            let Some(version) = self.version(key) else {
                 continue;
             };
             if version.id.timestamp > stable.get(&version.id.writer.member) {
-                page.observed.observe(version);
+                page.observed.observe(&version);
             }
             page.observed.timestamp = page.observed.timestamp.max(version.id.timestamp);
             match version.value_at(now) {
                 Some(value) => {
-                    key_bytes += key.as_str().len();
+                    key_bytes += key.as_bytes().len();
                     page.keys.push(key.clone());
                     if query.values {
                         bytes += value.json().len();

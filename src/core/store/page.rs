@@ -167,27 +167,25 @@ impl Store {
         (peer_clock, full): (&VectorClock, bool),
         page: &mut RepairPage,
     ) -> usize {
-        let mut bytes = 0;
-        for (key, version) in &self.slots[usize::from(slot)].versions {
-            if !peer_clock.covers(&version.id) {
-                let (key, version) = (key.clone(), version.clone());
-                let write = Write { key, version };
+        let (mut bytes, first) = (0, page.writes.len());
+        for record in self.slots[usize::from(slot)].versions.records() {
+            if !peer_clock.covers(&record.id()) {
+                let write = self.write_of(record);
                 bytes += write.weight();
                 page.writes.push(write);
             } else if full {
                 bytes += WRITE_ID_BYTES;
-                page.retained.push(version.id);
+                page.retained.push(record.id());
             }
         }
+        page.writes[first..].sort_unstable_by(|a, b| a.key.cmp(&b.key));
         bytes
     }
 
+    /// Returns the current versions of a slot, in key order.
     pub(super) fn slot_writes(&self, slot: Slot) -> impl Iterator<Item = Write> + '_ {
-        let versions = self.slots[usize::from(slot)].versions.iter();
-        versions.map(|(key, version)| Write {
-            key: key.clone(),
-            version: version.clone(),
-        })
+        let records = self.slots[usize::from(slot)].versions.sorted_records();
+        records.into_iter().map(|record| self.write_of(record))
     }
 
     /// Applies a repair page from a peer. In slots that get a full repair, also removes each
@@ -214,8 +212,6 @@ impl Store {
             }
         }
         self.recent_deletes.merge(page.deletes);
-        for write in page.writes {
-            self.apply(write);
-        }
+        self.apply_all(page.writes);
     }
 }

@@ -59,14 +59,15 @@ impl StoreSnapshot {
 }
 
 fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
-    for (key, version) in &data.versions {
-        let Some(value) = version.value_at(now) else {
+    for record in data.versions.sorted_records() {
+        let is_present = record.deadline().is_none_or(|deadline| now < deadline);
+        let Some(value) = record.value.as_ref().filter(|_| is_present) else {
             continue;
         };
-        let key = serde_json::Value::from(key.as_str());
+        let key = serde_json::Value::from(record.key.as_str());
         // In valid JSON a raw line break is whitespace between tokens, so a space can replace it.
         let value = value.json().replace(['\n', '\r'], " ");
-        let expires = version.absent_from().map_or_else(String::new, |deadline| {
+        let expires = record.deadline().map_or_else(String::new, |deadline| {
             let ms = deadline.ms();
             format!(r#","expires":{}.{:03}"#, ms / 1_000, ms % 1_000)
         });

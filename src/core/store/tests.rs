@@ -1,5 +1,7 @@
 mod changes;
 mod list;
+mod pruning;
+mod table;
 
 use super::*;
 use crate::core::causality::range_state::RangeState;
@@ -7,6 +9,7 @@ use crate::core::causality::vector_clock::VectorClock;
 use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::{Content, Value};
 use crate::core::id::writer::{ShardRange, WriteId};
+use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::testing::{member, write_after, write_id};
 
 /// Returns a write to key `k{key}` that member `n` made at `ms`.

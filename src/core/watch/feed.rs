@@ -171,7 +171,7 @@ impl Feed {
         while batch.cost < due_share
             && let Some(key) = self.due.pop()
         {
-            batch.add(&key, store.get(&key).map(AsRef::as_ref));
+            batch.add(&key, store.version(&key).as_ref());
         }
         self.scan(store, &mut batch);
         match self.phase {
@@ -203,9 +203,9 @@ impl Feed {
             batch.cost += EXAMINED_COST;
             *position = Some(key.clone());
             if self.range.contains(slot_of(key))
-                && let Some(version) = store.get(key)
+                && let Some(version) = store.version(key)
             {
-                batch.add_scanned(key, version, self.since);
+                batch.add_scanned(key, &version, self.since);
             }
         }
         self.phase = Phase::Following;

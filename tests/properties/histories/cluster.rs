@@ -216,7 +216,7 @@ impl Cluster {
         let has_causes = client.observed.iter().all(|id| clock.covers(id));
         assert_eq!(admission.is_ok(), has_causes, "{admission:?}");
         let Ok(admission) = admission else { return };
-        let mut version = node.store.get(key).cloned();
+        let mut version = node.store.get(key);
         if let Some((content, wall_ms)) = write {
             let written = node
                 .replica

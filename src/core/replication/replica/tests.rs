@@ -264,7 +264,7 @@ fn writes_are_reported_as_lost_if_their_only_source_dies_during_a_bootstrap() {
     assert_eq!(newcomer.replica.next_repair(60), None);
     newcomer.tick(60);
     let mut metadata = Metadata::default();
-    metadata.observe(source.store.get(&keys[1]).unwrap());
+    metadata.observe(&source.store.get(&keys[1]).unwrap());
     let lost = keys.map(|key| {
         let admission = newcomer.replica.admit(RequestScope::Key(&key), &metadata);
         admission.unwrap().lost.get(&newest.writer).copied()
@@ -278,7 +278,7 @@ fn a_watermark_that_rose_on_an_empty_node_deletes_nothing() {
     let before = old.put("before", 15);
     old.tick(20);
     let mut metadata = Metadata::default();
-    metadata.observe(old.store.get(&key("before")).unwrap());
+    metadata.observe(&old.store.get(&key("before")).unwrap());
 
     // This node knows the first one only as a forgotten member, so its watermark passes the write.
     let mut fresh = Node::empty(2, &[]);

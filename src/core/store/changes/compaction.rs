@@ -129,7 +129,7 @@ impl Store {
     /// Returns the size beyond which the log is compacted without waiting for writes. The normal
     /// pace keeps the log well below it.
     pub(super) fn log_bytes_max(&self) -> u64 {
-        4 * self.summary.bytes + (4 << 20)
+        4 * self.ledger.summary.bytes + (4 << 20)
     }
 
     /// Returns a function that estimates the size of a slot in the log. A version's weight counts

@@ -1,0 +1,300 @@
+//! The versions of one slot, in a compact form.
+//!
+//! The records lie in a dense vector, and a hash table holds their positions. A hash table of whole
+//! records would be up to half empty. A record contains its key, unless the key is long, so a lookup
+//! follows no pointer for the comparison.
+//!
+//! A record holds only the fields that differ from key to key. Records share their [`Origin`]. The
+//! dependencies lie in a second table until they are stable; see the `pruning` module.
+//!
+//! The hash function is fixed, so the order of the records depends only on the order of the calls.
+
+use std::collections::BTreeSet;
+use std::hint::black_box;
+use std::sync::Arc;
+
+use hashbrown::HashTable;
+
+use super::chunked::ChunkedVec;
+use crate::core::causality::write::{Content, Dependencies, Value, Version};
+use crate::core::id::Key;
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::{WriteId, Writer};
+use crate::core::sharding::placement::{SLOTS, Slot, key_hash, slot_of_hash};
+
+/// The hash of a key, which determines its slot and its bucket within the slot.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct KeyHash(u64);
+
+impl KeyHash {
+    pub(super) fn of(key: &Key) -> Self {
+        Self(key_hash(key.as_bytes()))
+    }
+
+    pub(super) fn slot(self) -> Slot {
+        slot_of_hash(self.0)
+    }
+
+    /// Returns the hash for a slot's tables. They use the highest and the lowest bits, so the bits
+    /// that are equal throughout a slot move to the middle.
+    fn within_slot(self) -> u64 {
+        self.0.rotate_right(SLOTS.ilog2())
+    }
+}
+
+/// The fields of a version that many versions have in common.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Origin {
+    writer: Writer,
+    deadline: Option<Timestamp>,
+    /// False if the client had observed nothing when it made the write.
+    has_deps: bool,
+}
+
+/// The allocations that the records of all slots share.
+#[derive(Debug, Default)]
+pub(super) struct SharedParts {
+    /// The origins without a deadline. Deadlines rarely repeat, so the others are not shared.
+    origins: BTreeSet<Arc<Origin>>,
+    no_deps: Arc<Dependencies>,
+    /// Stands for all dependencies that were pruned. It has a `base` and an empty clock.
+    pruned_deps: Arc<Dependencies>,
+}
+
+impl SharedParts {
+    fn origin(&mut self, origin: Origin) -> Arc<Origin> {
+        if origin.deadline.is_some() {
+            return Arc::new(origin);
+        }
+        self.origins.get(&origin).cloned().unwrap_or_else(|| {
+            let origin = Arc::new(origin);
+            self.origins.insert(origin.clone());
+            origin
+        })
+    }
+
+    /// Returns the `base` that stands for pruned dependencies.
+    pub(super) fn base(&self) -> Timestamp {
+        self.pruned_deps.base
+    }
+
+    pub(super) fn raise_base(&mut self, base: Timestamp) {
+        if base > self.base() {
+            Arc::make_mut(&mut self.pruned_deps).base = base;
+        }
+    }
+
+    pub(super) fn drop_unused_origins(&mut self) {
+        self.origins.retain(|origin| Arc::strong_count(origin) > 1);
+    }
+}
+
+/// A key and its current version, without the dependencies.
+#[derive(Debug, Clone)]
+pub(super) struct Record {
+    pub(super) key: Key,
+    /// `None` for a tombstone.
+    pub(super) value: Option<Value>,
+    timestamp: Timestamp,
+    origin: Arc<Origin>,
+}
+
+impl Record {
+    pub(super) fn id(&self) -> WriteId {
+        WriteId {
+            timestamp: self.timestamp,
+            writer: self.origin.writer,
+        }
+    }
+
+    /// Returns the expiry deadline of the value, or of the value that this tombstone replaced.
+    pub(super) fn deadline(&self) -> Option<Timestamp> {
+        self.origin.deadline
+    }
+
+    fn content(&self) -> Content {
+        match (self.value.clone(), self.deadline()) {
+            (Some(value), None) => Content::Value(value),
+            (Some(value), Some(deadline)) => Content::Expiring(value, deadline),
+            (None, None) => Content::Tombstone,
+            (None, Some(deadline)) => Content::Expired(deadline),
+        }
+    }
+}
+
+/// The dependencies of a key's current version, until they are pruned.
+#[derive(Debug, Clone)]
+struct UnprunedDeps {
+    key: Key,
+    /// The timestamp of the version.
+    timestamp: Timestamp,
+    deps: Arc<Dependencies>,
+}
+
+/// The index of a record in a [`VersionTable`]. It is valid until a record is removed.
+pub(super) type Position = u32;
+
+/// A map from the keys of one slot to their versions.
+#[derive(Debug, Clone, Default)]
+pub(super) struct VersionTable {
+    records: ChunkedVec<Record>,
+    positions: HashTable<Position>,
+    unpruned: HashTable<UnprunedDeps>,
+}
+
+impl VersionTable {
+    pub(super) fn len(&self) -> usize {
+        self.positions.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.positions.is_empty()
+    }
+
+    /// Returns the records in no particular order.
+    pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
+        self.records.iter()
+    }
+
+    /// Returns the records in key order.
+    pub(super) fn sorted_records(&self) -> Vec<&Record> {
+        let mut records: Vec<_> = self.records.iter().collect();
+        records.sort_unstable_by_key(|record| &record.key);
+        records
+    }
+
+    /// Starts to load the parts of the table that a lookup needs first. The CPU overlaps these
+    /// cache misses, whereas a lookup would wait for one after the other.
+    pub(super) fn preload(&self, hash: KeyHash) {
+        self.records.preload();
+        black_box(self.unpruned.iter_hash(hash.within_slot()));
+        black_box(self.positions.iter_hash(hash.within_slot()));
+    }
+
+    pub(super) fn find(&self, hash: KeyHash, key: &Key) -> Option<(Position, &Record)> {
+        self.preload(hash);
+        let candidates = self.positions.iter_hash(hash.within_slot());
+        let mut candidates = candidates.map(|at| (*at, &self.records[*at as usize]));
+        candidates.find(|(_, record)| record.key == *key)
+    }
+
+    /// Returns the record that most likely has this hash, without reading it.
+    pub(super) fn guess(&self, hash: KeyHash) -> Option<&Record> {
+        let position = self.positions.iter_hash(hash.within_slot()).next()?;
+        Some(&self.records[*position as usize])
+    }
+
+    /// Returns the version that `record` stands for. `hash` is the hash of its key.
+    pub(super) fn version(&self, hash: KeyHash, record: &Record, shared: &SharedParts) -> Version {
+        let deps = if record.origin.has_deps {
+            let unpruned = (self.unpruned).find(hash.within_slot(), |it| it.key == record.key);
+            unpruned.map_or(&shared.pruned_deps, |it| &it.deps)
+        } else {
+            &shared.no_deps
+        };
+        Version {
+            id: record.id(),
+            deps: deps.clone(),
+            content: record.content(),
+        }
+    }
+
+    /// Sets the version of a key. `position` is that of the key's record, if it has one.
+    pub(super) fn set(
+        &mut self,
+        (hash, position): (KeyHash, Option<Position>),
+        key: Key,
+        version: Version,
+        shared: &mut SharedParts,
+    ) {
+        let Version { id, deps, content } = version;
+        let (value, deadline) = match content {
+            Content::Value(value) => (Some(value), None),
+            Content::Expiring(value, deadline) => (Some(value), Some(deadline)),
+            Content::Tombstone => (None, None),
+            Content::Expired(deadline) => (None, Some(deadline)),
+        };
+        let WriteId { timestamp, writer } = id;
+        let has_deps = deps.base > Timestamp::ZERO || !deps.clock.is_empty();
+        self.remove_deps(hash, &key);
+        if has_deps {
+            let unpruned = UnprunedDeps {
+                key: key.clone(),
+                timestamp,
+                deps,
+            };
+            let rehash = |it: &UnprunedDeps| KeyHash::of(&it.key).within_slot();
+            (self.unpruned).insert_unique(hash.within_slot(), unpruned, rehash);
+        }
+        let origin = shared.origin(Origin {
+            writer,
+            deadline,
+            has_deps,
+        });
+        let record = Record {
+            key,
+            value,
+            timestamp,
+            origin,
+        };
+        match position {
+            Some(position) => self.records[position as usize] = record,
+            None => self.push(hash, record),
+        }
+    }
+
+    fn push(&mut self, hash: KeyHash, record: Record) {
+        let length = self.records.len();
+        self.records.push(record);
+        let position = Position::try_from(length).expect("a slot has fewer than 2^32 keys");
+        let rehash = |at: &Position| KeyHash::of(&self.records[*at as usize].key).within_slot();
+        (self.positions).insert_unique(hash.within_slot(), position, rehash);
+    }
+
+    /// Removes the record at `position`. `hash` is the hash of its key.
+    pub(super) fn remove(&mut self, hash: KeyHash, position: Position) {
+        let removed = self.records.swap_remove(position as usize);
+        self.remove_deps(hash, &removed.key);
+        if let Ok(entry) = (self.positions).find_entry(hash.within_slot(), |at| *at == position) {
+            entry.remove();
+        }
+        let length = self.records.len();
+        if (position as usize) < length {
+            let moved = &self.records[position as usize];
+            let hash = KeyHash::of(&moved.key).within_slot();
+            let entry = self.positions.find_mut(hash, |at| *at as usize == length);
+            *entry.expect("every record has a position") = position;
+        }
+        if length <= self.positions.capacity() / 4 {
+            let rehash = |at: &Position| KeyHash::of(&self.records[*at as usize].key).within_slot();
+            self.positions.shrink_to_fit(rehash);
+        }
+    }
+
+    fn remove_deps(&mut self, hash: KeyHash, key: &Key) {
+        if let Ok(entry) = (self.unpruned).find_entry(hash.within_slot(), |it| it.key == *key) {
+            entry.remove();
+        }
+    }
+
+    /// Returns the number of versions whose dependencies are not pruned yet.
+    pub(super) fn unpruned_count(&self) -> usize {
+        self.unpruned.len()
+    }
+
+    /// Returns the dependencies that are not pruned yet.
+    pub(super) fn unpruned(&self) -> impl Iterator<Item = &Arc<Dependencies>> {
+        self.unpruned.iter().map(|it| &it.deps)
+    }
+
+    /// Drops the dependencies for which `is_stable` returns true, given the timestamp of their
+    /// version. Returns the number of clock entries that they had.
+    pub(super) fn prune(&mut self, is_stable: impl Fn(Timestamp, &Dependencies) -> bool) -> usize {
+        let stable = (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps));
+        let entries = stable.map(|it| it.deps.clock.len()).sum();
+        if self.unpruned.len() <= self.unpruned.capacity() / 8 {
+            (self.unpruned).shrink_to_fit(|it| KeyHash::of(&it.key).within_slot());
+        }
+        entries
+    }
+}
