@@ -23,6 +23,10 @@ image:
 package-check:
     scripts/package-check
 
+# Measure beside Redis and etcd, and rewrite the performance page
+benchmark:
+    scripts/benchmark
+
 # Run every check that a change must pass before it is merged
 ci:
     bash .ci/run
