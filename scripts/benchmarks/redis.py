@@ -18,8 +18,10 @@ from .processes import Servers, free_addresses, running
 COMMON = "--save '' --loglevel warning --repl-diskless-sync-delay 0"
 IN_MEMORY = f"{COMMON} --appendonly no"
 ON_DISK = f"{COMMON} --appendonly yes --appendfsync everysec"
-# A single connection for each thread lets webdis send the most commands to Redis in one write.
-WEBDIS_SETTINGS = {"threads": len(os.sched_getaffinity(0)), "pool_size": 1, "verbosity": 0, "daemonize": False}
+# Few threads with one connection each let webdis send the most commands to Redis in one write. On two
+# cores, a second thread only adds CPU time.
+THREADS = max(1, len(os.sched_getaffinity(0)) // 2)
+WEBDIS_SETTINGS = {"threads": THREADS, "pool_size": 1, "verbosity": 0, "daemonize": False}
 
 
 def describe(flags: str) -> str:
