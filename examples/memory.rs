@@ -5,9 +5,9 @@
 //! cargo run --release --example memory -- --keys 1000000
 //! ```
 //!
-//! The store keeps each value together with the dependencies of its write. The program therefore
-//! measures two cases: writes without dependencies, and writes that each depend on the previous
-//! one.
+//! The store keeps the dependencies of a write until they are stable. The program therefore measures
+//! three cases: writes without dependencies, and writes that each depend on the previous one, before
+//! and after they have become stable.
 
 use std::sync::Arc;
 
@@ -56,9 +56,16 @@ fn replica() -> Replica {
     Replica::new(own, generation, Arc::new(cluster), config, 0)
 }
 
-/// Writes `keys` keys and returns the allocated bytes per key. If `chained` is true, each write
-/// depends on the previous one.
-fn bytes_per_key(keys: u64, chained: bool) -> usize {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Case {
+    WithoutMetadata,
+    /// Each write depends on the previous one.
+    Chained,
+    ChainedAndStable,
+}
+
+/// Writes `keys` keys and returns the allocated bytes per key.
+fn bytes_per_key(keys: u64, case: Case) -> usize {
     let before = ALLOCATED.current_usage();
     let (mut replica, mut store, mut metadata) = (replica(), Store::default(), Metadata::default());
     let (number, snapshot) = store.begin_index();
@@ -69,10 +76,20 @@ fn bytes_per_key(keys: u64, chained: bool) -> usize {
         let value = Value::new(&format!("\"{n:098}\"")).expect("a string is not nested");
         let written = replica.write(key, Content::Value(value), &metadata, WALL_MS + n / 100);
         let (write, _) = written.expect("the replica owns all keys");
-        if chained {
+        if case != Case::WithoutMetadata {
             metadata.observe(&write.version);
         }
         store.apply(write);
+    }
+    if case == Case::ChainedAndStable {
+        let writers = metadata.deps.clock.iter();
+        let stable = writers
+            .map(|(writer, upto)| (writer.member, upto))
+            .collect();
+        // One call prunes more than 10,000 versions.
+        for _ in 0..=keys / 10_000 {
+            store.prune_dependencies(metadata.timestamp, &stable);
+        }
     }
     let bytes = ALLOCATED.current_usage() - before;
     drop(store);
@@ -82,10 +99,14 @@ fn bytes_per_key(keys: u64, chained: bool) -> usize {
 fn main() {
     for keys in Arguments::parse().keys {
         println!("{keys} keys");
-        for (label, chained) in [("without metadata", false), ("chained", true)] {
+        for (label, case) in [
+            ("without metadata", Case::WithoutMetadata),
+            ("chained", Case::Chained),
+            ("chained, stable", Case::ChainedAndStable),
+        ] {
             println!(
                 "  {label:<16} {:>5} bytes per key",
-                bytes_per_key(keys, chained)
+                bytes_per_key(keys, case)
             );
         }
     }

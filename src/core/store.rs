@@ -230,11 +230,11 @@ impl Store {
         let (key, version) = (write.key, Arc::unwrap_or_clone(write.version));
         let position = found.map(|(position, _)| position);
         let mut previous_until = Timestamp::ZERO;
-        if let Some((_, old)) = found {
+        if let Some((position, old)) = found {
             if old.value.is_some() {
                 previous_until = old.deadline().unwrap_or(Timestamp::MAX);
             }
-            let old = data.versions.version(hash, old, &self.shared);
+            let old = data.versions.version(hash, position, &self.shared);
             self.ledger.untrack(data, &key, &old);
         } else if let Some(index) = &mut self.index {
             index.add(key.clone());
@@ -255,8 +255,8 @@ impl Store {
     pub fn version(&self, key: &Key) -> Option<Version> {
         let hash = KeyHash::of(key);
         let table = self.table(hash);
-        let (_, record) = table.find(hash, key)?;
-        Some(table.version(hash, record, &self.shared))
+        let (position, _) = table.find(hash, key)?;
+        Some(table.version(hash, position, &self.shared))
     }
 
     fn record(&self, key: &Key) -> Option<&Record> {
@@ -266,8 +266,8 @@ impl Store {
 
     /// Returns the version that one of this store's records stands for.
     fn version_of(&self, record: &Record) -> Version {
-        let hash = KeyHash::of(&record.key);
-        self.table(hash).version(hash, record, &self.shared)
+        self.version(&record.key)
+            .expect("the record is in the store")
     }
 
     /// Returns the write that one of this store's records stands for.
@@ -378,7 +378,9 @@ impl Store {
 
     /// Returns all current versions, including tombstones, in slot order.
     pub fn writes(&self) -> impl Iterator<Item = Write> + '_ {
-        (0..SLOTS).flat_map(|slot| self.slot_writes(slot))
+        let occupied =
+            (0..SLOTS).filter(|slot| !self.slots[usize::from(*slot)].versions.is_empty());
+        occupied.flat_map(|slot| self.slot_writes(slot))
     }
 
     fn remove(&mut self, key: &Key) {
@@ -387,8 +389,8 @@ impl Store {
         }
         let hash = KeyHash::of(key);
         let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
-        if let Some((position, record)) = data.versions.find(hash, key) {
-            let version = data.versions.version(hash, record, &self.shared);
+        if let Some((position, _)) = data.versions.find(hash, key) {
+            let version = data.versions.version(hash, position, &self.shared);
             data.versions.remove(hash, position);
             self.ledger.untrack(data, key, &version);
             if let Some(index) = &mut self.index {

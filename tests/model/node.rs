@@ -125,6 +125,8 @@ impl Node {
         let wall = self.replica.wall_time(wall_ms, now);
         let due = self.replica.tick(now, wall);
         self.store.collect_tombstones(due.collect_upto);
+        self.store
+            .prune_dependencies(due.collect_upto, self.replica.stable());
         self.store.retain_collected(&due.recent_writers);
         self.store.release(&due.released_slots);
         if let Some(map) = due.activate_map {

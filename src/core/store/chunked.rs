@@ -5,7 +5,8 @@
 
 use std::hint::black_box;
 
-const CHUNK_LENGTH: usize = 16;
+/// This many records take just under 1 KiB, a size class of the allocator.
+const CHUNK_LENGTH: usize = 18;
 
 /// A vector whose growth moves no items, except within the first chunk.
 #[derive(Debug, Clone)]
@@ -38,7 +39,12 @@ impl<T> ChunkedVec<T> {
 
     pub(super) fn push(&mut self, item: T) {
         match self.chunks.last_mut() {
-            Some(last) if last.len() < CHUNK_LENGTH => last.push(item),
+            Some(last) if last.len() < CHUNK_LENGTH => {
+                if last.len() == last.capacity() {
+                    last.reserve_exact(last.len().min(CHUNK_LENGTH - last.len()));
+                }
+                last.push(item);
+            }
             Some(_) => {
                 let mut chunk = Vec::with_capacity(CHUNK_LENGTH);
                 chunk.push(item);

@@ -35,10 +35,10 @@ impl Store {
             let hash = KeyHash::of(&key);
             let data = Arc::make_mut(&mut self.slots[usize::from(hash.slot())]);
             let found = data.versions.find(hash, &key);
-            let Some((position, record)) = found.filter(|(_, it)| expires_at(it, deadline)) else {
+            let Some((position, _)) = found.filter(|(_, it)| expires_at(it, deadline)) else {
                 continue;
             };
-            let mut version = data.versions.version(hash, record, &self.shared);
+            let mut version = data.versions.version(hash, position, &self.shared);
             self.ledger.untrack(data, &key, &version);
             version.content = Content::Expired(deadline);
             self.ledger.track(data, &key, &version);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::recent_deletes::CopiedDeletes;
+use super::table::Record;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::vector_clock::VectorClock;
@@ -167,6 +168,9 @@ impl Store {
         (peer_clock, full): (&VectorClock, bool),
         page: &mut RepairPage,
     ) -> usize {
+        if self.slots[usize::from(slot)].versions.is_empty() {
+            return 0;
+        }
         let (mut bytes, first) = (0, page.writes.len());
         for record in self.slots[usize::from(slot)].versions.records() {
             if !peer_clock.covers(&record.id()) {
@@ -195,19 +199,24 @@ impl Store {
         page.retained.sort_unstable();
         for part in &page.parts {
             self.collected.merge(&part.collected);
-            let is_deleted = |write: &Write| {
-                let id = write.id();
+            let is_deleted = |record: &&Record| {
+                let id = record.id();
                 part.range_state.coverage.clock.covers(&id)
                     && page.retained.binary_search(&id).is_err()
             };
             for slot in part.range_state.slots.iter().filter(|_| part.full) {
-                let deleted: Vec<Write> = self.slot_writes(slot).filter(is_deleted).collect();
-                for write in deleted {
-                    self.remove(&write.key);
-                    self.note_changed(&write.key);
+                let records = self.slots[usize::from(slot)].versions.records();
+                let mut deleted: Vec<_> = records
+                    .filter(is_deleted)
+                    .map(|it| it.key.clone())
+                    .collect();
+                deleted.sort_unstable();
+                for key in deleted {
+                    self.remove(&key);
+                    self.note_changed(&key);
                     // The peer may have collected a tombstone that this store has not collected yet.
                     let horizon = part.range_state.gc_horizon.highest();
-                    self.recent_deletes.record(write.key, horizon);
+                    self.recent_deletes.record(key, horizon);
                 }
             }
         }

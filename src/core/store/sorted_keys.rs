@@ -8,8 +8,9 @@ use std::ops::Bound;
 
 use crate::core::id::Key;
 
-/// A run with this many keys is split before it takes another.
-const RUN_LENGTH_MAX: usize = 64;
+/// A run with this many keys is split before it takes another. The run and its halves each just
+/// fit into a size class of the allocator.
+const RUN_LENGTH_MAX: usize = 62;
 /// A full run grows by room for this many keys.
 const RUN_GROWTH: usize = 8;
 

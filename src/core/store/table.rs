@@ -20,7 +20,7 @@ use crate::core::causality::write::{Content, Dependencies, Value, Version};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{WriteId, Writer};
-use crate::core::sharding::placement::{SLOTS, Slot, key_hash, slot_of_hash};
+use crate::core::sharding::placement::{Slot, key_hash, slot_of_hash};
 
 /// The hash of a key, which determines its slot and its bucket within the slot.
 #[derive(Debug, Clone, Copy, Default)]
@@ -35,11 +35,23 @@ impl KeyHash {
         slot_of_hash(self.0)
     }
 
-    /// Returns the hash for a slot's tables. They use the highest and the lowest bits, so the bits
-    /// that are equal throughout a slot move to the middle.
-    fn within_slot(self) -> u64 {
-        self.0.rotate_right(SLOTS.ilog2())
+    /// Returns the lowest bits, which are independent of the slot.
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the high bits are not needed"
+    )]
+    fn short(self) -> u32 {
+        self.0 as u32
     }
+
+    fn within_slot(self) -> u64 {
+        widen(self.short())
+    }
+}
+
+/// Returns the hash for a slot's tables, which use both its highest and its lowest bits.
+fn widen(short: u32) -> u64 {
+    u64::from(short) << 32 | u64::from(short)
 }
 
 /// The fields of a version that many versions have in common.
@@ -125,7 +137,9 @@ impl Record {
 /// The dependencies of a key's current version, until they are pruned.
 #[derive(Debug, Clone)]
 struct UnprunedDeps {
-    key: Key,
+    /// The key's [`KeyHash::short`], so that resizing the table reads no record.
+    hash: u32,
+    position: Position,
     /// The timestamp of the version.
     timestamp: Timestamp,
     deps: Arc<Dependencies>,
@@ -172,6 +186,9 @@ impl VersionTable {
     }
 
     pub(super) fn find(&self, hash: KeyHash, key: &Key) -> Option<(Position, &Record)> {
+        if self.is_empty() {
+            return None;
+        }
         self.preload(hash);
         let candidates = self.positions.iter_hash(hash.within_slot());
         let mut candidates = candidates.map(|at| (*at, &self.records[*at as usize]));
@@ -184,10 +201,16 @@ impl VersionTable {
         Some(&self.records[*position as usize])
     }
 
-    /// Returns the version that `record` stands for. `hash` is the hash of its key.
-    pub(super) fn version(&self, hash: KeyHash, record: &Record, shared: &SharedParts) -> Version {
+    /// Returns the version of the record at `position`. `hash` is the hash of its key.
+    pub(super) fn version(
+        &self,
+        hash: KeyHash,
+        position: Position,
+        shared: &SharedParts,
+    ) -> Version {
+        let record = &self.records[position as usize];
         let deps = if record.origin.has_deps {
-            let unpruned = (self.unpruned).find(hash.within_slot(), |it| it.key == record.key);
+            let unpruned = (self.unpruned).find(hash.within_slot(), |it| it.position == position);
             unpruned.map_or(&shared.pruned_deps, |it| &it.deps)
         } else {
             &shared.no_deps
@@ -216,16 +239,6 @@ impl VersionTable {
         };
         let WriteId { timestamp, writer } = id;
         let has_deps = deps.base > Timestamp::ZERO || !deps.clock.is_empty();
-        self.remove_deps(hash, &key);
-        if has_deps {
-            let unpruned = UnprunedDeps {
-                key: key.clone(),
-                timestamp,
-                deps,
-            };
-            let rehash = |it: &UnprunedDeps| KeyHash::of(&it.key).within_slot();
-            (self.unpruned).insert_unique(hash.within_slot(), unpruned, rehash);
-        }
         let origin = shared.origin(Origin {
             writer,
             deadline,
@@ -237,33 +250,49 @@ impl VersionTable {
             timestamp,
             origin,
         };
-        match position {
-            Some(position) => self.records[position as usize] = record,
-            None => self.push(hash, record),
+        let position = if let Some(position) = position {
+            self.records[position as usize] = record;
+            self.remove_deps(hash, position);
+            position
+        } else {
+            self.push(hash, record)
+        };
+        if has_deps {
+            let unpruned = UnprunedDeps {
+                hash: hash.short(),
+                position,
+                timestamp,
+                deps,
+            };
+            (self.unpruned).insert_unique(hash.within_slot(), unpruned, |it| widen(it.hash));
         }
     }
 
-    fn push(&mut self, hash: KeyHash, record: Record) {
-        let length = self.records.len();
+    fn push(&mut self, hash: KeyHash, record: Record) -> Position {
+        let position = Position::try_from(self.len()).expect("a slot has fewer than 2^32 keys");
         self.records.push(record);
-        let position = Position::try_from(length).expect("a slot has fewer than 2^32 keys");
         let rehash = |at: &Position| KeyHash::of(&self.records[*at as usize].key).within_slot();
         (self.positions).insert_unique(hash.within_slot(), position, rehash);
+        position
     }
 
     /// Removes the record at `position`. `hash` is the hash of its key.
     pub(super) fn remove(&mut self, hash: KeyHash, position: Position) {
-        let removed = self.records.swap_remove(position as usize);
-        self.remove_deps(hash, &removed.key);
+        self.records.swap_remove(position as usize);
+        self.remove_deps(hash, position);
         if let Ok(entry) = (self.positions).find_entry(hash.within_slot(), |at| *at == position) {
             entry.remove();
         }
         let length = self.records.len();
         if (position as usize) < length {
-            let moved = &self.records[position as usize];
-            let hash = KeyHash::of(&moved.key).within_slot();
+            // The last record has moved to the free position.
+            let hash = KeyHash::of(&self.records[position as usize].key).within_slot();
             let entry = self.positions.find_mut(hash, |at| *at as usize == length);
             *entry.expect("every record has a position") = position;
+            if let Some(deps) = (self.unpruned).find_mut(hash, |it| it.position as usize == length)
+            {
+                deps.position = position;
+            }
         }
         if length <= self.positions.capacity() / 4 {
             let rehash = |at: &Position| KeyHash::of(&self.records[*at as usize].key).within_slot();
@@ -271,8 +300,9 @@ impl VersionTable {
         }
     }
 
-    fn remove_deps(&mut self, hash: KeyHash, key: &Key) {
-        if let Ok(entry) = (self.unpruned).find_entry(hash.within_slot(), |it| it.key == *key) {
+    fn remove_deps(&mut self, hash: KeyHash, position: Position) {
+        let entry = (self.unpruned).find_entry(hash.within_slot(), |it| it.position == position);
+        if let Ok(entry) = entry {
             entry.remove();
         }
     }
@@ -293,7 +323,7 @@ impl VersionTable {
         let stable = (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps));
         let entries = stable.map(|it| it.deps.clock.len()).sum();
         if self.unpruned.len() <= self.unpruned.capacity() / 8 {
-            (self.unpruned).shrink_to_fit(|it| KeyHash::of(&it.key).within_slot());
+            (self.unpruned).shrink_to_fit(|it| widen(it.hash));
         }
         entries
     }
