@@ -14,6 +14,10 @@ use tokio::time::{Instant, timeout_at};
 use super::budget::Reservation;
 use super::error::ApiError;
 
+/// A buffer gets the declared size of its body once this fraction of the body has arrived. Growing
+/// it step by step would copy the body again, and the declaration alone must not take memory.
+const PRESIZE_FACTOR: usize = 8;
+
 /// The limits for reading one body.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct BodyLimits {
@@ -44,7 +48,8 @@ pub(super) async fn read(
     if declared.is_some_and(|length| length > limit_bytes as u64) {
         return Err(ApiError::BodyTooLarge { limit_bytes });
     }
-    collect(payload, limits, reservation).await
+    let declared = declared.and_then(|length| length.try_into().ok());
+    collect(payload, (limits, declared), reservation).await
 }
 
 /// True if the headers announce a body.
@@ -55,7 +60,7 @@ pub(super) fn is_declared(headers: &HeaderMap) -> bool {
 
 async fn collect(
     mut payload: Payload,
-    limits: BodyLimits,
+    (limits, declared): (BodyLimits, Option<usize>),
     reservation: &mut Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
     let (limit_bytes, mut first_wait) = (limits.bytes, None);
@@ -75,7 +80,8 @@ async fn collect(
     let mut joined = BytesMut::new();
     while let Some(chunk) = next_chunk().await? {
         let chunk = chunk.map_err(|error| ApiError::BodyIncomplete(error.to_string()))?;
-        if only_chunk.len() + joined.len() + chunk.len() > limit_bytes {
+        let received = only_chunk.len() + joined.len() + chunk.len();
+        if received > limit_bytes {
             return Err(ApiError::BodyTooLarge { limit_bytes });
         }
         reservation.grow(chunk.len())?;
@@ -83,6 +89,9 @@ async fn collect(
             // Most bodies arrive in one chunk, which needs no copy.
             only_chunk = chunk;
         } else {
+            if let Some(declared) = declared.filter(|it| *it <= received * PRESIZE_FACTOR) {
+                joined.reserve(declared.saturating_sub(joined.len()));
+            }
             joined.extend_from_slice(&std::mem::take(&mut only_chunk));
             joined.extend_from_slice(&chunk);
         }

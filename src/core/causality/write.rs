@@ -25,8 +25,10 @@ impl Value {
     /// Creates a value, or returns `None` if it is nested deeper than [`Value::MAX_DEPTH`]. The
     /// caller must have checked that `text` is one well-formed JSON value.
     pub fn new(text: &str) -> Option<Self> {
-        // Each level takes two brackets, so a short text needs no scan.
-        let is_shallow = text.len() <= 2 * Self::MAX_DEPTH || nesting(text) <= Self::MAX_DEPTH;
+        // Each level takes two brackets, so a text with few bytes or brackets needs no exact scan.
+        let is_shallow = text.len() <= 2 * Self::MAX_DEPTH
+            || has_few_brackets(text)
+            || nesting(text) <= Self::MAX_DEPTH;
         is_shallow.then(|| Self(text.into()))
     }
 
@@ -62,6 +64,19 @@ impl<'de> Deserialize<'de> for Value {
         serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(serde::de::Error::custom)?;
         Self::new(text).ok_or_else(|| serde::de::Error::custom("a value is nested too deep"))
     }
+}
+
+/// True if `json` has at most [`Value::MAX_DEPTH`] opening brackets, counting those in strings. Each
+/// chunk's count fits into a byte, so the compiler can compare many bytes at once.
+fn has_few_brackets(json: &str) -> bool {
+    let mut brackets = 0;
+    json.as_bytes().chunks(128).all(|chunk| {
+        let opening = chunk
+            .iter()
+            .map(|byte| u8::from(matches!(byte, b'[' | b'{')));
+        brackets += usize::from(opening.fold(0, u8::wrapping_add));
+        brackets <= Value::MAX_DEPTH
+    })
 }
 
 /// Returns the nesting depth of arrays and objects in a JSON text. A scalar has depth 0.
@@ -238,6 +253,14 @@ mod tests {
             hash.update(&id.writer.generation.as_u64().to_le_bytes());
             assert_eq!(fingerprint(&key, Some(id)), hash.digest());
         }
+    }
+
+    #[test]
+    fn only_the_depth_of_brackets_limits_a_value() {
+        let nested = |depth| "[{\"a\":".repeat(depth / 2) + "0" + &"}]".repeat(depth / 2);
+        assert!(Value::new(&nested(128)).is_some());
+        assert!(Value::new(&format!("[{}]", nested(128))).is_none());
+        assert!(Value::new(&format!("\"{}\"", "[".repeat(1_000))).is_some());
     }
 
     #[test]
