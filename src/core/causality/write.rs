@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn only_the_depth_of_brackets_limits_a_value() {
-        let nested = |depth| "[{\"a\":".repeat(depth / 2) + "0" + &"}]".repeat(depth / 2);
+        let nested = |depth: usize| "[{\"a\":".repeat(depth / 2) + "0" + &"}]".repeat(depth / 2);
         assert!(Value::new(&nested(128)).is_some());
         assert!(Value::new(&format!("[{}]", nested(128))).is_none());
         assert!(Value::new(&format!("\"{}\"", "[".repeat(1_000))).is_some());
