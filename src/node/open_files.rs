@@ -146,7 +146,11 @@ mod tests {
     fn the_advised_limit_is_the_least_that_lowers_nothing() {
         let divide = |limit| FileBudget::divide(limit, OPEN, 4, &settings(3)).unwrap();
         let wanted = divide(1_024).wanted;
-        assert_eq!(divide(wanted).inbound, ConnectionLimits::new(4_096, 4));
+        let full = ConnectionLimits {
+            inline: 8,
+            ..ConnectionLimits::new(4_096, 4)
+        };
+        assert_eq!(divide(wanted).inbound, full);
         assert_eq!(divide(wanted - 1).inbound.clients, 4_095);
     }
 }

@@ -116,7 +116,7 @@ fn an_incompatible_peer_is_one_problem_whichever_sides_report_it() {
 fn the_stable_watermark_may_be_older_in_a_distant_cluster() {
     let is_well = |round_trip, age_s| {
         let mut snapshot = cluster(&[&link(1, "2", round_trip), ""]);
-        snapshot.only_selected_is_reachable = true;
+        snapshot.replicas[1].state = ReplicaState::UpButUnreachable;
         snapshot.stable_age_s = Some(age_s);
         Diagnosis::of(&snapshot).is_well()
     };
