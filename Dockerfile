@@ -1,5 +1,8 @@
 FROM rust:1-slim-bookworm AS build
 WORKDIR /build
+# Set these to "off" and "1" for a slower node that builds minutes sooner.
+ARG CARGO_PROFILE_RELEASE_LTO
+ARG CARGO_PROFILE_RELEASE_OPT_LEVEL
 # Build the dependencies against empty crates, so that this layer is rebuilt only when Cargo.toml or
 # Cargo.lock changes.
 COPY Cargo.toml Cargo.lock ./

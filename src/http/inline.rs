@@ -67,8 +67,10 @@ impl InlineThread {
 
 impl Transfers {
     /// Runs `serve` in a task of the current thread for each connection, until all workers end.
-    pub(super) async fn serve<F>(mut self, serve: impl Fn(Admitted, SocketAddr) -> F)
-    where
+    pub(super) async fn serve<F>(
+        mut self,
+        serve: impl Fn(Admitted, SocketAddr) -> F + Clone + 'static,
+    ) where
         F: Future + 'static,
     {
         while let Some(Transfer {
@@ -81,9 +83,12 @@ impl Transfers {
             if let Err(error) = admitted.stream.move_to_this_thread() {
                 log::debug!("cannot move a connection to the actors' thread: {error}");
             }
-            let connection = serve(admitted, peer);
+            let serve = serve.clone();
             actix_rt::spawn(async move {
-                connection.await;
+                // A write to a newly registered socket would wait. TLS may have a malformed request
+                // in its buffer, and actix-web then closes without waiting for its response to leave.
+                let _ = admitted.stream.socket().writable().await;
+                serve(admitted, peer).await;
                 drop(guard);
             });
         }

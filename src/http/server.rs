@@ -71,7 +71,9 @@ pub fn serve(
     let (inline, transfers) = InlineThread::with_places(limits.inline);
     actix_rt::spawn(parts.clone().build().then(async |service| {
         if let Ok(service) = service {
-            transfers.serve(&*service).await;
+            transfers
+                .serve(move |admitted, peer| service(admitted, peer))
+                .await;
         }
     }));
     let worker = move || {

@@ -36,7 +36,7 @@ fn each_crate_has_its_sources_its_readme_and_its_licences_and_nothing_else() {
         let list = package(&["--list", "--offline", "--package", name]);
         assert!(list.contains("src/lib.rs\n"), "{list}");
         let is_code = |file: &&str| {
-            ["src/", "Cargo.", ".cargo_vcs"]
+            ["src/", "clients/js/causet.js", "Cargo.", ".cargo_vcs"]
                 .iter()
                 .any(|it| file.starts_with(it))
         };

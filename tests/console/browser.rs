@@ -42,7 +42,8 @@ impl Browser {
     /// anything else that takes a [slot](slots).
     pub(super) fn start() -> Option<Self> {
         let mut command = tools::require_program("chromedriver", &["--version"])?;
-        slots::HEAVY.take_slot();
+        // Chromium aborts its requests when a network interface changes, as each container causes.
+        slots::CONTAINERS.take_all_slots();
         let (address, home) = (ports::loopback(ports::take()), temp_dir());
         command.arg(format!("--port={}", address.port()));
         command.env("HOME", path_in(&home, ""));

@@ -48,31 +48,40 @@ impl Pool {
 
     /// Waits until this pool lets one more test run, unless the calling test already has a slot.
     pub(crate) fn take_slot(&'static self) {
+        self.take(1);
+    }
+
+    /// Like [`Pool::take_slot`], but no other test of this pool runs at the same time.
+    pub(crate) fn take_all_slots(&'static self) {
+        self.take(self.size);
+    }
+
+    fn take(&'static self, slots: usize) {
         // The harness names each test's thread. An unnamed thread was spawned by a test and uses
         // that test's slot; waiting for a second one could deadlock.
         if thread::current().name().is_some() {
             SLOT.with(|slot| {
-                slot.get_or_init(|| self.acquire());
+                slot.get_or_init(|| self.acquire(slots));
             });
         }
     }
 
-    fn acquire(&'static self) -> Slot {
+    fn acquire(&'static self, slots: usize) -> Slot {
         let mut counts = self.counts.lock().unwrap();
+        counts.arrived += slots;
         let ticket = counts.arrived;
-        counts.arrived += 1;
-        while ticket >= counts.finished + self.size {
+        while ticket > counts.finished + self.size {
             counts = self.released.wait(counts).unwrap();
         }
-        Slot(self)
+        Slot(self, slots)
     }
 }
 
-struct Slot(&'static Pool);
+struct Slot(&'static Pool, usize);
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.0.counts.lock().unwrap().finished += 1;
+        self.0.counts.lock().unwrap().finished += self.1;
         self.0.released.notify_all();
     }
 }

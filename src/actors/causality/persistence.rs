@@ -6,7 +6,7 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
-use crate::core::causality::write::{Value, Write};
+use crate::core::causality::write::Write;
 use crate::core::replication::persistence::{PersistSchedule, SyncPolicy, ValueSource};
 use crate::messages::causality::{ClientWrite, PersistTick, Persisted};
 use crate::messages::mailbox::Mail;
@@ -58,23 +58,19 @@ impl Causality {
     /// or the disk has no room for its value.
     pub(super) fn claim_room_for_client(&mut self, write: &ClientWrite) -> bool {
         let is_refused = self.store_full && write.value.is_some();
-        !is_refused && self.claim_room(ValueSource::Client, write.value.iter())
+        let sizes = write.value.iter().map(|value| value.json().len());
+        let schedule = self.persistence.as_mut();
+        !is_refused && schedule.is_none_or(|it| it.claim_room(ValueSource::Client, sizes))
     }
 
     /// Claims room for a peer's writes. Returns false if the disk has no room for their values.
     pub(super) fn claim_room_for_peer(&mut self, writes: &[Write]) -> bool {
+        let Some(schedule) = &mut self.persistence else {
+            return true;
+        };
         let values = writes.iter().filter_map(|it| it.version.content.value());
-        self.claim_room(ValueSource::Peer, values)
-    }
-
-    fn claim_room<'a>(
-        &mut self,
-        source: ValueSource,
-        values: impl Iterator<Item = &'a Value>,
-    ) -> bool {
-        let sizes = values.map(|value| value.json().len());
-        let schedule = self.persistence.as_mut();
-        schedule.is_none_or(|schedule| schedule.claim_room(source, sizes))
+        let deletes = writes.len() - values.clone().count();
+        schedule.claim_room_beside_deletes(values.map(|value| value.json().len()), deletes)
     }
 
     fn finish_persist(&mut self, persisted: Persisted) {

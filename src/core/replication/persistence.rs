@@ -114,6 +114,18 @@ impl PersistSchedule {
         fits
     }
 
+    /// Like [`claim_room`](Self::claim_room), for a peer's values that arrive together with
+    /// `deletes` deletes. Values that take no more room than those deletes always fit. Otherwise one
+    /// small value could keep out the deletes that would free the disk.
+    pub fn claim_room_beside_deletes(
+        &mut self,
+        sizes: impl Iterator<Item = usize> + Clone,
+        deletes: usize,
+    ) -> bool {
+        let needed: u64 = sizes.clone().map(log_bytes).sum();
+        self.claim_room(ValueSource::Peer, sizes) || needed <= deletes as u64 * log_bytes(0)
+    }
+
     /// Records the room that the disk has after the checkpoint in progress.
     pub fn set_room(&mut self, room: DiskRoom) {
         (self.room, self.promised_in_progress) = (room, 0);
@@ -223,5 +235,17 @@ mod tests {
         assert_eq!(schedule.finish(), (true, false));
         assert_eq!(schedule.begin(1_000), None);
         assert_eq!(schedule.begin(1_001), Some(false));
+    }
+
+    #[test]
+    fn a_full_disk_takes_a_small_value_that_comes_with_deletes() {
+        let mut schedule = PersistSchedule::new(SyncPolicy::Never, 0);
+        schedule.set_room(DiskRoom {
+            for_clients: 0,
+            for_peers: 0,
+        });
+        assert!(schedule.claim_room_beside_deletes([1].into_iter(), 24));
+        assert!(!schedule.claim_room_beside_deletes([1].into_iter(), 0));
+        assert!(!schedule.claim_room_beside_deletes([500_000].into_iter(), 24));
     }
 }
