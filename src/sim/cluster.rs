@@ -221,6 +221,10 @@ impl Cluster {
         self.generations
     }
 
+    pub(super) fn clock_ms(&self, index: usize) -> u64 {
+        self.clocks[index].now_ms()
+    }
+
     /// Returns the earliest reading among the nodes' wall clocks.
     pub fn slowest_clock_ms(&self) -> u64 {
         let readings = self.clocks.iter().map(WallClock::now_ms);

@@ -118,6 +118,9 @@ pub(super) struct LossTracker {
     checked: (BTreeSet<MemberSet>, usize),
     ended: BTreeMap<Member, Generation>,
     destructions: Vec<Destruction>,
+    /// For a node and a time at which others had dropped it from their member lists, the latest
+    /// wall time that those others can have agreed on.
+    dropped: BTreeMap<(usize, u64), u64>,
 }
 
 impl LossTracker {
@@ -200,6 +203,24 @@ impl LossTracker {
         let is_due = now.0.len() > 1 && now != self.checked;
         self.checked = now;
         is_due
+    }
+
+    /// Records the nodes that some member list lacked at the last call of `is_check_due`.
+    pub(super) fn record_dropped(&mut self, cluster: &Cluster, at_ms: u64) {
+        for members in &self.checked.0 {
+            let slowest_ms = members.iter().map(|at| cluster.clock_ms(*at)).min();
+            for node in (0..cluster.addresses.len()).filter(|at| !members.contains(at)) {
+                let wall_ms = self.dropped.entry((node, at_ms)).or_default();
+                *wall_ms = slowest_ms.unwrap_or(0).max(*wall_ms);
+            }
+        }
+    }
+
+    /// Returns the latest wall time that other nodes can have agreed on without `node`, up to
+    /// `at_ms`. Returns 0 if none had dropped it by then.
+    pub(super) fn agreed_without_ms(&self, node: usize, at_ms: u64) -> u64 {
+        let earlier = self.dropped.range((node, 0)..=(node, at_ms));
+        earlier.map(|(_, wall_ms)| *wall_ms).max().unwrap_or(0)
     }
 
     pub(super) fn lost(&self) -> &BTreeSet<OperationId> {

@@ -163,6 +163,7 @@ impl Run {
         if self.losses.is_check_due(&self.cluster, acknowledged).await {
             self.check_copies().await;
         }
+        self.losses.record_dropped(&self.cluster, self.now_ms());
     }
 
     async fn check_copies(&mut self) {

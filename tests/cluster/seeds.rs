@@ -136,6 +136,20 @@ fn the_judge_waits_for_reports_that_cross_both_slow_links_and_checkpoints() {
 }
 
 #[test]
+fn watches_are_reset_when_a_directory_returns_to_a_shard_whose_owners_have_changed() {
+    run_watched(18_000_952..18_000_953, |seed| {
+        Plan::with_reshards(seed).with_accidents()
+    });
+}
+
+#[test]
+fn the_judge_knows_that_a_forgotten_node_can_write_below_its_peers_watermarks() {
+    run_watched(19_500_430..19_500_431, |seed| {
+        Plan::from_seed(seed).with_accidents()
+    });
+}
+
+#[test]
 fn fresh_seeds_pass() {
     let (started, mut batch) = (Instant::now(), BatchSummary::default());
     let mut seed = fresh_seed();

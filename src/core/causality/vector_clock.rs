@@ -191,6 +191,18 @@ impl VectorClock {
         writers.filter(move |writer| writes_here(writer.range))
     }
 
+    /// Returns the writers of `slots` that have a later timestamp in this clock than in `other`. A
+    /// writer may come twice. Both clocks must be resolved.
+    pub fn ahead_of<'a>(
+        &'a self,
+        other: &'a Self,
+        slots: &'a SlotSet,
+    ) -> impl Iterator<Item = Writer> + 'a {
+        let stable = (self.stable != other.stable).then_some(&*self.stable.entries);
+        let parts = stable.into_iter().chain([&self.recent]);
+        parts.flat_map(|entries| other.behind_on(entries, slots))
+    }
+
     /// True if this clock covers every write in `slots` that `entries` covers.
     pub fn covers_entries(&self, entries: &Clock, slots: &SlotSet) -> bool {
         self.behind_on(entries, slots).next().is_none()

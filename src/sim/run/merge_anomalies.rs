@@ -5,8 +5,8 @@
 //!
 //! - Only nodes that the cluster had dropped held it, or no node did.
 //! - Its client never learned the outcome.
-//! - An isolated node made it with its clock set back, so its peers no longer expected a write with
-//!   that timestamp.
+//! - Its peers no longer expected a write with that timestamp: an isolated node made it with its
+//!   clock set back, or with a clock behind that of the peers that had dropped the node.
 
 use std::collections::BTreeSet;
 
@@ -36,13 +36,15 @@ impl Run {
 
     /// True if the write's timestamp may be so old that the peers no longer expected it. Each node
     /// promises its peers to make no more writes below some timestamp. A node can break that
-    /// promise if it restarts in isolation with its clock set back.
+    /// promise if it restarts in isolation with its clock set back. Peers that have dropped a node
+    /// do not wait for its promise, and the node learns their watermark only by its next repair.
     fn is_backdated(&self, operation: &Operation, write: &AcknowledgedWrite) -> bool {
         let mut addresses = self.cluster.addresses.iter();
         let writer = addresses.position(|it| *it == write.id.writer.member.address());
         let offset_ms = writer.map_or(0, |writer| self.plan.closed_offset_ms(writer));
         let closed_ms = (EPOCH_MS + offset_ms).unsigned_abs() + operation.start_ms;
-        write.id.timestamp.ms() + MARGIN_MS < closed_ms
+        let passed_ms = writer.map(|it| self.losses.agreed_without_ms(it, operation.start_ms));
+        write.id.timestamp.ms() + MARGIN_MS < closed_ms.max(passed_ms.unwrap_or(0))
     }
 
     /// Returns the writes that may have been reverted because an older write of the same key came

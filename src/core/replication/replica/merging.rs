@@ -6,10 +6,11 @@
 //! equal vector clocks but different values. Only a *full repair*, which compares all data, finds
 //! this.
 //!
-//! A replica therefore records the time as its *merge mark* when it applies a write below its
-//! watermark, or finds that it has missed deletes. Repairs pass the mark to other replicas. Once
-//! the stable watermark has passed the mark, all replicas have applied the same writes. Each
-//! replica that knows the mark then makes one full repair with each other owner of its slots.
+//! A replica therefore records the time as its *merge mark* when a repair shows that one side has
+//! stopped waiting for a write of the other, or that the replica has missed deletes. Repairs pass
+//! the mark to other replicas. Once the stable watermark has passed the mark, all replicas have
+//! applied the same writes. Each replica that knows the mark then makes one full repair with each
+//! other owner of its slots.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,7 @@ use super::Replica;
 use super::repair::bootstrapped_slots;
 use super::requests::Purpose;
 use crate::core::Millis;
+use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
@@ -50,9 +52,8 @@ impl Replica {
     /// are new to this replica.
     pub(super) fn update_merge_mark(&mut self, page: &RepairPage, now: Millis) {
         let mut mark = self.merge_marks.latest.max(page.merge_mark);
-        if page.writes.iter().any(|write| self.is_late(write))
-            || page.parts.iter().any(|part| self.has_missed_deletes(part))
-        {
+        let differs = |part| self.has_missed_deletes(part) || self.holds_late_write(part);
+        if page.writes.iter().any(|write| self.is_late(write)) || page.parts.iter().any(differs) {
             // Watermarks trail the slowest wall clock, so none has reached this time yet.
             let slowest =
                 Timestamp::from_ms(self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now)));
@@ -65,6 +66,22 @@ impl Replica {
     fn is_late(&self, write: &Write) -> bool {
         let range_state = self.range_states.get(slot_of(&write.key));
         range_state.is_some_and(|it| write.id().timestamp <= it.coverage.watermark.highest())
+    }
+
+    /// True if this replica has a writer's last write, which the peer lacks and no longer waits
+    /// for. The peer cannot be relied on to notice: if it is handing the slots off, it never
+    /// fetches the write.
+    fn holds_late_write(&self, part: &RepairPart) -> bool {
+        let RangeState {
+            coverage, history, ..
+        } = &part.range_state;
+        let passed = history.untracked_upto.next()..=coverage.watermark.highest();
+        let mut own_states = self.range_states.within(&part.range_state.slots);
+        own_states.any(|own| {
+            let clock = &own.coverage.clock;
+            let mut ahead = clock.ahead_of(&coverage.clock, &own.slots);
+            ahead.any(|writer| passed.contains(&clock.get(&writer)))
+        })
     }
 
     /// True if the peer may have collected tombstones that this replica has never applied.

@@ -355,6 +355,22 @@ fn a_write_that_met_its_tombstone_on_only_one_replica_is_settled_by_the_merge_ma
 }
 
 #[test]
+fn a_replica_sets_the_merge_mark_if_its_peer_no_longer_waits_for_one_of_its_writes() {
+    for (watermark_ms, is_merge) in [(14, false), (30, true)] {
+        let (mut returning, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+        returning.put("x", 15);
+        peer.put("y", 35);
+        for range_state in peer.replica.range_states.iter_mut() {
+            let watermark = &mut range_state.coverage.watermark;
+            watermark.raise(member(1), Timestamp::from_ms(watermark_ms));
+        }
+        returning.repair_from(&mut peer, 40);
+        assert_eq!(returning.keys(), set(&["x", "y"]));
+        assert_eq!(returning.replica.pending_merge().is_some(), is_merge);
+    }
+}
+
+#[test]
 fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica() {
     let [_, mut two, _] = diverged();
     let (mark, checkpoint) = (
