@@ -3,7 +3,6 @@
 # mypy: allow-untyped-calls
 
 import time
-from dataclasses import replace
 
 from local_cluster import Cluster
 
@@ -15,8 +14,9 @@ from .processes import Servers, resident_bytes
 from .results import CAUSET, Keys, Resident, Values, ValueSize
 
 MANY_KEYS = 1_000_000
-# Long enough for the writes to become stable, and for the allocators to return free pages.
-SETTLE_SECONDS = 5
+# Writes take up to 6 s to become stable. Pruning their dependencies, and returning the free pages,
+# take a second each.
+SETTLE_SECONDS = 10
 VALUE_SIZES = 100, 1_000, 10_000, 100_000, 1_000_000
 # Few enough for the largest values to fit into the memory of a small machine.
 VALUE_KEYS, VALUE_CONNECTIONS = 100, 16
@@ -44,7 +44,7 @@ def keys(plan: Plan) -> Keys:
             to_few = Generator(plan.causet, f"http://{few.addresses[0]}")
             to_few.fill(Load(0))
             sides = (many, to_many, count, result["many"]), (few, to_few, KEYS, result["few"])
-            for servers, generator, size, samples in plan.turns(sides, rounds=7):
+            for servers, generator, size, samples in plan.turns(sides, rounds=15):
                 samples.append(sample(servers, generator, Load(plan.scale, keys=size)))
     for subject in plan.available(subjects.webdis()):
         plan.report(f"writing {count:,} keys to {subject.name}")
@@ -63,10 +63,10 @@ def values(plan: Plan) -> Values:
             let_peers_finish()
             cluster.await_equal_digests(30)
 
-        for entry in plan.turns(sizes, rounds=3):
-            load = Load(0.6 * plan.scale, connections=VALUE_CONNECTIONS, keys=VALUE_KEYS, value_bytes=entry["size"])
-            # The warm-up replaces the values of the previous size.
-            generator.run(replace(load, seconds=0.2))
+        for entry in plan.turns(sizes, rounds=7):
+            load = Load(plan.scale, connections=VALUE_CONNECTIONS, keys=VALUE_KEYS, value_bytes=entry["size"])
+            # The warm-up replaces all values of the previous size, so the heap no longer grows afterwards.
+            generator.run(load)
             replicate()
             entry["samples"].append(sample(subjects.servers_of(cluster), generator, load, replicate))
     return Values(keys=VALUE_KEYS, connections=VALUE_CONNECTIONS, sizes=sizes)

@@ -3,7 +3,8 @@
 //! A client carries [`metadata`] that names the writes it has observed. Each [`write`](mod@write)
 //! stores its client's metadata as its dependencies. A replica records the writes it has applied in
 //! a [`vector_clock`], and has one such clock for each [`range_state`] (a part of the key space).
-//! Metadata and vector clocks both use the timestamp maps in [`clock`].
+//! Metadata and vector clocks both use the timestamp maps in [`clock`]. A PUT's write has a
+//! [`value`].
 //!
 //! A request that depends on a missing write waits in the [`parking`] lot, and a pushed write that
 //! arrives before its causes waits in the causal [`buffer`]. A write that the replica has stopped
@@ -21,6 +22,7 @@ pub mod losses;
 pub mod metadata;
 pub mod parking;
 pub mod range_state;
+pub mod value;
 pub mod vector_clock;
 pub mod wall_time;
 pub mod watermark;

@@ -21,6 +21,7 @@ mod recent_deletes;
 pub mod slot_counters;
 mod snapshot;
 mod sorted_keys;
+mod stored_deps;
 mod table;
 
 use std::collections::BTreeSet;
@@ -211,7 +212,9 @@ impl Store {
         }
         for record in records.into_iter().flatten() {
             black_box(record.key.as_bytes().first().copied());
-            black_box(record.value.as_ref().map(|it| it.as_ref().first().copied()));
+            if let Some(value) = record.value() {
+                value.preload();
+            }
         }
     }
 
@@ -231,7 +234,8 @@ impl Store {
         let position = found.map(|(position, _)| position);
         let mut previous_until = Timestamp::ZERO;
         if let Some((position, old)) = found {
-            if old.value.is_some() {
+            if let Some(value) = old.value() {
+                value.preload();
                 previous_until = old.deadline().unwrap_or(Timestamp::MAX);
             }
             let old = data.versions.version(hash, position, &self.shared);
@@ -351,7 +355,7 @@ impl Store {
             self.ledger.summary.subtract(data.summary);
             if data.summary.tombstones > 0 {
                 let records = data.versions.records();
-                for record in records.filter(|record| record.value.is_none()) {
+                for record in records.filter(|record| record.value().is_none()) {
                     let order = gc_order(record.id(), record.deadline());
                     self.ledger.tombstones.remove(&order);
                 }

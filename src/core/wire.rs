@@ -17,11 +17,11 @@
 
 pub mod envelope;
 pub mod forward;
+pub mod large_write;
 pub mod link;
 
 use std::sync::Arc;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::core::causality::clock::Clock;
@@ -73,7 +73,7 @@ pub fn encode<M: Serialize>(message: &M) -> Vec<u8> {
 ///
 /// # Errors
 /// [`WireError`] if the version differs, the bytes are malformed, or bytes follow the message.
-pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
+pub fn decode<'a, M: Deserialize<'a>>(bytes: &'a [u8]) -> Result<M, WireError> {
     match bytes.split_first() {
         Some((&PROTOCOL, fields)) => decode_exactly(fields),
         other => Err(WireError::Version(other.map(|(version, _)| *version))),
@@ -81,7 +81,7 @@ pub fn decode<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
 }
 
 /// Decodes a postcard message that fills all of `bytes`.
-fn decode_exactly<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, WireError> {
+fn decode_exactly<'a, M: Deserialize<'a>>(bytes: &'a [u8]) -> Result<M, WireError> {
     match postcard::take_from_bytes(bytes) {
         Ok((message, [])) => Ok(message),
         Ok(_) => Err(WireError::Malformed("bytes left over".to_owned())),

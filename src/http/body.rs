@@ -99,8 +99,17 @@ async fn collect(
     Ok(if joined.is_empty() {
         only_chunk
     } else {
-        joined.freeze()
+        without_spare_room(joined)
     })
+}
+
+/// A large value keeps the buffer of its request for as long as it is stored. A buffer that has
+/// grown in steps, as for a chunked body, is therefore replaced with one that fits.
+fn without_spare_room(body: BytesMut) -> Bytes {
+    if body.capacity() - body.len() > body.len() / 8 {
+        return Bytes::copy_from_slice(&body);
+    }
+    body.freeze()
 }
 
 /// The `Content-Encoding` values that mean an uncompressed body. UTF-8 is not a content encoding,

@@ -143,6 +143,8 @@ const TYPOS_MAX: usize = 2;
 /// The fields of a `/kvs` request body, as unparsed JSON text. A missing field is `None`.
 #[derive(Debug)]
 pub(super) struct ClientBody<'a> {
+    /// The buffer in which the fields lie.
+    pub(super) buffer: &'a Bytes,
     pub(super) value: Option<&'a RawValue>,
     pub(super) metadata: Option<&'a RawValue>,
     pub(super) ttl: Option<&'a RawValue>,
@@ -152,10 +154,11 @@ pub(super) struct ClientBody<'a> {
 
 impl<'a> ClientBody<'a> {
     /// Splits a body into its fields. The error explains why the body is not a JSON object.
-    pub(super) fn parse(body: &'a [u8]) -> Result<Self, String> {
+    pub(super) fn parse(body: &'a Bytes) -> Result<Self, String> {
         let members = json::members(body, ["value", METADATA_MEMBER, "ttl", "if-unchanged"])?;
         let [value, metadata, ttl, if_unchanged] = members.known;
         Ok(Self {
+            buffer: body,
             value,
             metadata,
             ttl,

@@ -22,8 +22,8 @@ use crate::transport::Call;
 /// get a new map at about the same time. It grows with the round trip to the sender.
 const CATCH_UP_MS: u64 = 500;
 
-/// Handles one call from a peer and returns the encoded response. `packet` is the whole message,
-/// including the header that names its receiver.
+/// Handles one call from a peer and returns the parts of the encoded response. `packet` is the
+/// whole message, including the header that names its receiver.
 ///
 /// # Errors
 /// [`PeerError`] if the packet is malformed or misaddressed, or if the actor that handles it is
@@ -32,7 +32,7 @@ pub async fn handle_call(
     handle: &NodeHandle,
     call: Call,
     packet: &[u8],
-) -> Result<Bytes, PeerError> {
+) -> Result<Vec<Bytes>, PeerError> {
     let payload = handle.identity().open_call(packet).inspect_err(|error| {
         if matches!(error, PeerError::Malformed(_)) {
             handle.count_malformed(call);
@@ -41,7 +41,8 @@ pub async fn handle_call(
     let response = match call {
         Call::Write => {
             let request = decode(handle, call, payload)?;
-            wire::encode(&handle.read_large_write(request).await?)
+            let write = handle.read_large_write(request).await?;
+            return Ok(wire::large_write::encode(write.as_ref()));
         }
         Call::Join => {
             let request = decode(handle, call, payload)?;
@@ -66,7 +67,7 @@ pub async fn handle_call(
             status::own_report(handle).await?.to_json()
         }
     };
-    Ok(response.into())
+    Ok(vec![response.into()])
 }
 
 fn decode<M: DeserializeOwned>(

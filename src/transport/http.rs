@@ -16,6 +16,7 @@ use std::{fmt, io};
 use actix_service::fn_service;
 use actix_tls::connect::{self, ConnectInfo};
 use awc::error::{ConnectError, SendRequestError};
+use awc::http::header::CONTENT_LENGTH;
 use awc::http::{StatusCode, Uri};
 use bytes::{Bytes, BytesMut};
 use futures::future::{LocalBoxFuture, OptionFuture};
@@ -42,6 +43,9 @@ const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 
 /// The default limit on the time to connect for a call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A response's buffer gets its declared size at once, up to this. Growing it would copy the body.
+const PRESIZE_MAX_BYTES: usize = 16 << 20;
 
 /// The time that a server has to answer `GET /health`.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -208,7 +212,10 @@ impl Pool {
         let request = self.client.post(url);
         let mut response = request.send_body(progress.upload(body)).await?;
         progress.record_received();
-        let (status, mut bytes) = (response.status(), BytesMut::new());
+        let length = response.headers().get(CONTENT_LENGTH);
+        let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        let capacity = length.unwrap_or(0).min(max_bytes).min(PRESIZE_MAX_BYTES);
+        let (status, mut bytes) = (response.status(), BytesMut::with_capacity(capacity));
         while let Some(chunk) = response.next().await {
             let chunk = chunk.map_err(|error| CallError::BrokenOff(error.to_string()))?;
             if chunk.len() > max_bytes - bytes.len() {

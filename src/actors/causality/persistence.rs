@@ -6,6 +6,7 @@ use std::time::Duration;
 use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
+use crate::core::causality::write::Value;
 use crate::core::causality::write::Write;
 use crate::core::replication::persistence::{PersistSchedule, SyncPolicy, ValueSource};
 use crate::messages::causality::{ClientWrite, PersistTick, Persisted};
@@ -58,7 +59,7 @@ impl Causality {
     /// or the disk has no room for its value.
     pub(super) fn claim_room_for_client(&mut self, write: &ClientWrite) -> bool {
         let is_refused = self.store_full && write.value.is_some();
-        let sizes = write.value.iter().map(|value| value.json().len());
+        let sizes = write.value.iter().map(Value::size);
         let schedule = self.persistence.as_mut();
         !is_refused && schedule.is_none_or(|it| it.claim_room(ValueSource::Client, sizes))
     }
@@ -70,7 +71,7 @@ impl Causality {
         };
         let values = writes.iter().filter_map(|it| it.version.content.value());
         let deletes = writes.len() - values.clone().count();
-        schedule.claim_room_beside_deletes(values.map(|value| value.json().len()), deletes)
+        schedule.claim_room_beside_deletes(values.map(Value::size), deletes)
     }
 
     fn finish_persist(&mut self, persisted: Persisted) {

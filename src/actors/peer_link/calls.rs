@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use actix::fut::ActorFutureExt;
 use actix::{AsyncContext, Context, Handler, WrapFuture};
+use bytes::Bytes;
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::PeerLink;
 use crate::core::causality::write::Write;
 use crate::core::id::Address;
 use crate::core::id::writer::{Generation, WriteId};
-use crate::core::wire::{self, RepairResponse, WriteRequest};
+use crate::core::wire::{self, RepairResponse, WireError, WriteRequest, large_write};
 use crate::messages::causality::RepairFetched;
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::{FetchRepair, ReadLargeWrite};
@@ -22,10 +22,11 @@ const LONG_OUTAGE: &str = "the link had a long outage during the request";
 
 impl PeerLink {
     /// Calls the peer, and returns the decoded response or a description of the failure.
-    fn call<M: Serialize, A: DeserializeOwned>(
+    fn call<M: Serialize, A>(
         &self,
         call: Call,
         message: &M,
+        decode: fn(&Bytes) -> Result<A, WireError>,
     ) -> impl Future<Output = Result<A, String>> + use<M, A> {
         let allowance = Duration::from_millis(self.link.round_trip().allowance_ms());
         let timeout = self.parts.config.call_timeout + allowance;
@@ -34,7 +35,7 @@ impl PeerLink {
         let metrics = self.parts.metrics.clone();
         async move {
             let bytes = response.await.map_err(|error| error.to_string())?;
-            wire::decode(&bytes).map_err(|error| {
+            decode(&bytes).map_err(|error| {
                 let malformed = &metrics.peer_messages_malformed;
                 malformed.with_label_values(&[call.name()]).inc();
                 error.to_string()
@@ -48,10 +49,8 @@ impl PeerLink {
         from: Address,
         id: WriteId,
     ) -> impl Future<Output = Option<Write>> + use<> {
-        let (peer, call) = (
-            self.peer,
-            self.call(Call::Write, &WriteRequest { from, id }),
-        );
+        let (peer, request) = (self.peer, WriteRequest { from, id });
+        let call = self.call(Call::Write, &request, large_write::decode);
         async move {
             call.await.unwrap_or_else(|error| {
                 log::info!("cannot fetch a large write from {peer}: {error}");
@@ -68,7 +67,8 @@ impl PeerLink {
         if !self.link.may_repair(sent_at) {
             return self.report_repair(request_id, Ok(None));
         }
-        let call = self.call(Call::Join, &fetch.request).into_actor(self);
+        let call = self.call(Call::Join, &fetch.request, |bytes| wire::decode(bytes));
+        let call = call.into_actor(self);
         let call = ctx.spawn(call.map(move |response, actor, _| {
             actor.count_call_progress();
             let result = match response {

@@ -1,106 +1,19 @@
-//! Writes, and the versions and values that they store under a key.
+//! Writes, and the versions that they store under a key.
 //!
 //! A version is immutable and carries its write ID and dependencies. Of two versions of a key, the
 //! one with the larger write ID is current (last writer wins, protocol §3).
 
-use std::fmt;
+use std::convert::Infallible;
 use std::sync::Arc;
 
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::core::causality::clock::Clock;
+pub use crate::core::causality::value::Value;
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::WriteId;
-
-/// A JSON value, stored as the text that the client sent. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, Serialize)]
-pub struct Value(Arc<str>);
-
-impl Value {
-    /// The maximum nesting depth of arrays and objects in a value (contract §2).
-    pub const MAX_DEPTH: usize = 128;
-
-    /// Creates a value, or returns `None` if it is nested deeper than [`Value::MAX_DEPTH`]. The
-    /// caller must have checked that `text` is one well-formed JSON value.
-    pub fn new(text: &str) -> Option<Self> {
-        // Each level takes two brackets, so a text with few bytes or brackets needs no exact scan.
-        let is_shallow = text.len() <= 2 * Self::MAX_DEPTH
-            || has_few_brackets(text)
-            || nesting(text) <= Self::MAX_DEPTH;
-        is_shallow.then(|| Self(text.into()))
-    }
-
-    /// Creates a value without validation, for text that this node has persisted itself.
-    pub(crate) fn from_trusted(text: &str) -> Self {
-        Self(text.into())
-    }
-
-    /// Returns the JSON text.
-    pub fn json(&self) -> &str {
-        &self.0
-    }
-}
-
-impl AsRef<[u8]> for Value {
-    fn as_ref(&self) -> &[u8] {
-        self.0.as_bytes()
-    }
-}
-
-impl fmt::Debug for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown: String = self.0.chars().take(80).collect();
-        write!(f, "Value({shown})")
-    }
-}
-
-impl<'de> Deserialize<'de> for Value {
-    /// Rejects a peer's text unless it is exactly one JSON value. The check is needed because
-    /// clients receive this text unchanged.
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = <&str>::deserialize(deserializer)?;
-        serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(serde::de::Error::custom)?;
-        Self::new(text).ok_or_else(|| serde::de::Error::custom("a value is nested too deep"))
-    }
-}
-
-/// True if `json` has at most [`Value::MAX_DEPTH`] opening brackets, counting those in strings. Each
-/// chunk's count fits into a byte, so the compiler can compare many bytes at once.
-fn has_few_brackets(json: &str) -> bool {
-    let mut brackets = 0;
-    json.as_bytes().chunks(128).all(|chunk| {
-        let opening = chunk
-            .iter()
-            .map(|byte| u8::from(matches!(byte, b'[' | b'{')));
-        brackets += usize::from(opening.fold(0, u8::wrapping_add));
-        brackets <= Value::MAX_DEPTH
-    })
-}
-
-/// Returns the nesting depth of arrays and objects in a JSON text. A scalar has depth 0.
-fn nesting(json: &str) -> usize {
-    let (mut depth, mut deepest) = (0_usize, 0);
-    let (mut in_string, mut escaped) = (false, false);
-    for byte in json.bytes() {
-        if in_string {
-            in_string = escaped || byte != b'"';
-            escaped = !escaped && byte == b'\\';
-            continue;
-        }
-        match byte {
-            b'"' => in_string = true,
-            b'[' | b'{' => {
-                depth += 1;
-                deepest = deepest.max(depth);
-            }
-            b']' | b'}' => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-    }
-    deepest
-}
 
 /// The content of a version: a value, or a marker that the key is absent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,6 +95,48 @@ impl Version {
     }
 }
 
+/// A decoded [`Version`] whose text still lies in the encoded bytes, and has not been checked.
+#[derive(Debug, Deserialize)]
+pub(crate) struct BorrowedVersion<'a> {
+    id: WriteId,
+    deps: Dependencies,
+    #[serde(borrow)]
+    content: BorrowedContent<'a>,
+}
+
+/// Has the same encoding as [`Content`].
+#[derive(Debug, Deserialize)]
+enum BorrowedContent<'a> {
+    Value(&'a str),
+    Tombstone,
+    Expiring(&'a str, Timestamp),
+    Expired(Timestamp),
+}
+
+impl BorrowedVersion<'_> {
+    /// Returns the version, with the value that `to_value` makes of its text.
+    pub(crate) fn try_into_version<E>(
+        self,
+        to_value: impl FnOnce(&str) -> Result<Value, E>,
+    ) -> Result<Version, E> {
+        let content = match self.content {
+            BorrowedContent::Value(text) => Content::Value(to_value(text)?),
+            BorrowedContent::Tombstone => Content::Tombstone,
+            BorrowedContent::Expiring(text, end) => Content::Expiring(to_value(text)?, end),
+            BorrowedContent::Expired(end) => Content::Expired(end),
+        };
+        let (id, deps) = (self.id, self.deps.into());
+        Ok(Version { id, deps, content })
+    }
+
+    /// Returns the version without a check of its text, which this node has persisted itself.
+    pub(crate) fn into_trusted(self) -> Version {
+        let trust = |text: &str| Ok::<_, Infallible>(Value::from_trusted(text));
+        let Ok(version) = self.try_into_version(trust);
+        version
+    }
+}
+
 /// A key and its new version. Replicas exchange data in this form. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Write {
@@ -211,7 +166,7 @@ impl Write {
 pub fn weight(key: &Key, version: &Version) -> usize {
     const FIXED: usize = 192;
     let value = version.content.value();
-    let value = value.map_or(0, |value| value.json().len());
+    let value = value.map_or(0, Value::size);
     FIXED + key.as_bytes().len() + value + Write::DEPENDENCY_WEIGHT * version.deps.clock.len()
 }
 
@@ -253,39 +208,6 @@ mod tests {
             hash.update(&id.writer.generation.as_u64().to_le_bytes());
             assert_eq!(fingerprint(&key, Some(id)), hash.digest());
         }
-    }
-
-    #[test]
-    fn only_the_depth_of_brackets_limits_a_value() {
-        let nested = |depth: usize| "[{\"a\":".repeat(depth / 2) + "0" + &"}]".repeat(depth / 2);
-        assert!(Value::new(&nested(128)).is_some());
-        assert!(Value::new(&format!("[{}]", nested(128))).is_none());
-        assert!(Value::new(&format!("\"{}\"", "[".repeat(1_000))).is_some());
-    }
-
-    #[test]
-    fn nesting_counts_brackets_outside_of_strings_only() {
-        assert_eq!(nesting("7"), 0);
-        assert_eq!(nesting(r#"{"a":[1,{"b":"]]}}\"[["}]}"#), 3);
-        assert_eq!(nesting(r#"["\\",[["x"]]]"#), 3);
-    }
-
-    #[test]
-    fn a_value_may_be_nested_128_deep_but_not_129() {
-        let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
-        assert!(Value::new(&nested(128)).is_some());
-        assert!(Value::new(&nested(129)).is_none());
-    }
-
-    #[test]
-    fn a_value_from_a_peer_is_rejected_if_it_is_not_json() {
-        let bytes = postcard::to_stdvec("{\"a\":").unwrap();
-        assert!(postcard::from_bytes::<Value>(&bytes).is_err());
-        let bytes = postcard::to_stdvec("{\"a\":1}").unwrap();
-        assert_eq!(
-            postcard::from_bytes::<Value>(&bytes).unwrap().json(),
-            "{\"a\":1}"
-        );
     }
 
     #[test]

@@ -15,10 +15,8 @@ use self::compaction::Compaction;
 use super::Store;
 use super::table::VersionTable;
 use crate::core::causality::clock::Clock;
-use crate::core::causality::write::{Content, Dependencies, Value, Version, Write};
+use crate::core::causality::write::{BorrowedVersion, Version, Write};
 use crate::core::id::Key;
-use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::WriteId;
 use crate::core::sharding::placement::{Slot, slot_of_str};
 use crate::core::sharding::slots::SlotSet;
 
@@ -27,46 +25,11 @@ use crate::core::sharding::slots::SlotSet;
 #[derive(Debug, Deserialize)]
 enum StoredChange<'a> {
     /// Applies a version to a key.
-    Put(Key, #[serde(borrow)] StoredVersion<'a>),
+    Put(Key, #[serde(borrow)] BorrowedVersion<'a>),
     /// Removes a key without leaving a tombstone.
     Remove(Key),
     /// Removes all keys of these slots.
     Clear(SlotSet),
-}
-
-/// A [`Version`] as it is read from the log. Its value was validated before it was stored, and is
-/// not validated again.
-#[derive(Debug, Deserialize)]
-struct StoredVersion<'a> {
-    id: WriteId,
-    deps: Dependencies,
-    #[serde(borrow)]
-    content: StoredContent<'a>,
-}
-
-#[derive(Debug, Deserialize)]
-enum StoredContent<'a> {
-    Value(&'a str),
-    Tombstone,
-    Expiring(&'a str, Timestamp),
-    Expired(Timestamp),
-}
-
-impl From<StoredVersion<'_>> for Version {
-    fn from(stored: StoredVersion) -> Self {
-        Self {
-            id: stored.id,
-            deps: stored.deps.into(),
-            content: match stored.content {
-                StoredContent::Value(text) => Content::Value(Value::from_trusted(text)),
-                StoredContent::Tombstone => Content::Tombstone,
-                StoredContent::Expiring(text, deadline) => {
-                    Content::Expiring(Value::from_trusted(text), deadline)
-                }
-                StoredContent::Expired(deadline) => Content::Expired(deadline),
-            },
-        }
-    }
 }
 
 /// The borrowed form of [`StoredChange`], for encoding. The variants must be in the same order.
@@ -208,7 +171,7 @@ impl Store {
             if may_affect(change, &includes) {
                 match postcard::from_bytes(change).map_err(|_| MalformedChanges)? {
                     StoredChange::Put(key, version) => {
-                        let version = Version::from(version).into();
+                        let version = version.into_trusted().into();
                         self.apply(Write { key, version });
                     }
                     StoredChange::Remove(key) => self.remove(&key),

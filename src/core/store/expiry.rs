@@ -88,5 +88,5 @@ impl Store {
 
 /// True if the record has a value with this deadline.
 fn expires_at(record: &Record, deadline: Timestamp) -> bool {
-    record.value.is_some() && record.deadline() == Some(deadline)
+    record.value().is_some() && record.deadline() == Some(deadline)
 }

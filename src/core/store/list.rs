@@ -208,7 +208,7 @@ impl Store {
                     key_bytes += key.as_bytes().len();
                     page.keys.push(key.clone());
                     if query.values {
-                        bytes += value.json().len();
+                        bytes += value.size();
                         page.values.push(value.clone());
                     }
                 }

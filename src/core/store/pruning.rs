@@ -14,10 +14,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Store;
+use super::stored_deps::StoredDeps;
 use super::table::VersionTable;
 use crate::core::Millis;
 use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::{Dependencies, Write};
+use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::sharding::placement::{SLOTS, Slot};
 
@@ -51,13 +52,13 @@ impl Store {
                 return;
             }
             self.pruning.started_at = gc_horizon;
-            self.shared.drop_unused_origins();
+            self.shared.drop_unused();
         }
         self.shared.raise_base(highest);
-        let is_stable = |timestamp, deps: &Dependencies| {
+        let is_stable = |timestamp, deps: &StoredDeps| {
             timestamp <= gc_horizon
-                && deps.base <= highest
-                && (deps.clock.iter()).all(|(writer, upto)| upto <= stable.get(&writer.member))
+                && deps.base() <= highest
+                && deps.all(|writer, upto| upto <= stable.get(&writer.member))
         };
         let mut examined = 0;
         while self.pruning.next_slot < SLOTS && examined < EXAMINED_MAX {
@@ -77,9 +78,8 @@ impl Store {
         let tables = slots.map(|slot| &self.slots[usize::from(slot)].versions);
         let tables: Vec<_> = tables.filter(|it| it.unpruned_count() > 0).collect();
         let lists: Vec<_> = tables.into_iter().map(VersionTable::unpruned).collect();
-        let deps: Vec<&Dependencies> = lists.into_iter().flatten().map(AsRef::as_ref).collect();
-        for deps in deps {
-            black_box(deps.clock.highest());
+        for deps in lists.into_iter().flatten() {
+            black_box(deps.base());
         }
     }
 
@@ -87,7 +87,7 @@ impl Store {
     fn prune_slot(
         &mut self,
         slot: Slot,
-        is_stable: impl Fn(Timestamp, &Dependencies) -> bool,
+        is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
     ) -> usize {
         let data = &mut self.slots[usize::from(slot)];
         let unpruned = data.versions.unpruned_count();

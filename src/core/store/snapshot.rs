@@ -61,7 +61,7 @@ impl StoreSnapshot {
 fn push_lines(lines: &mut String, data: &SlotData, now: Timestamp) {
     for record in data.versions.sorted_records() {
         let is_present = record.deadline().is_none_or(|deadline| now < deadline);
-        let Some(value) = record.value.as_ref().filter(|_| is_present) else {
+        let Some(value) = record.value().filter(|_| is_present) else {
             continue;
         };
         let key = serde_json::Value::from(record.key.as_str());

@@ -16,6 +16,8 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 
 use super::chunked::ChunkedVec;
+use super::stored_deps::StoredDeps;
+use crate::core::causality::value::OptionalValue;
 use crate::core::causality::write::{Content, Dependencies, Value, Version};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
@@ -68,6 +70,8 @@ struct Origin {
 pub(super) struct SharedParts {
     /// The origins without a deadline. Deadlines rarely repeat, so the others are not shared.
     origins: BTreeSet<Arc<Origin>>,
+    /// The writers that [`StoredDeps`] name.
+    writers: BTreeSet<Arc<Writer>>,
     no_deps: Arc<Dependencies>,
     /// Stands for all dependencies that were pruned. It has a `base` and an empty clock.
     pruned_deps: Arc<Dependencies>,
@@ -78,11 +82,7 @@ impl SharedParts {
         if origin.deadline.is_some() {
             return Arc::new(origin);
         }
-        self.origins.get(&origin).cloned().unwrap_or_else(|| {
-            let origin = Arc::new(origin);
-            self.origins.insert(origin.clone());
-            origin
-        })
+        share(&mut self.origins, origin)
     }
 
     /// Returns the `base` that stands for pruned dependencies.
@@ -96,17 +96,26 @@ impl SharedParts {
         }
     }
 
-    pub(super) fn drop_unused_origins(&mut self) {
+    pub(super) fn drop_unused(&mut self) {
         self.origins.retain(|origin| Arc::strong_count(origin) > 1);
+        self.writers.retain(|writer| Arc::strong_count(writer) > 1);
     }
+}
+
+/// Returns the allocation for `item` in `known`, and adds one if there is none.
+fn share<T: Ord>(known: &mut BTreeSet<Arc<T>>, item: T) -> Arc<T> {
+    known.get(&item).cloned().unwrap_or_else(|| {
+        let item = Arc::new(item);
+        known.insert(item.clone());
+        item
+    })
 }
 
 /// A key and its current version, without the dependencies.
 #[derive(Debug, Clone)]
 pub(super) struct Record {
     pub(super) key: Key,
-    /// `None` for a tombstone.
-    pub(super) value: Option<Value>,
+    value: OptionalValue,
     timestamp: Timestamp,
     origin: Arc<Origin>,
 }
@@ -124,8 +133,18 @@ impl Record {
         self.origin.deadline
     }
 
+    /// Returns `None` for a tombstone.
+    pub(super) fn value(&self) -> Option<&Value> {
+        self.value.get()
+    }
+
+    fn replace(&mut self, new: Self) {
+        self.value.replace(new.value);
+        (self.timestamp, self.origin) = (new.timestamp, new.origin);
+    }
+
     fn content(&self) -> Content {
-        match (self.value.clone(), self.deadline()) {
+        match (self.value().cloned(), self.deadline()) {
             (Some(value), None) => Content::Value(value),
             (Some(value), Some(deadline)) => Content::Expiring(value, deadline),
             (None, None) => Content::Tombstone,
@@ -142,7 +161,7 @@ struct UnprunedDeps {
     position: Position,
     /// The timestamp of the version.
     timestamp: Timestamp,
-    deps: Arc<Dependencies>,
+    deps: StoredDeps,
 }
 
 /// The index of a record in a [`VersionTable`]. It is valid until a record is removed.
@@ -211,13 +230,13 @@ impl VersionTable {
         let record = &self.records[position as usize];
         let deps = if record.origin.has_deps {
             let unpruned = (self.unpruned).find(hash.within_slot(), |it| it.position == position);
-            unpruned.map_or(&shared.pruned_deps, |it| &it.deps)
+            unpruned.map_or_else(|| shared.pruned_deps.clone(), |it| it.deps.restore())
         } else {
-            &shared.no_deps
+            shared.no_deps.clone()
         };
         Version {
             id: record.id(),
-            deps: deps.clone(),
+            deps,
             content: record.content(),
         }
     }
@@ -246,12 +265,12 @@ impl VersionTable {
         });
         let record = Record {
             key,
-            value,
+            value: OptionalValue::new(value),
             timestamp,
             origin,
         };
         let position = if let Some(position) = position {
-            self.records[position as usize] = record;
+            self.records[position as usize].replace(record);
             self.remove_deps(hash, position);
             position
         } else {
@@ -262,7 +281,7 @@ impl VersionTable {
                 hash: hash.short(),
                 position,
                 timestamp,
-                deps,
+                deps: StoredDeps::new(deps, |writer| share(&mut shared.writers, writer)),
             };
             (self.unpruned).insert_unique(hash.within_slot(), unpruned, |it| widen(it.hash));
         }
@@ -313,15 +332,15 @@ impl VersionTable {
     }
 
     /// Returns the dependencies that are not pruned yet.
-    pub(super) fn unpruned(&self) -> impl Iterator<Item = &Arc<Dependencies>> {
+    pub(super) fn unpruned(&self) -> impl Iterator<Item = &StoredDeps> {
         self.unpruned.iter().map(|it| &it.deps)
     }
 
     /// Drops the dependencies for which `is_stable` returns true, given the timestamp of their
     /// version. Returns the number of clock entries that they had.
-    pub(super) fn prune(&mut self, is_stable: impl Fn(Timestamp, &Dependencies) -> bool) -> usize {
+    pub(super) fn prune(&mut self, is_stable: impl Fn(Timestamp, &StoredDeps) -> bool) -> usize {
         let stable = (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps));
-        let entries = stable.map(|it| it.deps.clock.len()).sum();
+        let entries = stable.map(|it| it.deps.len()).sum();
         if self.unpruned.len() <= self.unpruned.capacity() / 8 {
             (self.unpruned).shrink_to_fit(|it| widen(it.hash));
         }

@@ -12,7 +12,7 @@ use super::cursor::{Cursor, WatchQuery, Witnesses};
 use super::update::{FeedBatch, FeedCheckpoint, KeyChange, KeyState, ResetReason};
 use crate::core::causality::metadata::{Metadata, read_token};
 use crate::core::causality::watermark::Watermark;
-use crate::core::causality::write::Version;
+use crate::core::causality::write::{Value, Version};
 use crate::core::id::Key;
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, Writer};
@@ -271,7 +271,7 @@ impl BatchBuilder<'_> {
         let shown = value.filter(|_| self.values);
         self.cost += CHANGE_COST
             + key.as_str().len()
-            + shown.map_or(0, |value| value.json().len())
+            + shown.map_or(0, Value::size)
             + DEPENDENCY_COST * metadata.deps.clock.len();
         self.batch.changes.push(KeyChange {
             key: key.clone(),

@@ -153,7 +153,7 @@ fn parse_content(body: &ClientBody<'_>) -> Result<(Value, Option<u64>), InvalidR
             "the body has no member \"value\"".to_owned(),
         ));
     };
-    let value = Value::new(json.get()).ok_or_else(|| {
+    let value = Value::within(body.buffer, json.get()).ok_or_else(|| {
         InvalidRequest::NoValue(format!(
             "the value is nested deeper than {}",
             Value::MAX_DEPTH
@@ -200,14 +200,14 @@ fn print(result: &KvsResponse, with_header: bool) -> HttpResponse {
     let metadata = result.metadata.to_json();
     let ttl_ms = stored.and_then(|stored| stored.ttl_ms);
     let mut response = match stored.map(|stored| &stored.value) {
-        Some(value) if value.json().len() > CHUNK_BYTES => {
+        Some(value) if value.size() > CHUNK_BYTES => {
             let (head, mut tail) = ([start, r#","value":"#].concat(), String::new());
             push_tail(&mut tail, result, ttl_ms, &metadata);
             let parts = [head.into(), Bytes::from_owner(value.clone()), tail.into()];
             response::json_text(status, SharedBody::new(parts))
         }
         value => {
-            let value_bytes = value.map_or(0, |value| value.json().len());
+            let value_bytes = value.map_or(0, Value::size);
             let mut body =
                 String::with_capacity(value_bytes + metadata.len() + OTHER_MEMBERS_BYTES);
             body.push_str(start);

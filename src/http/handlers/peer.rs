@@ -4,6 +4,7 @@ use actix_web::HttpResponse;
 
 use crate::http::error::ApiError;
 use crate::http::request::Request;
+use crate::http::response::SharedBody;
 use crate::service::{PeerError, peer};
 use crate::transport::Call;
 
@@ -17,7 +18,7 @@ pub(in crate::http) async fn call(
         super::operator::measure(request);
     }
     match peer::handle_call(request.handle(), call, &request.body).await {
-        Ok(response) => Ok(HttpResponse::Ok().body(response)),
+        Ok(parts) => Ok(HttpResponse::Ok().body(SharedBody::for_peer(parts))),
         Err(PeerError::Rejected(rejection)) => {
             Ok(HttpResponse::MisdirectedRequest().body(rejection.encode()))
         }

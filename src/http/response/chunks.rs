@@ -12,14 +12,32 @@ use bytes::Bytes;
 /// The maximum size of one chunk of a response body, in bytes.
 pub(in crate::http) const CHUNK_BYTES: usize = 32 << 10;
 
+/// Few connections carry large responses to peers, so their chunks can be larger, which saves
+/// system calls. actix-web frees a write buffer that has grown beyond 128 KiB.
+const PEER_CHUNK_BYTES: usize = 120 << 10;
+
 /// A response body of known length, made of shared byte buffers. It does not copy the buffers.
 #[derive(Debug)]
-pub(in crate::http) struct SharedBody(VecDeque<Bytes>);
+pub(in crate::http) struct SharedBody {
+    parts: VecDeque<Bytes>,
+    chunk_bytes: usize,
+}
 
 impl SharedBody {
     /// Returns the concatenation of `parts`.
-    pub(in crate::http) fn new<const N: usize>(parts: [Bytes; N]) -> Self {
-        Self(parts.into())
+    pub(in crate::http) fn new(parts: impl Into<VecDeque<Bytes>>) -> Self {
+        Self {
+            parts: parts.into(),
+            chunk_bytes: CHUNK_BYTES,
+        }
+    }
+
+    /// Like [`SharedBody::new`], for a response to a peer.
+    pub(in crate::http) fn for_peer(parts: Vec<Bytes>) -> Self {
+        Self {
+            chunk_bytes: PEER_CHUNK_BYTES,
+            ..Self::new(parts)
+        }
     }
 }
 
@@ -27,19 +45,20 @@ impl MessageBody for SharedBody {
     type Error = Infallible;
 
     fn size(&self) -> BodySize {
-        BodySize::Sized(self.0.iter().map(|part| part.len() as u64).sum())
+        BodySize::Sized(self.parts.iter().map(|part| part.len() as u64).sum())
     }
 
     fn poll_next(
         mut self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Bytes, Infallible>>> {
-        while let Some(part) = self.0.front_mut() {
+        let chunk_bytes = self.chunk_bytes;
+        while let Some(part) = self.parts.front_mut() {
             if !part.is_empty() {
-                let length = part.len().min(CHUNK_BYTES);
+                let length = part.len().min(chunk_bytes);
                 return Poll::Ready(Some(Ok(part.split_to(length))));
             }
-            self.0.pop_front();
+            self.parts.pop_front();
         }
         Poll::Ready(None)
     }

@@ -13,7 +13,7 @@ pub(super) async fn receive(node: &Fixture, request: KvsRequest) -> ForwardRespo
     });
     let packet = EnvelopeIdentity::new(None, address(2)).seal(address(1), &payload);
     let response = peer::handle_call(node.handle(), Call::Forward, &packet).await;
-    wire::decode(&response.unwrap()).unwrap()
+    wire::decode(&response.unwrap().concat()).unwrap()
 }
 
 #[actix_rt::test]

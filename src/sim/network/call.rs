@@ -126,6 +126,7 @@ impl Exchange {
             // The process has crashed, so the caller cannot learn whether it executed the request.
             return Err(CallError::BrokenOff("connection reset".to_owned()));
         }
+        let response = response.map(|parts| parts.concat().into());
         response.map_err(|error| match error {
             PeerError::Rejected(rejection) => CallError::Rejected(rejection),
             PeerError::Malformed(_) | PeerError::Unavailable(_) => CallError::UNAVAILABLE,

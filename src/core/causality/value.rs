@@ -1,0 +1,294 @@
+//! The JSON text of a value, and the buffers that hold it.
+//!
+//! A value is copied into an allocation of its own, which a later value of the same key may reuse.
+//! A large value stays in the buffer of the message that brought it.
+
+use std::fmt;
+use std::hint::black_box;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::de::{Error, IgnoredAny};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Above this size, copying a value costs more than the cache misses of a new allocation.
+const REUSE_MAX_BYTES: usize = 1_024;
+
+/// A smaller value is always copied out of its message, whose buffer may be much larger than it.
+const ADOPT_MIN_BYTES: usize = 256 << 10;
+
+/// Fills the rest of a reused buffer. UTF-8 has no such byte.
+const PADDING: u8 = 0xff;
+
+/// A JSON value, stored as the text that the client sent. Cheap to clone.
+#[derive(Clone)]
+pub struct Value(Buffer);
+
+#[derive(Clone)]
+enum Buffer {
+    /// The text, followed by any number of [`PADDING`] bytes. It is no `str`, because safe code
+    /// cannot overwrite one.
+    Own(Arc<[u8]>),
+    /// A part of a message. The `Arc` keeps a value at two words.
+    Adopted(Arc<Bytes>),
+}
+
+impl Value {
+    /// The maximum nesting depth of arrays and objects in a value (contract §2).
+    pub const MAX_DEPTH: usize = 128;
+
+    /// Creates a value, or returns `None` if it is nested deeper than [`Value::MAX_DEPTH`]. The
+    /// caller must have checked that `text` is one well-formed JSON value.
+    pub fn new(text: &str) -> Option<Self> {
+        is_shallow(text).then(|| Self::from_trusted(text))
+    }
+
+    /// Like [`Value::new`], for a text that lies in `message`. If a large text fills nearly all of
+    /// the message, the value keeps the message's buffer, and makes no copy.
+    pub fn within(message: &Bytes, text: &str) -> Option<Self> {
+        if text.len() < ADOPT_MIN_BYTES || !nearly_fills(text.len(), message.len()) {
+            return Self::new(text);
+        }
+        let adopt = || Buffer::Adopted(Arc::new(message.slice_ref(text.as_bytes())));
+        is_shallow(text).then(adopt).map(Self)
+    }
+
+    /// Like [`Value::within`], for a peer's text. Clients receive that text unchanged, so it must
+    /// be exactly one JSON value.
+    pub(crate) fn from_peer<E: Error>(message: &Bytes, text: &str) -> Result<Self, E> {
+        serde_json::from_str::<IgnoredAny>(text).map_err(E::custom)?;
+        Self::within(message, text).ok_or_else(|| E::custom("a value is nested too deep"))
+    }
+
+    /// Creates a value without validation, for text that this node has persisted itself.
+    pub(crate) fn from_trusted(text: &str) -> Self {
+        Self(Buffer::Own(text.as_bytes().into()))
+    }
+
+    /// Returns the JSON text. Takes time in proportion to its length.
+    ///
+    /// # Panics
+    /// Never: every value was made from a `str`.
+    pub fn json(&self) -> &str {
+        str::from_utf8(self.as_ref()).expect("a value is UTF-8")
+    }
+
+    /// Returns the length of the JSON text in bytes.
+    pub fn size(&self) -> usize {
+        self.as_ref().len()
+    }
+
+    /// Starts to load both ends of the buffer into the CPU's cache.
+    pub(crate) fn preload(&self) {
+        if let Buffer::Own(buffer) = &self.0 {
+            black_box((Arc::strong_count(buffer), buffer.last().copied()));
+        }
+    }
+}
+
+/// An `Option<Value>` in two words instead of three, for the records of the store.
+#[derive(Debug, Clone)]
+pub(crate) struct OptionalValue(Value);
+
+impl OptionalValue {
+    pub(crate) fn new(value: Option<Value>) -> Self {
+        // No JSON text is empty.
+        Self(value.unwrap_or_else(|| Value(Buffer::Own(Arc::default()))))
+    }
+
+    pub(crate) fn get(&self) -> Option<&Value> {
+        let is_absent = matches!(&self.0.0, Buffer::Own(buffer) if buffer.is_empty());
+        (!is_absent).then_some(&self.0)
+    }
+
+    /// Becomes `new`. Keeps its own buffer if that is small and unshared, and `new` nearly fills
+    /// it. In a large store, freeing an old buffer and allocating it again takes several cache
+    /// misses in the allocator.
+    pub(crate) fn replace(&mut self, new: Self) {
+        if let (Buffer::Own(buffer), Some(value)) = (&mut self.0.0, new.get())
+            && buffer.len() <= REUSE_MAX_BYTES
+            && nearly_fills(value.size(), buffer.len())
+            && let Some(buffer) = Arc::get_mut(buffer)
+        {
+            let (text, padding) = buffer.split_at_mut(value.size());
+            text.copy_from_slice(value.as_ref());
+            padding.fill(PADDING);
+        } else {
+            *self = new;
+        }
+    }
+}
+
+/// True if `bytes` take at least seven eighths of `room`, and fit.
+fn nearly_fills(bytes: usize, room: usize) -> bool {
+    (room - room / 8..=room).contains(&bytes)
+}
+
+impl AsRef<[u8]> for Value {
+    fn as_ref(&self) -> &[u8] {
+        match &self.0 {
+            Buffer::Own(buffer) => {
+                let last = buffer.iter().rposition(|byte| *byte != PADDING);
+                &buffer[..last.map_or(0, |last| last + 1)]
+            }
+            Buffer::Adopted(text) => text,
+        }
+    }
+}
+
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_ref() == other.as_ref()
+    }
+}
+
+impl Eq for Value {}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shown: String = self.json().chars().take(80).collect();
+        write!(f, "Value({shown})")
+    }
+}
+
+impl Serialize for Value {
+    /// Postcard writes bytes exactly as it writes a string, and bytes need no check for UTF-8.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            serializer.serialize_str(self.json())
+        } else {
+            serializer.serialize_bytes(self.as_ref())
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::from_peer(&Bytes::new(), <&str>::deserialize(deserializer)?)
+    }
+}
+
+/// True if `json` is nested at most [`Value::MAX_DEPTH`] deep.
+fn is_shallow(json: &str) -> bool {
+    // Each level takes two brackets, so a text with few bytes or brackets needs no exact scan.
+    json.len() <= 2 * Value::MAX_DEPTH
+        || has_few_brackets(json)
+        || nesting(json) <= Value::MAX_DEPTH
+}
+
+/// True if `json` has at most [`Value::MAX_DEPTH`] opening brackets, counting those in strings.
+/// Each chunk's count fits into a byte, so the compiler can compare many bytes at once.
+fn has_few_brackets(json: &str) -> bool {
+    let mut brackets = 0;
+    json.as_bytes().chunks(128).all(|chunk| {
+        let opening = chunk
+            .iter()
+            .map(|byte| u8::from(matches!(byte, b'[' | b'{')));
+        brackets += usize::from(opening.fold(0, u8::wrapping_add));
+        brackets <= Value::MAX_DEPTH
+    })
+}
+
+/// Returns the nesting depth of arrays and objects in a JSON text. A scalar has depth 0.
+fn nesting(json: &str) -> usize {
+    let (mut depth, mut deepest) = (0_usize, 0);
+    let (mut in_string, mut escaped) = (false, false);
+    for byte in json.bytes() {
+        if in_string {
+            in_string = escaped || byte != b'"';
+            escaped = !escaped && byte == b'\\';
+            continue;
+        }
+        match byte {
+            b'"' => in_string = true,
+            b'[' | b'{' => {
+                depth += 1;
+                deepest = deepest.max(depth);
+            }
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    deepest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spaces(length: usize) -> String {
+        format!("\"é{}\"", " ".repeat(length))
+    }
+
+    #[test]
+    fn a_replaced_value_has_exactly_the_new_text_and_leaves_its_clones_alone() {
+        let mut stored = OptionalValue::new(None);
+        let lengths = [80, 80, 75, 79, 81, 0, 2_000, 2_000, 90, 90, 88];
+        for (step, length) in lengths.into_iter().enumerate() {
+            let clone = stored.get().filter(|_| step % 3 == 0).cloned();
+            let before = clone.as_ref().map(|it| it.json().to_owned());
+            let text = spaces(length);
+            stored.replace(OptionalValue::new(Value::new(&text)));
+            let value = stored.get().unwrap();
+            assert_eq!((value.json(), value.size()), (&*text, text.len()));
+            assert_eq!(Some(value), Value::new(&text).as_ref());
+            let encoded = postcard::to_stdvec(value).unwrap();
+            assert_eq!(encoded, postcard::to_stdvec(&text).unwrap());
+            assert_eq!(clone.as_ref().map(Value::json), before.as_deref());
+        }
+        stored.replace(OptionalValue::new(None));
+        assert_eq!(stored.get(), None);
+        assert_eq!(size_of::<OptionalValue>(), 2 * size_of::<usize>());
+    }
+
+    #[test]
+    fn only_a_large_value_that_nearly_fills_its_message_keeps_the_message_in_memory() {
+        let large = ADOPT_MIN_BYTES;
+        for (length, rest, is_kept) in [(large, 100, true), (large, large, false), (900, 9, false)]
+        {
+            let text = spaces(length);
+            let message = Bytes::from(text.clone() + &",".repeat(rest));
+            let borrowed = str::from_utf8(&message[..text.len()]).unwrap();
+            let value = Value::within(&message, borrowed).unwrap();
+            assert!(value.json() == text);
+            assert_eq!(!message.is_unique(), is_kept, "{length} and {rest}");
+        }
+        let deep = "[".repeat(large) + &"]".repeat(large);
+        let message = Bytes::from(deep);
+        let deep = str::from_utf8(&message).unwrap();
+        assert_eq!(Value::within(&message, deep), None);
+    }
+
+    #[test]
+    fn only_the_depth_of_brackets_limits_a_value() {
+        let nested = |depth: usize| "[{\"a\":".repeat(depth / 2) + "0" + &"}]".repeat(depth / 2);
+        assert!(Value::new(&nested(128)).is_some());
+        assert!(Value::new(&format!("[{}]", nested(128))).is_none());
+        assert!(Value::new(&format!("\"{}\"", "[".repeat(1_000))).is_some());
+    }
+
+    #[test]
+    fn nesting_counts_brackets_outside_of_strings_only() {
+        assert_eq!(nesting("7"), 0);
+        assert_eq!(nesting(r#"{"a":[1,{"b":"]]}}\"[["}]}"#), 3);
+        assert_eq!(nesting(r#"["\\",[["x"]]]"#), 3);
+    }
+
+    #[test]
+    fn a_value_may_be_nested_128_deep_but_not_129() {
+        let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+        assert!(Value::new(&nested(128)).is_some());
+        assert!(Value::new(&nested(129)).is_none());
+    }
+
+    #[test]
+    fn a_value_from_a_peer_is_rejected_if_it_is_not_json() {
+        let bytes = postcard::to_stdvec("{\"a\":").unwrap();
+        assert!(postcard::from_bytes::<Value>(&bytes).is_err());
+        let bytes = postcard::to_stdvec("{\"a\":1}").unwrap();
+        assert_eq!(
+            postcard::from_bytes::<Value>(&bytes).unwrap().json(),
+            "{\"a\":1}"
+        );
+    }
+}

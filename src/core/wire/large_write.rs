@@ -1,0 +1,132 @@
+//! The response to a [`WriteRequest`](super::WriteRequest): an `Option<Write>` in the usual
+//! encoding. These functions copy its value neither into the message nor out of it.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::Deserialize;
+
+use super::{PROTOCOL, WireError};
+use crate::core::causality::write::{BorrowedVersion, Value, Write};
+use crate::core::id::Key;
+
+/// Returns the parts whose concatenation is [`encode`](super::encode) of `write`.
+///
+/// # Panics
+/// Never: every write is serializable.
+pub fn encode(write: Option<&Write>) -> Vec<Bytes> {
+    let mut parts = Parts {
+        value: write.and_then(|write| write.version.content.value()),
+        finished: Vec::new(),
+        current: vec![PROTOCOL],
+    };
+    postcard::to_io(&write, &mut parts).expect("a write is serializable");
+    parts.finished.push(parts.current.into());
+    parts.finished
+}
+
+/// Like [`decode`](super::decode), but the value may keep the buffer of `message`.
+///
+/// # Errors
+/// [`WireError`] if the version differs, the bytes are malformed, or bytes follow the message.
+pub fn decode(message: &Bytes) -> Result<Option<Write>, WireError> {
+    let Some(BorrowedWrite { key, version }) = super::decode(message)? else {
+        return Ok(None);
+    };
+    let version = version.try_into_version(|text| Value::from_peer(message, text));
+    let malformed = |error: serde_json::Error| WireError::Malformed(error.to_string());
+    let version = Arc::new(version.map_err(malformed)?);
+    Ok(Some(Write { key, version }))
+}
+
+#[derive(Deserialize)]
+struct BorrowedWrite<'a> {
+    key: Key,
+    #[serde(borrow)]
+    version: BorrowedVersion<'a>,
+}
+
+/// Collects written bytes, and shares the buffer of `value` when that is written.
+struct Parts<'a> {
+    value: Option<&'a Value>,
+    finished: Vec<Bytes>,
+    current: Vec<u8>,
+}
+
+impl io::Write for Parts<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self.value.filter(|it| std::ptr::eq(it.as_ref(), bytes)) {
+            Some(value) => {
+                let head = std::mem::take(&mut self.current).into();
+                (self.finished).extend([head, Bytes::from_owner(value.clone())]);
+            }
+            None => self.current.extend_from_slice(bytes),
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::causality::write::Content;
+    use crate::core::id::timestamp::Timestamp;
+    use crate::core::testing::{write_after, write_id};
+    use crate::core::wire;
+
+    fn write_of(content: Content) -> Write {
+        let mut write = write_after(1, 5, &[write_id(2, 3)]);
+        Arc::make_mut(&mut write.version).content = content;
+        write
+    }
+
+    fn large_value() -> Value {
+        Value::new(&format!("\"{}\"", "x".repeat(300_000))).unwrap()
+    }
+
+    #[test]
+    fn every_kind_of_write_has_the_usual_encoding_and_comes_back_unchanged() {
+        let deadline = Timestamp::from_ms(9);
+        let contents = [
+            Content::Value(large_value()),
+            Content::Value(Value::new("1").unwrap()),
+            Content::Expiring(large_value(), deadline),
+            Content::Tombstone,
+            Content::Expired(deadline),
+        ];
+        for write in contents.map(write_of).map(Some).into_iter().chain([None]) {
+            let message = Bytes::from(encode(write.as_ref()).concat());
+            assert!(message == wire::encode(&write));
+            assert_eq!(decode(&message), Ok(write));
+        }
+    }
+
+    #[test]
+    fn a_large_value_is_copied_in_neither_direction() {
+        let value = large_value();
+        let parts = encode(Some(&write_of(Content::Value(value.clone()))));
+        assert!(
+            parts
+                .iter()
+                .any(|it| it.as_ptr() == value.as_ref().as_ptr())
+        );
+        let message = Bytes::from(parts.concat());
+        let write = decode(&message).unwrap().unwrap();
+        let text = write.version.content.value().unwrap().as_ref();
+        assert!(message.as_ptr_range().contains(&text.as_ptr()));
+    }
+
+    #[test]
+    fn a_large_text_that_is_not_json_is_rejected() {
+        let write = write_of(Content::Value(large_value()));
+        let mut message = encode(Some(&write)).concat();
+        *message.last_mut().unwrap() = b'x';
+        let decoded = decode(&message.into());
+        assert!(matches!(decoded, Err(WireError::Malformed(_))));
+    }
+}
