@@ -100,6 +100,8 @@ families! {
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
     /// Seconds from a request's head to its response, including time spent parked, by route.
     latency: HistogramVec("causet_http_request_seconds", &["route"]);
+    /// Seconds that a request spends in the queues of the node, sampled once in 256 requests.
+    queue_delay: HistogramVec("causet_queue_delay_seconds", &[]);
     /// Seconds taken to persist a batch of changes, by whether it was synced to disk.
     saves: HistogramVec("causet_save_seconds", &["synced"]);
     /// Bytes of request bodies in memory, including parked requests, by client or peer.
@@ -267,6 +269,7 @@ impl Families {
                 family.with_label_values(&[value]);
             }
         }
+        self.queue_delay.with_label_values::<&str>(&[]);
         for reason in ResetReason::ALL {
             self.watch_resets.with_label_values(&[reason.name()]);
         }

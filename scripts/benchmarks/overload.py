@@ -1,4 +1,4 @@
-"""Offers three replicas twice the rate of writes that they sustain.
+"""Offers three replicas more writes than they sustain, with and without data directories.
 
 A generator that shares its cores with the nodes slows down with them, and cannot send twice their
 rate. The nodes are therefore confined to one core, and the generator to the others. If the
@@ -15,7 +15,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from local_cluster import Cluster, Violation
 
@@ -25,9 +25,12 @@ from .processes import resident_bytes, running
 from .results import ENOUGH_REACH, Gauge, Overload
 from .subjects import bare_handler, servers_of
 
-SECONDS = 60
-# Nearly as many as a node serves by default.
-CONNECTIONS = 4_000
+# Each load is a multiple of the sustainable rate, and a duration in seconds.
+TWICE, MILD = (2.0, 60), (1.25, 20)
+# The loads for each value of `--sync`. None stands for nodes without data directories.
+LOADS = {"interval": [TWICE], None: [TWICE, MILD]}
+# Three quarters of the number that three nodes serve by default.
+CONNECTIONS = 9_000
 PATIENCE_SECONDS = 30
 # The numbers of busy loops that are tried in turn. A loop ends with its parent.
 BUSY_LOOPS = 0, 3, 9
@@ -114,50 +117,77 @@ def busy_loops(count: int, cores: list[int]) -> Iterator[None]:
         yield
 
 
-def calibrate(plan: Plan, generator: Generator, node_cores: list[int]) -> tuple[int, Load, float]:
-    """The fewest busy loops with which the generator reaches twice the nodes' rate, that load, and the reach."""
+@dataclass(frozen=True)
+class Rig:
+    """The conditions under which the nodes run, and the rate that they then sustain."""
+
+    sync: str | None
+    node_cores: list[int]
+    generator_cores: int
+    busy_loops: int
+    rate: int = 0
+    reach: float = 0
+
+
+@contextlib.contextmanager
+def filled_cluster(plan: Plan, rig: Rig, **variables: str) -> Iterator[tuple[Cluster, Generator]]:
+    """Three replicas, and a generator that spreads its connections over them."""
+    cluster = Cluster(plan.causet, sync=rig.sync)
+    for replica in cluster.replicas:
+        replica.environment |= variables
+    with contextlib.ExitStack() as stack:
+        with confined(rig.node_cores):
+            stack.enter_context(cluster)
+        generator = Generator(plan.causet, ",".join(f"http://{address}" for address in cluster.addresses))
+        generator.fill(Load(0))
+        stack.enter_context(busy_loops(rig.busy_loops, rig.node_cores))
+        yield cluster, generator
+
+
+def sustainable_rate(plan: Plan, rig: Rig) -> int:
+    """The rate of a closed loop on the overload's connections, at nodes that let every request wait."""
+    with filled_cluster(plan, rig, CAUSET_QUEUE_MAX_MS="0") as (_, generator):
+        # The first run only lets the heaps grow.
+        generator.offer(Load(2 * plan.scale, connections=CONNECTIONS))
+        report = generator.offer(Load(10 * plan.scale, connections=CONNECTIONS))
+    return round(float(report["succeeded"] / report["seconds"]))
+
+
+def calibrate(plan: Plan, rig: Rig) -> Rig:
+    """Adds the fewest busy loops with which the generator reaches twice the nodes' rate."""
     for loops in BUSY_LOOPS:
-        with busy_loops(loops, node_cores):
-            reports = [generator.offer(Load(2 * plan.scale, connections=count)) for count in (64, 512)]
-        sustainable = max(round(report["succeeded"] / report["seconds"]) for report in reports)
-        load = Load(SECONDS * plan.scale, connections=CONNECTIONS, rate=2 * sustainable)
-        reach = generator_reach(plan, load, node_cores)
-        plan.report(f"{loops} busy loops: {sustainable:,} writes a second; the generator reaches {reach:.0%} of twice that")
+        rate = sustainable_rate(plan, replace(rig, busy_loops=loops))
+        reach = generator_reach(plan, Load(0, connections=CONNECTIONS, rate=2 * rate), rig.node_cores)
+        plan.report(f"{loops} busy loops: {rate:,} writes a second; the generator reaches {reach:.0%} of twice that")
         if reach >= ENOUGH_REACH:
             break
-    return loops, load, reach
+    return replace(rig, busy_loops=loops, rate=rate, reach=reach)
 
 
-def measure(plan: Plan) -> Overload:
-    cores = sorted(os.sched_getaffinity(0))
-    node_cores, generator_cores = cores[:1], cores[1:] or cores
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(confined(generator_cores))
-        with confined(node_cores):
-            cluster = stack.enter_context(Cluster(plan.causet))
-        generator, limits = Generator(plan.causet, cluster.url()), read_limits(cluster)
-        generator.fill(Load(0))
-        loops, load, reach = calibrate(plan, generator, node_cores)
-        stack.enter_context(busy_loops(loops, node_cores))
+def offer(plan: Plan, rig: Rig, factor: float, seconds: float) -> Overload:
+    load = Load(seconds * plan.scale, connections=CONNECTIONS, rate=round(factor * rig.rate))
+    with filled_cluster(plan, rig) as (cluster, generator), ThreadPoolExecutor(1) as observer:
+        limits, before = read_limits(cluster), max(map(resident_bytes, servers_of(cluster).pids))
         plan.report(f"offering {load.rate:,} writes a second for {load.seconds:g} s")
-        before = max(map(resident_bytes, servers_of(cluster).pids))
         for replica in cluster.replicas:
             replica.reset_peak_memory()
         ended = threading.Event()
-        observing = stack.enter_context(ThreadPoolExecutor(1)).submit(observe, cluster, ended, load.seconds)
+        observing = observer.submit(observe, cluster, ended, load.seconds)
         try:
             report = generator.offer(load)
         finally:
             ended.set()
         agreement, (peaks, halfway) = time_to_agree(cluster), observing.result()
         return Overload(
+            sync=rig.sync,
             seconds=load.seconds,
             connections=load.connections,
-            node_cores=len(node_cores),
-            generator_cores=len(cores) - len(node_cores),
-            busy_loops=loops,
-            offered_rate=load.rate or 0,
-            generator_reach=reach,
+            node_cores=len(rig.node_cores),
+            generator_cores=rig.generator_cores,
+            busy_loops=rig.busy_loops,
+            sustainable_rate=rig.rate,
+            factor=factor,
+            generator_reach=rig.reach,
             succeeded=report["succeeded"],
             refused=report["refused"],
             failed=report["failed"],
@@ -172,3 +202,12 @@ def measure(plan: Plan) -> Overload:
             agreement_seconds=agreement,
             patience_seconds=PATIENCE_SECONDS,
         )
+
+
+def measure(plan: Plan) -> list[Overload]:
+    cores, results = sorted(os.sched_getaffinity(0)), []
+    with confined(cores[1:] or cores):
+        for sync, loads in LOADS.items():
+            rig = calibrate(plan, Rig(sync, node_cores=cores[:1], generator_cores=len(cores) - 1, busy_loops=0))
+            results += [offer(plan, rig, factor, seconds) for factor, seconds in loads]
+    return results

@@ -80,16 +80,19 @@ class Gauge(TypedDict):
 
 
 class Overload(TypedDict):
-    """An open loop at twice the sustainable rate. Each memory figure is that of the largest node."""
+    """An open loop at `factor` times the sustainable rate. Each memory figure is that of the largest node."""
 
+    # None if the nodes have no data directories.
+    sync: str | None
     seconds: float
     connections: int
     node_cores: int
     generator_cores: int
     # The processes that compete with the nodes for their core.
     busy_loops: int
-    offered_rate: float
-    # The share of the offered requests that the generator got answered by the bare handler.
+    sustainable_rate: float
+    factor: float
+    # The share of twice the sustainable rate that the generator got answered by the bare handler.
     generator_reach: float
     succeeded: int
     refused: int
@@ -126,7 +129,7 @@ class Results(TypedDict, total=False):
     visibility: dict[str, list[Delays]]
     keys: Keys
     values: Values
-    overload: Overload
+    overload: list[Overload]
 
 
 SECTIONS = "requests", "clusters", "visibility", "keys", "values", "overload"

@@ -84,42 +84,55 @@ def values(results: Values) -> str:
     )
 
 
-def overload_method(results: Overload) -> str:
-    others = results["generator_cores"]
+def overload_method(runs: list[Overload]) -> str:
+    others = runs[0]["generator_cores"]
     generator = f"has the other {'core' if others == 1 else f'{others} cores'}" if others else "shares it"
-    rivals = f" with {results['busy_loops']} busy loops" if results["busy_loops"] else ""
-    caveat = "" if results["generator_reach"] >= ENOUGH_REACH else " The generator itself therefore limits the load."
+    reach = min(run["generator_reach"] for run in runs)
+    caveat = "" if reach >= ENOUGH_REACH else " The generator itself therefore limits the load."
     return paragraph(
-        f"Three replicas share one core{rivals}, and the load generator {generator}. The replicas then sustain "
-        f"{results['offered_rate'] / 2:,.0f} PUTs a second in a closed loop. An open loop offers {results['offered_rate']:,.0f} a second "
-        f"for {results['seconds']:g} s, on {results['connections']:,} connections. Latency counts from a request's intended start. "
-        "A request is never sent if no connection becomes free for it before the end. With the bare handler in place of the replicas, "
-        f"{percent(results['generator_reach'])} of the same load is answered.{caveat}"
+        f"Three replicas share one core, and the load generator {generator}. PUTs arrive on {runs[0]['connections']:,} connections, "
+        "spread over the replicas. The sustainable rate is that of a closed loop on as many connections, with `--queue-max-ms 0`. "
+        "An open loop then offers a multiple of it to nodes with the default limits, and ignores `Retry-After`. Latency counts from "
+        "a request's intended start. A request is never sent if no connection becomes free for it before the end. With the bare "
+        f"handler in place of the replicas, at least {percent(reach)} of each load is answered.{caveat}"
     )
 
 
-def overload(results: Overload) -> str:
-    def outcome(name: str, count: int, latency: dict[str, float]) -> list[str]:
-        times = [duration(latency[rank]) if latency else "" for rank in ("p50", "p99", "max")]
-        return [name, f"{count:,}", percent(count / targets.offered(results)), *times]
+def overload_column(run: Overload) -> dict[str, str]:
+    def share(count: int) -> str:
+        return percent(count / targets.offered(run))
 
-    outcomes = [
-        outcome("Accepted", results["succeeded"], results["accepted_us"]),
-        outcome("Refused with 503", results["refused"], results["refusals_us"]),
-        outcome("Failed", results["failed"], {}),
-        outcome("Never sent", results["unsent"], {}),
-    ]
-    usage = [["Resident memory", mebibytes(results["peak_bytes"]), mebibytes(results["allowed_bytes"])]]
-    usage += [[f"`{name}`", f"{it['peak']:,.0f}", f"{it['limit']:,.0f}"] for name, it in results["gauges"].items()]
+    def times(latency: dict[str, float]) -> str:
+        return " / ".join(duration(latency[rank]) for rank in ("p50", "p99")) if latency else ""
+
+    memory = run["bytes_before"], run["peak_bytes_halfway"], run["peak_bytes"]
+    return {
+        "Duration": f"{run['seconds']:g} s",
+        "Busy loops on the nodes' core": str(run["busy_loops"]),
+        "Sustainable PUTs a second": f"{run['sustainable_rate']:,.0f}",
+        "Accepted PUTs a second": f"{run['succeeded'] / run['seconds']:,.0f}",
+        "Accepted": share(run["succeeded"]),
+        "Refused with 503": share(run["refused"]),
+        "Failed": share(run["failed"]),
+        "Never sent": share(run["unsent"]),
+        "Latency of accepted PUTs, p50 / p99": times(run["accepted_us"]),
+        "Latency of refusals, p50 / p99": times(run["refusals_us"]),
+        "Resident memory: before / peak of the first half / peak": " / ".join(map(mebibytes, memory)),
+        **{f"Peak of `{name}`; the limit is {it['limit']:,.0f}": f"{it['peak']:,.0f}" for name, it in run["gauges"].items()},
+        "Time from the end of the load to equal digests": targets.agreement(run),
+    }
+
+
+def overload(runs: list[Overload]) -> str:
+    columns = [overload_column(run) for run in runs]
+    heads = [f"{run['factor']:g} ×, {targets.storage(run)}" for run in runs]
     return blocks(
-        overload_method(results),
-        table(["outcome", "requests", "share", "p50", "p99", "longest"], outcomes),
-        table(["at any node", "peak", "limit"], usage),
+        overload_method(runs),
+        table(["offered rate and storage", *heads], [[name, *(it[name] for it in columns)] for name in columns[0]]),
         paragraph(
-            f"The largest node had {mebibytes(results['bytes_before'])} before the load, and a peak of "
-            f"{mebibytes(results['peak_bytes_halfway'])} in its first half. The limit for memory is the "
-            "[node's estimate](limits.md#memory), with the stored bytes in place of `--store-max-bytes`. The gauges are "
-            f"sampled about once a second. After the load, the replicas took {targets.agreement(results)} to reach equal digests."
+            "The nodes on disk have `--sync interval`. Memory and gauges are those of the largest node, and the gauges are sampled "
+            "about once a second. The target for memory is the [node's estimate](limits.md#memory), with the stored bytes in "
+            "place of `--store-max-bytes`."
         ),
     )
 

@@ -24,7 +24,9 @@ CPU = {GET_64: 1.35, PUT_64: 1.9, PUT_1: 3.0}
 MEMORY_RATIO = 1.3
 MANY_KEYS_RATIO = 1.15
 VALUE_GROWTH = 10
-REFUSAL_P99_US = 100_000
+OVERLOAD_FACTOR = 2
+# A refusal should come sooner than the retry that it suggests.
+REFUSAL_P99_US = 1_000_000
 UNANSWERED_SHARE = 0.01
 AGREEMENT_SECONDS = 5
 
@@ -81,9 +83,14 @@ def agreement(overload: Overload) -> str:
     return f"over {overload['patience_seconds']:g} s" if seconds is None else f"{number(seconds)} s"
 
 
+def storage(overload: Overload) -> str:
+    return "on disk" if overload["sync"] else "in memory"
+
+
 def of_overload(overload: Overload) -> Iterator[Verdict]:
+    name = f"Overload {storage(overload)}"
     peak, allowed = overload["peak_bytes"], overload["allowed_bytes"]
-    yield Verdict("Overload: peak memory of a node", mebibytes(peak), "", f"{mebibytes(allowed)}, by its limits", peak <= allowed)
+    yield Verdict(f"{name}: peak memory of a node", mebibytes(peak), "", f"{mebibytes(allowed)}, by its limits", peak <= allowed)
     unanswered = (overload["failed"] + overload["unsent"]) / offered(overload)
     p99 = overload["refusals_us"].get("p99")
     refusals = "none refused" if p99 is None else f"p99 of refusals {duration(p99)}"
@@ -95,10 +102,10 @@ def of_overload(overload: Overload) -> Iterator[Verdict]:
     elif p99 is not None and not is_met and overload["generator_reach"] < ENOUGH_REACH:
         # The generator's own backlog delays the refusals.
         is_met = None
-    yield Verdict("Overload: the excess is refused quickly", f"{refusals}; {percent(unanswered)} unanswered", "", target, is_met)
+    yield Verdict(f"{name}: the excess is refused quickly", f"{refusals}; {percent(unanswered)} unanswered", "", target, is_met)
     seconds = overload["agreement_seconds"]
     is_met = seconds is not None and seconds <= AGREEMENT_SECONDS
-    yield Verdict("Overload: time until the replicas agree", agreement(overload), "", f"{AGREEMENT_SECONDS} s", is_met)
+    yield Verdict(f"{name}: time until the replicas agree", agreement(overload), "", f"{AGREEMENT_SECONDS} s", is_met)
 
 
 def verdicts(results: Results) -> Iterator[Verdict]:
@@ -112,4 +119,6 @@ def verdicts(results: Results) -> Iterator[Verdict]:
     if "values" in results:
         yield from of_values(results["values"])
     if "overload" in results:
-        yield from of_overload(results["overload"])
+        for overload in results["overload"]:
+            if overload["factor"] == OVERLOAD_FACTOR:
+                yield from of_overload(overload)

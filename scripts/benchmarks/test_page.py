@@ -20,8 +20,8 @@ def samples(*cpu_us: float) -> list[raw.Sample]:
 def overload(is_good: bool) -> raw.Overload:
     latency = {"p50": 900.0, "p99": 9_000.0, "max": 2e6}
     return raw.Overload(
-        seconds=60, connections=4_000, node_cores=1, generator_cores=1,
-        busy_loops=3, offered_rate=20, generator_reach=1,
+        sync=None, seconds=60, connections=4_000, node_cores=1, generator_cores=1,
+        busy_loops=3, sustainable_rate=10, factor=2, generator_reach=1,
         succeeded=600, refused=600 * is_good, failed=0, unsent=600 * (not is_good),
         accepted_us=latency, refusals_us=latency if is_good else {},
         bytes_before=1 << 20, peak_bytes_halfway=2 << 20, peak_bytes=(3 if is_good else 5) << 20, allowed_bytes=4 << 20,
@@ -46,7 +46,7 @@ def invented(causet: float, has_redis: bool = True) -> Results:
         visibility={name: [raw.Delays(from_acknowledgement_us=[it], from_request_us=[it], reads=[1])] for name, it in factors.items()},
         keys=raw.Keys(count=100, few_count=1, settle_seconds=5, resident=resident, many=rounds[CAUSET], few=rounds[BARE]),
         values=raw.Values(keys=1, connections=1, sizes=sizes),
-        overload=overload(causet < 2),
+        overload=[overload(causet < 2)],
     )
 
 

@@ -118,7 +118,7 @@ impl Endpoint {
         handler: &impl Handler,
         http: &HttpRequest,
         payload: Payload,
-        worker: &Worker,
+        worker: &Rc<Worker>,
     ) -> Result<HttpResponse, ApiError> {
         let caller = self.authorize(http, &worker.shared)?;
         if has_undeclared_body(http) {
@@ -137,6 +137,9 @@ impl Endpoint {
         let Some(router) = worker.router() else {
             return operator::while_loading(http);
         };
+        if self.route.is_some_and(Route::is_shed) {
+            worker.shed(router)?;
+        }
         let shared = &worker.shared;
         handler(&Request {
             http,

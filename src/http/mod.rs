@@ -12,6 +12,7 @@
 //! | `json` | splitting a JSON body into its fields |
 //! | `target`, `request`, `response` | the path and query; request headers; building responses |
 //! | `access`, `audit` | the rule for access to each route; the log of admin actions |
+//! | `shedding` | refusing a share of the requests while a thread is overloaded |
 //! | `endpoint` | the steps before and after every handler |
 //! | `handlers` | one function for each route and method |
 //! | `route`, `routes`, `series` | the routes; their handlers; the request metrics that start at 0 |
@@ -40,6 +41,7 @@ mod route;
 mod routes;
 mod series;
 pub mod server;
+mod shedding;
 mod state;
 mod target;
 

@@ -155,6 +155,15 @@ impl Route {
         }
     }
 
+    /// True if an overloaded node may refuse the route's requests. Operators and replication must
+    /// still get through.
+    pub(super) fn is_shed(self) -> bool {
+        matches!(
+            self,
+            Self::ReadKey | Self::WriteKey | Self::ListKeys | Self::Peer(Call::Forward)
+        )
+    }
+
     /// Returns the `route` label in the request metrics.
     pub(super) fn label(self) -> String {
         match self {

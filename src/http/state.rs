@@ -1,14 +1,17 @@
 //! The state that the HTTP workers keep between requests.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
 
 use tokio::sync::Mutex;
 
 use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
+use super::shedding::{Demands, Shedder};
 use crate::config::Limits;
 use crate::security::Security;
-use crate::service::{LogLimiter, Router, SharedPoll};
+use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
 use crate::time::Uptime;
 
 /// Limits and counters that all HTTP workers of one node share. Clones refer to the same counters.
@@ -27,6 +30,8 @@ pub struct SharedState {
     pub(super) misspelled_metadata_log: LogLimiter,
     pub(super) malformed_call_log: LogLimiter,
     pub(super) refusal_log: LogLimiter,
+    demands: Demands,
+    uptime: Uptime,
 }
 
 impl SharedState {
@@ -45,6 +50,8 @@ impl SharedState {
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
             refusal_log: LogLimiter::new(uptime),
+            demands: Demands::default(),
+            uptime,
         }
     }
 
@@ -60,6 +67,7 @@ pub(super) struct Worker {
     router: OnceCell<Router>,
     new_router: Box<dyn Fn() -> Option<Router>>,
     turn: Mutex<()>,
+    shedder: RefCell<Shedder>,
     pub(super) shared: SharedState,
 }
 
@@ -73,6 +81,7 @@ impl Worker {
             router: OnceCell::new(),
             new_router: Box::new(new_router),
             turn: Mutex::new(()),
+            shedder: RefCell::new(Shedder::new(shared.limits.queue_max_ms, &shared.demands)),
             shared,
         }
     }
@@ -82,6 +91,34 @@ impl Worker {
     pub(super) async fn await_turn(&self) {
         let _turn = self.turn.lock().await;
         tokio::task::yield_now().await;
+    }
+
+    /// Fails if the thread is overloaded, and the current request is among the excess.
+    pub(super) fn shed(self: &Rc<Self>, router: &Router) -> Result<(), ServiceError> {
+        let verdict = self.shedder.borrow_mut().judge(self.shared.uptime.now());
+        if verdict.starts_probe {
+            actix_rt::spawn(self.clone().probe());
+        }
+        if verdict.is_refused {
+            let refused = &router.handle().metrics().refused;
+            refused.with_label_values(&["overloaded"]).inc();
+            return Err(ServiceError::Overloaded);
+        }
+        Ok(())
+    }
+
+    async fn probe(self: Rc<Self>) {
+        if let Some(router) = self.router() {
+            // Only the time until the response matters.
+            let _ = admin::check_ready(router.handle()).await;
+            let delay_ms = self
+                .shedder
+                .borrow_mut()
+                .end_probe(self.shared.uptime.now());
+            let delay = Duration::from_millis(delay_ms).as_secs_f64();
+            let delays = &router.handle().metrics().queue_delay;
+            delays.with_label_values::<&str>(&[]).observe(delay);
+        }
     }
 
     /// Returns this thread's router, or `None` while the node is loading its data directory and has

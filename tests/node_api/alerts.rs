@@ -27,6 +27,7 @@ fn the_limits_are_metrics_with_the_values_in_force() {
         ("outbox-max-writes", "1006"),
         ("bodies-max-bytes", "9000007"),
         ("mailbox-max", "1008"),
+        ("queue-max-ms", "1009"),
         ("members-max", "19"),
         ("connections-max", "20"),
         ("max-drift-ms", "60011"),

@@ -37,6 +37,7 @@ mod membership;
 mod metadata;
 mod monitoring;
 mod open_files;
+mod overload;
 mod parked_requests;
 mod partitions;
 mod reformatted_metadata;

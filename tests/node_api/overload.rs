@@ -1,0 +1,83 @@
+//! A replica with a standing queue refuses the excess (contract §2, ADR 22).
+
+use crate::support::requests::{get, put};
+use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, slots, until};
+
+/// Far more than the requests that must wait at one thread before the replica refuses any.
+const CONNECTIONS: usize = 1_000;
+
+const REFUSED: &str = r#"causet_requests_refused_total{reason="overloaded"}"#;
+
+/// Starts a replica that serves all connections on one thread, and opens them.
+fn crowded_replica(queue_max_ms: &str) -> (Replica, Vec<Connection>) {
+    slots::HEAVY.take_slot();
+    let settings = [
+        ("queue-max-ms", queue_max_ms),
+        ("inline-connections", "1024"),
+    ];
+    let replica = Replica::builder().settings(&settings).start();
+    let connections = (0..CONNECTIONS).map(|_| replica.connect()).collect();
+    (replica, connections)
+}
+
+/// Writes a new key on each connection, all at once, and returns the keys that were refused. Every
+/// hundredth connection asks for `/ready` instead, which must succeed.
+fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
+    // The replica needs much longer to parse this than the test needs to send it.
+    let value = format!("[{}0]", "[0],".repeat(500));
+    let key = |index: usize| (index % 100 < 99).then(|| format!("k{round}-{index}"));
+    let request = |index| match key(index) {
+        Some(key) => put(&key, &value, &Metadata::none()),
+        None => Request::new("GET", "/ready"),
+    };
+    let requests: Vec<_> = (0..connections.len()).map(request).collect();
+    for (connection, request) in connections.iter_mut().zip(&requests) {
+        connection.send_request(request).unwrap();
+    }
+    let mut refused = Vec::new();
+    for (index, connection) in connections.iter_mut().enumerate() {
+        let response = connection.read_response().unwrap();
+        match key(index) {
+            None => drop(response.expect_status(200)),
+            Some(_) if response.status == 201 => {}
+            Some(key) => {
+                assert_eq!(response.header("retry-after"), Some("1"));
+                response.expect_error(503, "Overloaded; try again later");
+                refused.push(key);
+            }
+        }
+    }
+    refused
+}
+
+#[test]
+fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
+    let (replica, mut connections) = crowded_replica("1");
+    let (mut round, mut refused) = (0, Vec::new());
+    until(TIMEOUT, "a write is refused", || {
+        (round, refused) = (round + 1, write_at_once(&mut connections, round));
+        !refused.is_empty()
+    });
+    let metrics = replica.metrics();
+    let count = f64::from(u32::try_from(refused.len()).unwrap());
+    assert_eq!(metrics.value(REFUSED), Some(count));
+    assert!(metrics.value("causet_queue_delay_seconds_sum") > Some(0.0));
+
+    let mut status_of = |key: &String| {
+        let request = get(key, &Metadata::none());
+        connections[0].request(&request).unwrap().status
+    };
+    until(TIMEOUT, "all refused keys read as absent", || {
+        let statuses: Vec<u16> = refused.iter().map(&mut status_of).collect();
+        assert!(!statuses.contains(&200));
+        statuses.iter().all(|status| *status == 404)
+    });
+}
+
+#[test]
+fn a_limit_of_zero_lets_every_request_wait() {
+    let (_replica, mut connections) = crowded_replica("0");
+    for round in 0..10 {
+        assert_eq!(write_at_once(&mut connections, round), [""; 0]);
+    }
+}
