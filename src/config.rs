@@ -381,7 +381,7 @@ impl Default for Limits {
             wait_default_ms: None,
             max_drift_ms: 60_000,
             mailbox_max: 10_000,
-            queue_max_ms: 100,
+            queue_max_ms: 0,
         }
     }
 }

@@ -5,9 +5,9 @@
   visibility  time from a write's acknowledgement until a peer returns it
   keys        resident bytes for each key, and CPU of a PUT among a million keys
   values      CPU of a PUT as the value grows from 100 bytes to 1 MB
-  overload    more than the sustainable rate of writes, on disk and in memory
+  overload    more than the sustainable rate of writes, with and without load shedding
 
-A run takes about twelve minutes after the build, and needs Linux and a quiet machine. Peers that are not
+A run takes about ten minutes after the build, and needs Linux and a quiet machine. Peers that are not
 installed (redis-server, redis-benchmark, webdis, etcd) are left out. All traffic stays on 127.0.0.1.
 
 New results replace those of the same sections in target/benchmark/results.json. Once that file has all

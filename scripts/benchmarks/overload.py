@@ -1,4 +1,4 @@
-"""Offers three replicas more writes than they sustain, with and without data directories.
+"""Offers three replicas more writes than they sustain, with and without load shedding.
 
 A generator that shares its cores with the nodes slows down with them, and cannot send twice their
 rate. The nodes are therefore confined to one core, and the generator to the others. If the
@@ -25,10 +25,8 @@ from .processes import resident_bytes, running
 from .results import ENOUGH_REACH, Gauge, Overload
 from .subjects import bare_handler, servers_of
 
-# Each load is a multiple of the sustainable rate, and a duration in seconds.
-TWICE, MILD = (2.0, 60), (1.25, 20)
-# The loads for each value of `--sync`. None stands for nodes without data directories.
-LOADS = {"interval": [TWICE], None: [TWICE, MILD]}
+# Each run has a value of `--queue-max-ms`, a multiple of the sustainable rate, and its seconds.
+RUNS = (0, 2.0, 60), (100, 2.0, 60), (100, 1.25, 20)
 # Three quarters of the number that three nodes serve by default.
 CONNECTIONS = 9_000
 PATIENCE_SECONDS = 30
@@ -121,7 +119,6 @@ def busy_loops(count: int, cores: list[int]) -> Iterator[None]:
 class Rig:
     """The conditions under which the nodes run, and the rate that they then sustain."""
 
-    sync: str | None
     node_cores: list[int]
     generator_cores: int
     busy_loops: int
@@ -130,11 +127,11 @@ class Rig:
 
 
 @contextlib.contextmanager
-def filled_cluster(plan: Plan, rig: Rig, **variables: str) -> Iterator[tuple[Cluster, Generator]]:
+def filled_cluster(plan: Plan, rig: Rig, queue_max_ms: int) -> Iterator[tuple[Cluster, Generator]]:
     """Three replicas, and a generator that spreads its connections over them."""
-    cluster = Cluster(plan.causet, sync=rig.sync)
+    cluster = Cluster(plan.causet)
     for replica in cluster.replicas:
-        replica.environment |= variables
+        replica.environment["CAUSET_QUEUE_MAX_MS"] = str(queue_max_ms)
     with contextlib.ExitStack() as stack:
         with confined(rig.node_cores):
             stack.enter_context(cluster)
@@ -146,7 +143,7 @@ def filled_cluster(plan: Plan, rig: Rig, **variables: str) -> Iterator[tuple[Clu
 
 def sustainable_rate(plan: Plan, rig: Rig) -> int:
     """The rate of a closed loop on the overload's connections, at nodes that let every request wait."""
-    with filled_cluster(plan, rig, CAUSET_QUEUE_MAX_MS="0") as (_, generator):
+    with filled_cluster(plan, rig, queue_max_ms=0) as (_, generator):
         # The first run only lets the heaps grow.
         generator.offer(Load(2 * plan.scale, connections=CONNECTIONS))
         report = generator.offer(Load(10 * plan.scale, connections=CONNECTIONS))
@@ -164,9 +161,9 @@ def calibrate(plan: Plan, rig: Rig) -> Rig:
     return replace(rig, busy_loops=loops, rate=rate, reach=reach)
 
 
-def offer(plan: Plan, rig: Rig, factor: float, seconds: float) -> Overload:
+def offer(plan: Plan, rig: Rig, queue_max_ms: int, factor: float, seconds: float) -> Overload:
     load = Load(seconds * plan.scale, connections=CONNECTIONS, rate=round(factor * rig.rate))
-    with filled_cluster(plan, rig) as (cluster, generator), ThreadPoolExecutor(1) as observer:
+    with filled_cluster(plan, rig, queue_max_ms) as (cluster, generator), ThreadPoolExecutor(1) as observer:
         limits, before = read_limits(cluster), max(map(resident_bytes, servers_of(cluster).pids))
         plan.report(f"offering {load.rate:,} writes a second for {load.seconds:g} s")
         for replica in cluster.replicas:
@@ -179,7 +176,7 @@ def offer(plan: Plan, rig: Rig, factor: float, seconds: float) -> Overload:
             ended.set()
         agreement, (peaks, halfway) = time_to_agree(cluster), observing.result()
         return Overload(
-            sync=rig.sync,
+            queue_max_ms=queue_max_ms,
             seconds=load.seconds,
             connections=load.connections,
             node_cores=len(rig.node_cores),
@@ -205,9 +202,7 @@ def offer(plan: Plan, rig: Rig, factor: float, seconds: float) -> Overload:
 
 
 def measure(plan: Plan) -> list[Overload]:
-    cores, results = sorted(os.sched_getaffinity(0)), []
+    cores = sorted(os.sched_getaffinity(0))
     with confined(cores[1:] or cores):
-        for sync, loads in LOADS.items():
-            rig = calibrate(plan, Rig(sync, node_cores=cores[:1], generator_cores=len(cores) - 1, busy_loops=0))
-            results += [offer(plan, rig, factor, seconds) for factor, seconds in loads]
-    return results
+        rig = calibrate(plan, Rig(node_cores=cores[:1], generator_cores=len(cores) - 1, busy_loops=0))
+        return [offer(plan, rig, *run) for run in RUNS]

@@ -82,8 +82,8 @@ class Gauge(TypedDict):
 class Overload(TypedDict):
     """An open loop at `factor` times the sustainable rate. Each memory figure is that of the largest node."""
 
-    # None if the nodes have no data directories.
-    sync: str | None
+    # 0, the default, turns load shedding off.
+    queue_max_ms: int
     seconds: float
     connections: int
     node_cores: int

@@ -91,10 +91,10 @@ def overload_method(runs: list[Overload]) -> str:
     caveat = "" if reach >= ENOUGH_REACH else " The generator itself therefore limits the load."
     return paragraph(
         f"Three replicas share one core, and the load generator {generator}. PUTs arrive on {runs[0]['connections']:,} connections, "
-        "spread over the replicas. The sustainable rate is that of a closed loop on as many connections, with `--queue-max-ms 0`. "
-        "An open loop then offers a multiple of it to nodes with the default limits, and ignores `Retry-After`. Latency counts from "
+        "spread over the replicas. The sustainable rate is that of a closed loop on as many connections, with the default settings. "
+        "An open loop then offers a multiple of it, and ignores `Retry-After`. Latency counts from "
         "a request's intended start. A request is never sent if no connection becomes free for it before the end. With the bare "
-        f"handler in place of the replicas, at least {percent(reach)} of each load is answered.{caveat}"
+        f"handler in place of the replicas, {percent(reach)} of the highest load is answered.{caveat}"
     )
 
 
@@ -125,12 +125,12 @@ def overload_column(run: Overload) -> dict[str, str]:
 
 def overload(runs: list[Overload]) -> str:
     columns = [overload_column(run) for run in runs]
-    heads = [f"{run['factor']:g} ×, {targets.storage(run)}" for run in runs]
+    heads = [f"{run['factor']:g} ×, {targets.setting(run)}" for run in runs]
     return blocks(
         overload_method(runs),
-        table(["offered rate and storage", *heads], [[name, *(it[name] for it in columns)] for name in columns[0]]),
+        table(["offered rate and setting", *heads], [[name, *(it[name] for it in columns)] for name in columns[0]]),
         paragraph(
-            "The nodes on disk have `--sync interval`. Memory and gauges are those of the largest node, and the gauges are sampled "
+            "The nodes keep their data in memory. Memory and gauges are those of the largest node, and the gauges are sampled "
             "about once a second. The target for memory is the [node's estimate](limits.md#memory), with the stored bytes in "
             "place of `--store-max-bytes`."
         ),

@@ -83,12 +83,12 @@ def agreement(overload: Overload) -> str:
     return f"over {overload['patience_seconds']:g} s" if seconds is None else f"{number(seconds)} s"
 
 
-def storage(overload: Overload) -> str:
-    return "on disk" if overload["sync"] else "in memory"
+def setting(overload: Overload) -> str:
+    return f"`--queue-max-ms {overload['queue_max_ms']}`" if overload["queue_max_ms"] else "default settings"
 
 
 def of_overload(overload: Overload) -> Iterator[Verdict]:
-    name = f"Overload {storage(overload)}"
+    name = f"Overload, {setting(overload)}"
     peak, allowed = overload["peak_bytes"], overload["allowed_bytes"]
     yield Verdict(f"{name}: peak memory of a node", mebibytes(peak), "", f"{mebibytes(allowed)}, by its limits", peak <= allowed)
     unanswered = (overload["failed"] + overload["unsent"]) / offered(overload)

@@ -1,4 +1,5 @@
-//! Refuses a share of the requests for keys while the node has a standing queue (ADR 22).
+//! With `--queue-max-ms`, refuses a share of the requests for keys while the node has a standing
+//! queue (ADR 22).
 //!
 //! Most of that queue lies in socket buffers and among the runtime's ready tasks, where the node
 //! cannot count it. Each thread therefore times a *probe*: a message to the actors and back, which
@@ -102,7 +103,7 @@ impl Shedder {
         let (demand, at) = self.demand;
         let is_valid = self.probe.unwrap_or(now) < at + MEMORY_MS;
         let share = self.needed(now).max(if is_valid { demand } else { 0 });
-        let is_due = self.delay_max_ms > 0 && (share > 0 || self.arrivals >= QUEUE_MIN);
+        let is_due = share > 0 || self.arrivals >= QUEUE_MIN;
         let starts_probe = is_due && self.probe.is_none();
         if starts_probe {
             (self.probe, self.arrivals) = (Some(now), 0);
@@ -127,7 +128,7 @@ impl Shedder {
 
     /// Returns the time by which the probe in flight is late; 0 if it is not.
     fn lateness_ms(&self, now: Millis) -> Millis {
-        let started = self.probe.filter(|_| self.arrivals > QUEUE_MIN);
+        let started = (self.probe).filter(|_| self.delay_max_ms > 0 && self.arrivals > QUEUE_MIN);
         started.map_or(0, |at| now.saturating_sub(at + self.delay_max_ms / 2))
     }
 

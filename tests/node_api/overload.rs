@@ -1,4 +1,4 @@
-//! A replica with a standing queue refuses the excess (contract §2, ADR 22).
+//! With `--queue-max-ms`, a replica with a standing queue refuses requests (contract §2, ADR 22).
 
 use crate::support::requests::{get, put};
 use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, slots, until};
@@ -9,12 +9,9 @@ const CONNECTIONS: usize = 1_000;
 const REFUSED: &str = r#"causet_requests_refused_total{reason="overloaded"}"#;
 
 /// Starts a replica that serves all connections on one thread, and opens them.
-fn crowded_replica(queue_max_ms: &str) -> (Replica, Vec<Connection>) {
+fn crowded_replica(settings: &[(&str, &str)]) -> (Replica, Vec<Connection>) {
     slots::HEAVY.take_slot();
-    let settings = [
-        ("queue-max-ms", queue_max_ms),
-        ("inline-connections", "1024"),
-    ];
+    let settings = [settings, &[("inline-connections", "1024")]].concat();
     let replica = Replica::builder().settings(&settings).start();
     let connections = (0..CONNECTIONS).map(|_| replica.connect()).collect();
     (replica, connections)
@@ -52,7 +49,7 @@ fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
 
 #[test]
 fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
-    let (replica, mut connections) = crowded_replica("1");
+    let (replica, mut connections) = crowded_replica(&[("queue-max-ms", "1")]);
     let (mut round, mut refused) = (0, Vec::new());
     until(TIMEOUT, "a write is refused", || {
         (round, refused) = (round + 1, write_at_once(&mut connections, round));
@@ -75,9 +72,10 @@ fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
 }
 
 #[test]
-fn a_limit_of_zero_lets_every_request_wait() {
-    let (_replica, mut connections) = crowded_replica("0");
+fn by_default_every_request_waits_and_the_delay_is_measured() {
+    let (replica, mut connections) = crowded_replica(&[]);
     for round in 0..10 {
         assert_eq!(write_at_once(&mut connections, round), [""; 0]);
     }
+    assert!(replica.metrics().value("causet_queue_delay_seconds_count") > Some(0.0));
 }
