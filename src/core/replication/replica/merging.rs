@@ -50,9 +50,13 @@ impl Replica {
     /// Updates the time at which old data last returned to the cluster, based on a page of writes
     /// fetched from a peer. Call it before applying the page. The page must hold only writes that
     /// are new to this replica.
-    pub(super) fn update_merge_mark(&mut self, page: &RepairPage, now: Millis) {
+    pub(super) fn update_merge_mark(&mut self, page: &RepairPage, purpose: Purpose, now: Millis) {
         let mut mark = self.merge_marks.latest.max(page.merge_mark);
-        let differs = |part| self.has_missed_deletes(part) || self.holds_late_write(part);
+        // A handoff copy never gets the write, so each comparison with one would call for another.
+        let differs = |part| {
+            self.has_missed_deletes(part)
+                || purpose != Purpose::Compare && self.holds_late_write(part)
+        };
         if page.writes.iter().any(|write| self.is_late(write)) || page.parts.iter().any(differs) {
             // Watermarks trail the slowest wall clock, so none has reached this time yet.
             let slowest =
