@@ -143,6 +143,13 @@ fn watches_are_reset_when_a_directory_returns_to_a_shard_whose_owners_have_chang
 }
 
 #[test]
+fn a_cursor_from_a_node_that_had_forgotten_all_others_is_reset_when_they_return() {
+    run_watched(22_000_495..22_000_496, |seed| {
+        Plan::with_reshards(seed).with_accidents()
+    });
+}
+
+#[test]
 fn the_judge_knows_that_a_forgotten_node_can_write_below_its_peers_watermarks() {
     run_watched(19_500_430..19_500_431, |seed| {
         Plan::from_seed(seed).with_accidents()

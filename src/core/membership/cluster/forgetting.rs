@@ -27,6 +27,13 @@ pub struct ForgetDecision {
     pub by_operator: bool,
 }
 
+impl ForgetDecision {
+    /// Returns the latest generation that can have started before the decision.
+    fn last_generation(self) -> Generation {
+        Generation::new(self.decided_at.ms() + CLOCK_MARGIN_MS, u64::MAX)
+    }
+}
+
 /// A node's address and generation, which together identify one run of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeIdentity {
@@ -40,7 +47,7 @@ impl ClusterState {
     /// Stops waiting for `member`. This applies to every generation (run) that the member has
     /// started so far, including those that this node has not heard of.
     pub fn forget(&mut self, member: Member, decision: ForgetDecision) {
-        let until = Generation::new(decision.decided_at.ms() + CLOCK_MARGIN_MS, u64::MAX);
+        let until = decision.last_generation();
         let record = self.records.entry(member).or_default();
         (record.generation, record.forgotten) = (record.generation.max(until), true);
         self.forget_decisions.insert(member, decision);
@@ -52,6 +59,13 @@ impl ClusterState {
     pub fn forget_decisions(&self) -> impl Iterator<Item = (Member, ForgetDecision)> + '_ {
         let decisions = self.forget_decisions.iter();
         decisions.map(|(member, decision)| (*member, *decision))
+    }
+
+    /// True if `generation` started before a decision to forget `member`, even if the member has
+    /// returned since.
+    pub fn was_forgotten(&self, member: Member, generation: Generation) -> bool {
+        let decision = self.forget_decisions.get(&member);
+        decision.is_some_and(|decision| generation <= decision.last_generation())
     }
 
     /// True if this run of the node is over: the cluster has stopped waiting for it, or knows of a

@@ -21,7 +21,7 @@ use crate::core::Millis;
 use crate::core::causality::range_state::RangeState;
 use crate::core::causality::write::Write;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::id::writer::Member;
+use crate::core::id::writer::{Member, Writer};
 use crate::core::replication::stability::PeerReports;
 use crate::core::sharding::placement::slot_of;
 use crate::core::sharding::slots::SlotSet;
@@ -50,21 +50,25 @@ impl Replica {
     /// Updates the time at which old data last returned to the cluster, based on a page of writes
     /// fetched from a peer. Call it before applying the page. The page must hold only writes that
     /// are new to this replica.
-    pub(super) fn update_merge_mark(&mut self, page: &RepairPage, purpose: Purpose, now: Millis) {
+    pub(super) fn update_merge_mark(&mut self, page: &RepairPage, now: Millis) {
         let mut mark = self.merge_marks.latest.max(page.merge_mark);
-        // A handoff copy never gets the write, so each comparison with one would call for another.
-        let differs = |part| {
-            self.has_missed_deletes(part)
-                || purpose != Purpose::Compare && self.holds_late_write(part)
-        };
+        let differs = |part| self.has_missed_deletes(part) || self.holds_late_write(part);
         if page.writes.iter().any(|write| self.is_late(write)) || page.parts.iter().any(differs) {
-            // Watermarks trail the slowest wall clock, so none has reached this time yet.
-            let slowest =
-                Timestamp::from_ms(self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now)));
-            let passed = self.stable_watermark().max(self.merge_marks.settled);
-            mark = mark.max(slowest.max(self.closed_timestamp).max(passed).next());
+            mark = mark.max(self.new_merge_mark(page, now));
         }
         self.merge_marks.latest = mark;
+    }
+
+    /// Returns a time that no watermark has reached yet.
+    fn new_merge_mark(&self, page: &RepairPage, now: Millis) -> Timestamp {
+        // Watermarks trail the slowest member's clock. A peer that had forgotten that member has
+        // followed a faster clock, and repairs copy its watermark.
+        let slowest_ms = self.slowest_clock_ms(self.clock_vote.extrapolated_ms(now));
+        let states = (self.held_states()).chain(page.parts.iter().map(|it| &it.range_state));
+        let watermarks = states.map(|it| it.coverage.watermark.highest());
+        let passed = self.stable_watermark().max(self.merge_marks.settled);
+        let closed = self.closed_timestamp.max(Timestamp::from_ms(slowest_ms));
+        watermarks.fold(passed.max(closed), Timestamp::max).next()
     }
 
     fn is_late(&self, write: &Write) -> bool {
@@ -72,20 +76,36 @@ impl Replica {
         range_state.is_some_and(|it| write.id().timestamp <= it.coverage.watermark.highest())
     }
 
-    /// True if this replica has a writer's last write, which the peer lacks and no longer waits
-    /// for. The peer cannot be relied on to notice: if it is handing the slots off, it never
-    /// fetches the write.
+    /// True if the peer's watermark may have passed a write that only this replica has, and the
+    /// merge mark is not above that watermark yet. The peer cannot be relied on to notice: if it is
+    /// handing the slots off, it never fetches the write.
     fn holds_late_write(&self, part: &RepairPart) -> bool {
         let RangeState {
-            coverage, history, ..
+            slots,
+            coverage,
+            history,
+            ..
         } = &part.range_state;
-        let passed = history.untracked_upto.next()..=coverage.watermark.highest();
-        let mut own_states = self.range_states.within(&part.range_state.slots);
-        own_states.any(|own| {
-            let clock = &own.coverage.clock;
-            let mut ahead = clock.ahead_of(&coverage.clock, &own.slots);
-            ahead.any(|writer| passed.contains(&clock.get(&writer)))
-        })
+        let watermark = coverage.watermark.highest();
+        let is_late = |writer: Writer, last: Timestamp| {
+            // The clock shows only the last write. A forgotten writer may have made earlier ones.
+            let first = if self.cluster.was_forgotten(writer.member, writer.generation) {
+                coverage
+                    .clock
+                    .get(&writer)
+                    .max(history.untracked_upto)
+                    .next()
+            } else {
+                last
+            };
+            history.untracked_upto < last && first <= watermark
+        };
+        self.merge_marks.latest <= watermark
+            && self.range_states.within(slots).any(|own| {
+                let clock = &own.coverage.clock;
+                let mut ahead = clock.ahead_of(&coverage.clock, &own.slots);
+                ahead.any(|writer| is_late(writer, clock.get(&writer)))
+            })
     }
 
     /// True if the peer may have collected tombstones that this replica has never applied.
@@ -126,11 +146,13 @@ impl Replica {
     }
 
     /// Returns the slots whose whole content this replica still has to compare with the peer. Omits
-    /// slots that the peer has not finished copying.
+    /// slots that the peer does not own, or has not finished copying.
     pub(super) fn full_repair_slots(&self, peer: &PeerReports) -> SlotSet {
-        let due = self.full_repairs.get(&peer.latest.from.member);
+        let owner = peer.latest.from.member;
+        let due = self.full_repairs.get(&owner);
         due.map_or_else(SlotSet::empty, |due| {
-            due.intersection(&bootstrapped_slots(peer))
+            due.intersection(&self.cluster.slots_of(owner))
+                .intersection(&bootstrapped_slots(peer))
         })
     }
 

@@ -265,7 +265,7 @@ impl Replica {
         page.retained.extend(covered.map(|write| write.id()));
         let timestamps = page.writes.iter().map(|write| write.id().timestamp);
         self.hlc = timestamps.fold(self.hlc, Timestamp::max);
-        self.update_merge_mark(&page, request.purpose, now);
+        self.update_merge_mark(&page, now);
         // The store resets its watches before it applies returning data.
         page.merge_mark = self.merge_marks.latest;
         let mut repaired = SlotSet::empty();

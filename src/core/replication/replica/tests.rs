@@ -6,6 +6,7 @@ mod bootstrap;
 mod catch_up;
 mod distance;
 mod lag;
+mod merging;
 mod missing;
 mod time;
 mod watching;
@@ -315,74 +316,6 @@ fn a_replica_that_missed_a_collected_tombstone_drops_the_key_and_does_not_spread
     deleter.repair_from(&mut stale, 30);
     stale.repair_from(&mut deleter, 30);
     assert_eq!((stale.keys(), deleter.keys()), (set(&["y"]), set(&["y"])));
-}
-
-/// Returns three nodes that disagree about the key `x`. Member 3 wrote `x` after the others had
-/// stopped waiting for member 3. Member 1 deleted `x` later and still has the tombstone. Member 2
-/// has garbage-collected that tombstone. Members 1 and 2 then fetched the old write from member 3.
-fn diverged() -> [Node; 3] {
-    let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
-    let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));
-    three.put("x", 15);
-    one.write("x", Content::Tombstone, 20);
-    two.repair_from(&mut one, 25);
-    two.store.collect_tombstones(Timestamp::from_ms(20));
-    for node in [&mut one, &mut two] {
-        for range_state in node.replica.range_states.iter_mut() {
-            range_state
-                .coverage
-                .watermark
-                .raise(member(3), Timestamp::from_ms(30));
-        }
-        node.tick(40);
-        node.repair_from(&mut three, 40);
-    }
-    assert_eq!((one.keys(), two.keys()), (set(&[]), set(&["x"])));
-    [one, two, three]
-}
-
-#[test]
-fn a_write_that_met_its_tombstone_on_only_one_replica_is_settled_by_the_merge_mark() {
-    let mut nodes = diverged();
-    assert!(nodes[1].replica.pending_merge().is_some());
-    run(&mut nodes, 60);
-    for node in &nodes {
-        assert_eq!(
-            (node.keys(), node.replica.pending_merge()),
-            (set(&[]), None)
-        );
-    }
-}
-
-#[test]
-fn a_replica_sets_the_merge_mark_if_its_peer_no_longer_waits_for_one_of_its_writes() {
-    for (watermark_ms, is_merge) in [(14, false), (30, true)] {
-        let (mut returning, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
-        returning.put("x", 15);
-        peer.put("y", 35);
-        for range_state in peer.replica.range_states.iter_mut() {
-            let watermark = &mut range_state.coverage.watermark;
-            watermark.raise(member(1), Timestamp::from_ms(watermark_ms));
-        }
-        returning.repair_from(&mut peer, 40);
-        assert_eq!(returning.keys(), set(&["x", "y"]));
-        assert_eq!(returning.replica.pending_merge().is_some(), is_merge);
-    }
-}
-
-#[test]
-fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica() {
-    let [_, mut two, _] = diverged();
-    let (mark, checkpoint) = (
-        two.replica.pending_merge(),
-        two.replica.checkpoint(ServingStatus::Serving, 50),
-    );
-    let next = (member(2), Generation::new(9_000, 0));
-    let resumed = Replica::resume(&checkpoint, next, checkpoint.cluster.clone(), CONFIG, 0);
-    assert_eq!(resumed.pending_merge(), mark);
-    let mut newcomer = newcomer(&[2, 3]);
-    newcomer.repair_from(&mut two, 60);
-    assert_eq!(newcomer.replica.pending_merge(), mark);
 }
 
 #[test]

@@ -1,0 +1,111 @@
+//! Tests of the merge mark, which makes replicas compare all data after old data has returned.
+
+use super::*;
+
+/// Returns three nodes that disagree about the key `x`. Member 3 wrote `x` after the others had
+/// stopped waiting for member 3. Member 1 deleted `x` later and still has the tombstone. Member 2
+/// has garbage-collected that tombstone. Members 1 and 2 then fetched the old write from member 3.
+fn diverged() -> [Node; 3] {
+    let others = [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])];
+    let [mut one, mut two, mut three] = others.map(|(n, others)| Node::empty(n, &others));
+    three.put("x", 15);
+    one.write("x", Content::Tombstone, 20);
+    two.repair_from(&mut one, 25);
+    two.store.collect_tombstones(Timestamp::from_ms(20));
+    for node in [&mut one, &mut two] {
+        for range_state in node.replica.range_states.iter_mut() {
+            range_state
+                .coverage
+                .watermark
+                .raise(member(3), Timestamp::from_ms(30));
+        }
+        node.tick(40);
+        node.repair_from(&mut three, 40);
+    }
+    assert_eq!((one.keys(), two.keys()), (set(&[]), set(&["x"])));
+    [one, two, three]
+}
+
+#[test]
+fn a_write_that_met_its_tombstone_on_only_one_replica_is_settled_by_the_merge_mark() {
+    let mut nodes = diverged();
+    assert!(nodes[1].replica.pending_merge().is_some());
+    run(&mut nodes, 60);
+    for node in &nodes {
+        assert_eq!(
+            (node.keys(), node.replica.pending_merge()),
+            (set(&[]), None)
+        );
+    }
+}
+
+/// Returns member 1, which has written at each of `times`, and member 2. Member 2 lacks those
+/// writes, and its watermark is at `watermark_ms`.
+fn returning_and_peer(times: &[Millis], watermark_ms: u64) -> (Node, Node) {
+    let (mut returning, mut peer) = (Node::empty(1, &[2]), Node::empty(2, &[1]));
+    for time in times {
+        returning.put("x", *time);
+    }
+    peer.put("y", 35);
+    for range_state in peer.replica.range_states.iter_mut() {
+        let watermark = &mut range_state.coverage.watermark;
+        watermark.raise(member(1), Timestamp::from_ms(watermark_ms));
+    }
+    (returning, peer)
+}
+
+#[test]
+fn a_replica_sets_the_merge_mark_above_a_peers_watermark_that_has_passed_one_of_its_writes() {
+    for (watermark_ms, is_merge) in [(14, false), (30, true), (900, true)] {
+        let (mut returning, mut peer) = returning_and_peer(&[15], watermark_ms);
+        returning.repair_from(&mut peer, 40);
+        assert_eq!(returning.keys(), set(&["x", "y"]));
+        let mark = returning.replica.pending_merge();
+        assert_eq!(mark.is_some(), is_merge);
+        assert!(mark.is_none_or(|mark| mark > Timestamp::from_ms(watermark_ms)));
+    }
+}
+
+#[test]
+fn further_repairs_from_a_peer_that_never_fetches_the_write_leave_the_merge_mark_alone() {
+    let (mut returning, mut peer) = returning_and_peer(&[15], 30);
+    returning.repair_from(&mut peer, 40);
+    let mark = returning.replica.pending_merge();
+    peer.put("z", 50);
+    returning.repair_from(&mut peer, 60);
+    assert_eq!(returning.keys(), set(&["x", "y", "z"]));
+    assert_eq!(returning.replica.pending_merge(), mark);
+}
+
+#[test]
+fn a_forgotten_writer_sets_the_merge_mark_even_if_its_last_write_is_above_the_watermark() {
+    for was_forgotten in [false, true] {
+        let (mut returning, mut peer) = returning_and_peer(&[15, 33], 30);
+        let generation = Generation::new(10_000, 0);
+        let mut cluster = ClusterState::clone(returning.replica.cluster());
+        if was_forgotten {
+            cluster.forget(member(1), forget_decision());
+        }
+        cluster.record_generation(member(1), generation);
+        returning.replica.renew(generation);
+        (returning.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), 38);
+        returning.repair_from(&mut peer, 40);
+        assert_eq!(returning.keys(), set(&["x", "y"]));
+        assert_eq!(returning.replica.pending_merge().is_some(), was_forgotten);
+    }
+}
+
+#[test]
+fn a_pending_merge_mark_survives_a_restart_and_passes_to_a_bootstrapping_replica() {
+    let [_, mut two, _] = diverged();
+    let (mark, checkpoint) = (
+        two.replica.pending_merge(),
+        two.replica.checkpoint(ServingStatus::Serving, 50),
+    );
+    let next = (member(2), Generation::new(9_000, 0));
+    let resumed = Replica::resume(&checkpoint, next, checkpoint.cluster.clone(), CONFIG, 0);
+    assert_eq!(resumed.pending_merge(), mark);
+    let mut newcomer = newcomer(&[2, 3]);
+    newcomer.repair_from(&mut two, 60);
+    assert_eq!(newcomer.replica.pending_merge(), mark);
+}
