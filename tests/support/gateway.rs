@@ -57,7 +57,8 @@ pub(crate) enum Fault {
     LoseResponse,
     /// Forwards nothing, and never responds.
     Silent,
-    /// Spreads the response over 3 s.
+    /// Spreads the response over 3 s. The head comes within 0.3 s, because `fetch` reports
+    /// no progress before its end.
     Trickle,
     /// Sends a response whose head never ends.
     EndlessHead,
@@ -147,7 +148,9 @@ impl Shared {
             }
             let response = self.respond(request, &faults)?;
             if has(Fault::Trickle) {
-                for piece in response.chunks(response.len().div_ceil(30)) {
+                let head = response.windows(4).position(|it| it == b"\r\n\r\n");
+                let (head, body) = response.split_at(head.map_or(0, |end| end + 4));
+                for piece in pieces(head, 3).chain(pieces(body, 27)) {
                     sleep(TRICKLE_PAUSE);
                     client.write_all(piece)?;
                 }
@@ -296,4 +299,10 @@ fn send_endless(mut client: &TcpStream, start: &str) -> io::Result<()> {
         sleep(TRICKLE_PAUSE);
         client.write_all(b"x")?;
     }
+}
+
+/// Cuts `bytes` into `count` pieces of nearly equal length.
+fn pieces(bytes: &[u8], count: usize) -> impl Iterator<Item = &[u8]> {
+    let offset = move |index| index * bytes.len() / count;
+    (0..count).map(move |index| &bytes[offset(index)..offset(index + 1)])
 }
