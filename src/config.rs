@@ -342,8 +342,8 @@ pub struct Limits {
     pub max_drift_ms: u64,
     /// The maximum number of messages in one actor's mailbox. Requests get 503 while it is full.
     pub mailbox_max: usize,
-    /// The lasting delay in the node's queues at which nearly all requests for keys get 503.
-    /// Refusals start at half of it. 0 means no refusals.
+    /// The time that a request for a key may wait in a standing queue before it gets 503. The queue
+    /// must also hold a quarter of `connections_max` requests. 0 means no refusals.
     pub queue_max_ms: u64,
 }
 
@@ -381,7 +381,7 @@ impl Default for Limits {
             wait_default_ms: None,
             max_drift_ms: 60_000,
             mailbox_max: 10_000,
-            queue_max_ms: 0,
+            queue_max_ms: 100,
         }
     }
 }

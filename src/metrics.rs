@@ -100,7 +100,7 @@ families! {
     requests: IntCounterVec("causet_http_requests_total", &["route", "method", "status"]);
     /// Seconds from a request's head to its response, including time spent parked, by route.
     latency: HistogramVec("causet_http_request_seconds", &["route"]);
-    /// Seconds that a request spends in the queues of the node, sampled once in 256 requests.
+    /// Seconds that a request spends in the queues of the node, sampled once in 128 requests.
     queue_delay: HistogramVec("causet_queue_delay_seconds", &[]);
     /// Seconds taken to persist a batch of changes, by whether it was synced to disk.
     saves: HistogramVec("causet_save_seconds", &["synced"]);

@@ -25,8 +25,8 @@ from .processes import resident_bytes, running
 from .results import ENOUGH_REACH, Gauge, Overload
 from .subjects import bare_handler, servers_of
 
-# Each run has a value of `--queue-max-ms`, a multiple of the sustainable rate, and its seconds.
-RUNS = (0, 2.0, 60), (100, 2.0, 60), (100, 1.25, 20)
+# Each run has a multiple of the sustainable rate, its seconds, and whether the nodes shed load.
+RUNS = (2.0, 60, True), (1.5, 20, True), (1.25, 20, True), (2.0, 20, False)
 # Three quarters of the number that three nodes serve by default.
 CONNECTIONS = 9_000
 PATIENCE_SECONDS = 30
@@ -127,11 +127,12 @@ class Rig:
 
 
 @contextlib.contextmanager
-def filled_cluster(plan: Plan, rig: Rig, queue_max_ms: int) -> Iterator[tuple[Cluster, Generator]]:
+def filled_cluster(plan: Plan, rig: Rig, sheds: bool) -> Iterator[tuple[Cluster, Generator]]:
     """Three replicas, and a generator that spreads its connections over them."""
     cluster = Cluster(plan.causet)
-    for replica in cluster.replicas:
-        replica.environment["CAUSET_QUEUE_MAX_MS"] = str(queue_max_ms)
+    if not sheds:
+        for replica in cluster.replicas:
+            replica.environment["CAUSET_QUEUE_MAX_MS"] = "0"
     with contextlib.ExitStack() as stack:
         with confined(rig.node_cores):
             stack.enter_context(cluster)
@@ -143,7 +144,7 @@ def filled_cluster(plan: Plan, rig: Rig, queue_max_ms: int) -> Iterator[tuple[Cl
 
 def sustainable_rate(plan: Plan, rig: Rig) -> int:
     """The rate of a closed loop on the overload's connections, at nodes that let every request wait."""
-    with filled_cluster(plan, rig, queue_max_ms=0) as (_, generator):
+    with filled_cluster(plan, rig, sheds=False) as (_, generator):
         # The first run only lets the heaps grow.
         generator.offer(Load(2 * plan.scale, connections=CONNECTIONS))
         report = generator.offer(Load(10 * plan.scale, connections=CONNECTIONS))
@@ -161,9 +162,9 @@ def calibrate(plan: Plan, rig: Rig) -> Rig:
     return replace(rig, busy_loops=loops, rate=rate, reach=reach)
 
 
-def offer(plan: Plan, rig: Rig, queue_max_ms: int, factor: float, seconds: float) -> Overload:
+def offer(plan: Plan, rig: Rig, factor: float, seconds: float, sheds: bool) -> Overload:
     load = Load(seconds * plan.scale, connections=CONNECTIONS, rate=round(factor * rig.rate))
-    with filled_cluster(plan, rig, queue_max_ms) as (cluster, generator), ThreadPoolExecutor(1) as observer:
+    with filled_cluster(plan, rig, sheds) as (cluster, generator), ThreadPoolExecutor(1) as observer:
         limits, before = read_limits(cluster), max(map(resident_bytes, servers_of(cluster).pids))
         plan.report(f"offering {load.rate:,} writes a second for {load.seconds:g} s")
         for replica in cluster.replicas:
@@ -176,7 +177,7 @@ def offer(plan: Plan, rig: Rig, queue_max_ms: int, factor: float, seconds: float
             ended.set()
         agreement, (peaks, halfway) = time_to_agree(cluster), observing.result()
         return Overload(
-            queue_max_ms=queue_max_ms,
+            sheds=sheds,
             seconds=load.seconds,
             connections=load.connections,
             node_cores=len(rig.node_cores),

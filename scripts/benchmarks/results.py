@@ -82,8 +82,8 @@ class Gauge(TypedDict):
 class Overload(TypedDict):
     """An open loop at `factor` times the sustainable rate. Each memory figure is that of the largest node."""
 
-    # 0, the default, turns load shedding off.
-    queue_max_ms: int
+    # False if `--queue-max-ms 0` has turned load shedding off.
+    sheds: bool
     seconds: float
     connections: int
     node_cores: int

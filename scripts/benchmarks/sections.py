@@ -91,7 +91,7 @@ def overload_method(runs: list[Overload]) -> str:
     caveat = "" if reach >= ENOUGH_REACH else " The generator itself therefore limits the load."
     return paragraph(
         f"Three replicas share one core, and the load generator {generator}. PUTs arrive on {runs[0]['connections']:,} connections, "
-        "spread over the replicas. The sustainable rate is that of a closed loop on as many connections, with the default settings. "
+        "spread over the replicas. The sustainable rate is that of a closed loop on as many connections, with `--queue-max-ms 0`. "
         "An open loop then offers a multiple of it, and ignores `Retry-After`. Latency counts from "
         "a request's intended start. A request is never sent if no connection becomes free for it before the end. With the bare "
         f"handler in place of the replicas, {percent(reach)} of the highest load is answered.{caveat}"

@@ -84,11 +84,11 @@ def agreement(overload: Overload) -> str:
 
 
 def setting(overload: Overload) -> str:
-    return f"`--queue-max-ms {overload['queue_max_ms']}`" if overload["queue_max_ms"] else "default settings"
+    return "default settings" if overload["sheds"] else "`--queue-max-ms 0`"
 
 
 def of_overload(overload: Overload) -> Iterator[Verdict]:
-    name = f"Overload, {setting(overload)}"
+    name = "Twice the sustainable rate"
     peak, allowed = overload["peak_bytes"], overload["allowed_bytes"]
     yield Verdict(f"{name}: peak memory of a node", mebibytes(peak), "", f"{mebibytes(allowed)}, by its limits", peak <= allowed)
     unanswered = (overload["failed"] + overload["unsent"]) / offered(overload)
@@ -120,5 +120,5 @@ def verdicts(results: Results) -> Iterator[Verdict]:
         yield from of_values(results["values"])
     if "overload" in results:
         for overload in results["overload"]:
-            if overload["factor"] == OVERLOAD_FACTOR:
+            if overload["factor"] == OVERLOAD_FACTOR and overload["sheds"]:
                 yield from of_overload(overload)

@@ -282,7 +282,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("wait-default-ms", "WAIT_DEFAULT_MS", Millis, 0..=DAY_MS, OptionalU64 limits.wait_default_ms, "How long a request without `Prefer: wait=` waits for any missing dependency; 0 refuses it at once"),
     number!("max-drift-ms", "MAX_DRIFT_MS", Millis, 1..=DAY_MS, U64 limits.max_drift_ms, "How far a client's timestamp may be ahead of this node's clock before its write gets 503, unless this replica has already reached that timestamp"),
     number!("mailbox-max", "MAILBOX_MAX", Count("messages"), 1..=100 * MILLION, Usize limits.mailbox_max, "Most messages that wait for one actor; beyond this requests get 503"),
-    number!("queue-max-ms", "QUEUE_MAX_MS", Millis, 0..=DAY_MS, U64 limits.queue_max_ms, "Lasting queueing delay at which nearly all requests for keys get 503; refusals start at half of this, and 0 lets all requests wait"),
+    number!("queue-max-ms", "QUEUE_MAX_MS", Millis, 0..=DAY_MS, U64 limits.queue_max_ms, "Time that a request for a key may wait in a lasting queue before it gets 503, if a quarter of `--connections-max` are waiting; 0 lets all requests wait"),
 
     obsolete!("join-sessions-max", "JOIN_SESSIONS_MAX", Count("peers"), 1..=10_000),
     obsolete!("join-session-ms", "JOIN_SESSION_MS", Millis, 10..=DAY_MS),

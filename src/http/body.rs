@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::budget::Reservation;
 use super::error::ApiError;
+use crate::transport::http::declared_length;
 
 /// A buffer gets the declared size of its body once this fraction of the body has arrived. Growing
 /// it step by step would copy the body again, and the declaration alone must not take memory.
@@ -43,12 +44,10 @@ pub(super) async fn read(
     reservation: &mut Reservation<'_>,
 ) -> Result<Bytes, ApiError> {
     let limit_bytes = limits.bytes;
-    let declared = headers.get(CONTENT_LENGTH);
-    let declared = declared.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-    if declared.is_some_and(|length| length > limit_bytes as u64) {
+    let declared = declared_length(headers);
+    if declared.is_some_and(|length| length > limit_bytes) {
         return Err(ApiError::BodyTooLarge { limit_bytes });
     }
-    let declared = declared.and_then(|length| length.try_into().ok());
     collect(payload, (limits, declared), reservation).await
 }
 

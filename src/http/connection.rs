@@ -240,6 +240,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.state.clone()
     }
 
+    /// True if the latest bytes have begun a request that the server is ready for.
+    pub(super) fn is_reading_head(&self) -> bool {
+        self.state.0.phase.get().0 == Phase::Head
+    }
+
     /// Returns the time by which the client must send more bytes. Returns `None` while the server
     /// is handling a request or is blocked on sending a response. If a client never reads its
     /// response, the kernel's TCP user timeout closes the connection.

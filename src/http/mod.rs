@@ -12,7 +12,7 @@
 //! | `json` | splitting a JSON body into its fields |
 //! | `target`, `request`, `response` | the path and query; request headers; building responses |
 //! | `access`, `audit` | the rule for access to each route; the log of admin actions |
-//! | `shedding` | refusing a share of the requests while a thread is overloaded |
+//! | `shedding`, `gate` | the share of requests that an overloaded node refuses; cheap refusals |
 //! | `endpoint` | the steps before and after every handler |
 //! | `handlers` | one function for each route and method |
 //! | `route`, `routes`, `series` | the routes; their handlers; the request metrics that start at 0 |
@@ -30,6 +30,7 @@ mod cors;
 mod credential_metrics;
 mod endpoint;
 mod error;
+mod gate;
 mod handlers;
 mod inline;
 mod json;

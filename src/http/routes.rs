@@ -24,11 +24,12 @@ use crate::transport::Call;
 /// Registers all routes of a node on an actix-web application.
 pub fn configure(config: &mut ServiceConfig, router: Router, shared: SharedState) {
     let router = Cell::new(Some(router));
-    configure_worker(config, Worker::new(move || router.take(), shared));
+    let worker = Worker::new(move || router.take(), shared);
+    configure_worker(config, Rc::new(worker));
 }
 
 /// Like [`configure`], for a worker whose node may not have started yet.
-pub(super) fn configure_worker(config: &mut ServiceConfig, worker: Worker) {
+pub(super) fn configure_worker(config: &mut ServiceConfig, worker: Rc<Worker>) {
     let served = Route::ALL.map(|route| (Guard::new(route, Some(route.methods())), handler(route)));
     let paths = Route::ALL.chunk_by(|a, b| a.pattern() == b.pattern());
     // For every request but a browser's, `/` is an unknown path.
@@ -36,7 +37,6 @@ pub(super) fn configure_worker(config: &mut ServiceConfig, worker: Worker) {
     let refused = paths.map(|routes| (Guard::new(routes[0], None), wrong_method(routes)));
     let table: Rc<[_]> = served.into_iter().chain(refused).collect();
     let unknown_path = Endpoint::new(None, "other".into(), BodyKind::Ignored).to(no_such_route);
-    let worker = Rc::new(worker);
     config.default_service(fn_service(move |request: ServiceRequest| {
         let entry = table
             .iter()

@@ -21,8 +21,9 @@ use futures::future::LocalBoxFuture;
 use tokio::net::TcpStream;
 
 use super::acceptor::{Acceptor, Admitted};
-use super::connection::{Connection, ConnectionState};
+use super::connection::ConnectionState;
 use super::cors;
+use super::gate::Gate;
 use super::inline::InlineThread;
 use super::routes;
 use super::state::{SharedState, Worker};
@@ -124,10 +125,10 @@ impl<R: Fn() -> Option<Router> + 'static> ServiceParts<R> {
     async fn build(self) -> Result<ConnectionService, ()> {
         let (origins, stopping) = (&self.allowed_origins, self.stopping);
         let client_timeout = Duration::from_millis(self.shared.limits.client_timeout_ms);
-        let worker = Worker::new(self.new_router, self.shared);
+        let worker = Rc::new(Worker::new(self.new_router, self.shared));
         let app = App::new()
             .wrap(Condition::new(!origins.is_empty(), cors::allowing(origins)))
-            .configure(|config| routes::configure_worker(config, worker));
+            .configure(|config| routes::configure_worker(config, worker.clone()));
         let app = map_config(app, |()| AppConfig::default());
         let app = apply_fn_factory(app, |request: Request, app: &_| {
             let state = request.conn_data::<ConnectionState>().cloned();
@@ -148,15 +149,16 @@ impl<R: Fn() -> Option<Router> + 'static> ServiceParts<R> {
             .client_disconnect_timeout(client_timeout)
             // Cancel the request of a client that has disconnected, even if it is parked.
             .h1_allow_half_closed(false)
-            .on_connect_ext(|connection: &Connection<Stream>, data| {
+            .on_connect_ext(|connection: &Gate<Stream, _>, data| {
                 data.insert(connection.state());
                 data.insert(TokenCache::default());
             })
             .h1(app);
         let http = http.new_service(()).await?;
         Ok(Rc::new(move |admitted: Admitted, peer| {
-            let connection = http.call((admitted.into(), Some(peer)));
-            connection.map(drop).boxed_local()
+            let worker = worker.clone();
+            let gate = Gate::new(admitted.into(), move |method| worker.shed_early(method));
+            http.call((gate, Some(peer))).map(drop).boxed_local()
         }))
     }
 }

@@ -1,145 +1,183 @@
-//! With `--queue-max-ms`, refuses a share of the requests for keys while the node has a standing
-//! queue (ADR 22).
+//! Refuses the requests for keys that have waited too long in a standing queue (ADR 22).
 //!
 //! Most of that queue lies in socket buffers and among the runtime's ready tasks, where the node
-//! cannot count it. Each thread therefore times a *probe*: a message to the actors and back, which
-//! waits in the same queues as a request. The share that is refused grows with that delay, as in
-//! random early detection (Floyd and Jacobson, 1993).
+//! cannot count it. Each thread therefore sends frequent *probes*: messages to the actors and back,
+//! which wait in the same places as a request. The age of the oldest probe is the time that the
+//! request at the front has waited. Refusing that request shortens the next one's wait at once, so
+//! the queue stays near its limit and the thread is never idle.
 //!
-//! A probe is *late* only if many requests arrived during it, so a pause of the process or a few
-//! large values cause no refusals. The first late probe causes none either, so a burst is served.
+//! A queue counts only once it has lasted, as in Nichols and Jacobson's controlled delay (2012). A
+//! burst or a pause of the process thus causes no refusals. Neither do a few slow requests, or a
+//! moderate pool of busy connections, because the queue must be long as well as slow.
 //!
-//! All threads refuse the largest share that any of them demands. They compete for the actors and
-//! perhaps for a core, so a thread with few connections would otherwise starve the others.
+//! All threads refuse while any of them is late. They compete for the actors and perhaps for a
+//! core, so a thread with few connections would otherwise starve the others.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::core::Millis;
 
-/// A probe is late only if more requests than this arrived during it. While nothing is refused,
-/// this is also the number of requests from one probe to the next.
-const QUEUE_MIN: usize = 256;
+/// The number of requests from one probe to the next.
+const PROBE_INTERVAL: u64 = 128;
 
-/// The result of a probe is disregarded after this time.
-const MEMORY_MS: Millis = 500;
+/// A queue that has been long for this time is standing.
+const BURST_MS: Millis = 200;
 
-/// A number of refusals among [`WHOLE`] requests.
-type Share = u64;
+/// A standing queue has ended once it has not been long for this time.
+const MEMORY_MS: Millis = 1_000;
 
-/// At least one of this many requests is always admitted.
-const WHOLE: Share = 32;
+/// A thread admits one request after this many refusals, so that some work always gets done.
+const REFUSALS_MAX: u32 = 15;
 
-/// One probe lowers a demand by at most this. A probe reports the past, so admitting all requests
-/// after one short delay would fill the queues again.
-const DECREASE_MAX: Share = 2;
+/// The estimate of a thread's pace averages over about this many probes. It must change more slowly
+/// than the queue, or refusals would raise the pace and so cause further refusals.
+const PACE_PROBES: u64 = 64;
 
-/// The decision on one request.
+/// The limits of one thread's queue. A request may wait for the longer of the two times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Verdict {
-    pub(super) is_refused: bool,
-    /// If true, the caller must send a probe, and call [`Shedder::end_probe`] when it returns.
-    pub(super) starts_probe: bool,
+pub(super) struct QueueLimits {
+    /// A fixed time; 0 if requests may wait for any time.
+    delay_ms: Millis,
+    /// The time in which the thread takes this many requests.
+    requests: u64,
 }
 
-/// For each thread of a node, the share that it demands and the time of its latest probe. Clones
-/// share the list.
+impl QueueLimits {
+    /// Returns the limits of a thread that may have this many connections.
+    pub(super) fn new(delay_ms: Millis, connections: usize) -> Self {
+        // A write waits twice, to be read and to be answered, so a quarter leaves half of the
+        // connections free. A client without a free connection must queue its requests itself.
+        let requests = (connections as u64 / 4).max(PROBE_INTERVAL);
+        Self { delay_ms, requests }
+    }
+}
+
+/// The number of a node's threads whose oldest probe is late. Clones share the count.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Demands(Arc<Mutex<Vec<(Share, Millis)>>>);
+pub(super) struct LateThreads(Arc<AtomicUsize>);
 
-impl Demands {
-    fn lock(&self) -> MutexGuard<'_, Vec<(Share, Millis)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Updates the demand of one thread, and returns the largest that is still valid.
-    fn update(&self, thread: usize, needed: Share, now: Millis) -> Share {
-        let valid = |(share, at): (Share, Millis)| if now < at + MEMORY_MS { share } else { 0 };
-        let mut demands = self.lock();
-        let lowest = valid(demands[thread]).saturating_sub(DECREASE_MAX);
-        demands[thread] = (needed.max(lowest), now);
-        demands.iter().copied().map(valid).fold(0, Share::max)
-    }
+#[derive(Debug, Clone, Copy)]
+struct Probe {
+    started_at: Millis,
+    /// The number of requests that the thread had taken by then.
+    taken: u64,
 }
 
-/// The state of one thread. The times of all threads must come from one clock.
+/// A period in which probes have met a *long* queue: one beyond both limits.
+#[derive(Debug, Clone, Copy)]
+struct Congestion {
+    since: Millis,
+    until: Millis,
+    /// The average time in which the thread takes [`QueueLimits::requests`].
+    pace_us: u64,
+}
+
+/// The state of one thread.
 #[derive(Debug)]
 pub(super) struct Shedder {
-    demands: Demands,
-    /// This thread's index in `demands`.
-    thread: usize,
-    /// The delay at which nearly all requests are refused; 0 if none ever is. A probe is late from
-    /// half of it.
-    delay_max_ms: Millis,
-    /// The start of the probe in flight.
-    probe: Option<Millis>,
-    /// The number of requests since the latest probe started.
-    arrivals: usize,
-    /// When the latest late probe returned.
-    late_at: Option<Millis>,
-    /// The node's largest demand when the latest probe returned, and that time.
-    demand: (Share, Millis),
-    /// Grows by the share with each request, and each [`WHOLE`] of it is one refusal.
-    debt: Share,
+    limits: QueueLimits,
+    late_threads: LateThreads,
+    /// True while this thread counts in `late_threads`.
+    is_late: bool,
+    /// The probes in flight, oldest first.
+    probes: VecDeque<Probe>,
+    taken: u64,
+    /// The number of refusals since the latest admission.
+    refusals: u32,
+    congestion: Option<Congestion>,
 }
 
 impl Shedder {
-    pub(super) fn new(delay_max_ms: Millis, demands: &Demands) -> Self {
-        let mut threads = demands.lock();
-        threads.push((0, 0));
+    pub(super) fn new(limits: QueueLimits, late_threads: &LateThreads) -> Self {
         Self {
-            demands: demands.clone(),
-            thread: threads.len() - 1,
-            delay_max_ms,
-            probe: None,
-            arrivals: 0,
-            late_at: None,
-            demand: (0, 0),
-            debt: 0,
+            limits,
+            late_threads: late_threads.clone(),
+            is_late: false,
+            probes: VecDeque::new(),
+            taken: 0,
+            refusals: 0,
+            congestion: None,
         }
     }
 
-    pub(super) fn judge(&mut self, now: Millis) -> Verdict {
-        self.arrivals += 1;
-        let (demand, at) = self.demand;
-        let is_valid = self.probe.unwrap_or(now) < at + MEMORY_MS;
-        let share = self.needed(now).max(if is_valid { demand } else { 0 });
-        let is_due = share > 0 || self.arrivals >= QUEUE_MIN;
-        let starts_probe = is_due && self.probe.is_none();
+    /// True if the next request is to be refused.
+    pub(super) fn refuses_next(&self) -> bool {
+        self.refusals < REFUSALS_MAX && self.late_threads.0.load(Ordering::Relaxed) > 0
+    }
+
+    /// Records a request. Returns true if the caller must send a probe, and call
+    /// [`Self::end_probe`] when it returns.
+    pub(super) fn record_request(&mut self, is_refused: bool, now: Millis) -> bool {
+        self.refusals = if is_refused { self.refusals + 1 } else { 0 };
+        self.taken += 1;
+        let starts_probe = self.taken.is_multiple_of(PROBE_INTERVAL);
         if starts_probe {
-            (self.probe, self.arrivals) = (Some(now), 0);
+            let (started_at, taken) = (now, self.taken);
+            self.probes.push_back(Probe { started_at, taken });
         }
-        let debt = self.debt + share;
-        self.debt = debt % WHOLE;
-        Verdict {
-            is_refused: debt >= WHOLE,
-            starts_probe,
-        }
+        self.set_late(self.is_probe_late(now));
+        starts_probe
     }
 
-    /// Adopts the result of the probe that has just returned. Returns the probe's delay.
+    /// Records that the oldest probe has returned, and returns its delay.
     pub(super) fn end_probe(&mut self, now: Millis) -> Millis {
-        let demand = self.demands.update(self.thread, self.needed(now), now);
-        self.demand = (demand, now);
-        if self.lateness_ms(now) > 0 {
-            self.late_at = Some(now);
+        let Some(probe) = self.probes.pop_front() else {
+            return 0;
+        };
+        let (delay_ms, waiting) = (now - probe.started_at, self.taken - probe.taken);
+        if self.is_long(delay_ms, waiting, now) {
+            self.record_long_queue(1_000 * delay_ms * self.limits.requests / waiting, now);
         }
-        now - self.probe.take().unwrap_or(now)
+        self.set_late(self.is_probe_late(now));
+        delay_ms
     }
 
-    /// Returns the time by which the probe in flight is late; 0 if it is not.
-    fn lateness_ms(&self, now: Millis) -> Millis {
-        let started = (self.probe).filter(|_| self.delay_max_ms > 0 && self.arrivals > QUEUE_MIN);
-        started.map_or(0, |at| now.saturating_sub(at + self.delay_max_ms / 2))
+    /// Refusals hold a queue near its limits, so half of them is enough to prolong a congestion.
+    fn is_long(&self, delay_ms: Millis, waiting: u64, now: Millis) -> bool {
+        let factor = self.recent_congestion(now).map_or(1, |_| 2);
+        self.limits.delay_ms > 0
+            && factor * delay_ms > self.limits.delay_ms
+            && factor * waiting > self.limits.requests
     }
 
-    /// Returns the share that the probe in flight calls for so far.
-    fn needed(&self, now: Millis) -> Share {
-        match (self.late_at, self.probe) {
-            (Some(late_at), Some(started)) if started < late_at + MEMORY_MS => {
-                (WHOLE * self.lateness_ms(now) / self.delay_max_ms.div_ceil(2)).min(WHOLE - 1)
-            }
-            _ => 0,
-        }
+    fn record_long_queue(&mut self, pace_us: u64, now: Millis) {
+        let (since, pace_us) = self.recent_congestion(now).map_or((now, pace_us), |it| {
+            let sum = it.pace_us * (PACE_PROBES - 1) + pace_us;
+            (it.since, sum / PACE_PROBES)
+        });
+        self.congestion = Some(Congestion {
+            since,
+            until: now,
+            pace_us,
+        });
+    }
+
+    fn recent_congestion(&self, now: Millis) -> Option<Congestion> {
+        self.congestion.filter(|it| now < it.until + MEMORY_MS)
+    }
+
+    fn is_probe_late(&self, now: Millis) -> bool {
+        let standing = (self.recent_congestion(now)).filter(|it| it.until >= it.since + BURST_MS);
+        let oldest = standing.zip(self.probes.front());
+        oldest.is_some_and(|(congestion, probe)| {
+            now > probe.started_at + self.limits.delay_ms.max(congestion.pace_us / 1_000)
+        })
+    }
+
+    fn set_late(&mut self, is_late: bool) {
+        match (std::mem::replace(&mut self.is_late, is_late), is_late) {
+            (false, true) => self.late_threads.0.fetch_add(1, Ordering::Relaxed),
+            (true, false) => self.late_threads.0.fetch_sub(1, Ordering::Relaxed),
+            _ => return,
+        };
+    }
+}
+
+impl Drop for Shedder {
+    fn drop(&mut self) {
+        self.set_late(false);
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 
 use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
-use super::shedding::{Demands, Shedder};
+use super::shedding::{LateThreads, QueueLimits, Shedder};
 use crate::config::Limits;
 use crate::security::Security;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
@@ -30,7 +30,7 @@ pub struct SharedState {
     pub(super) misspelled_metadata_log: LogLimiter,
     pub(super) malformed_call_log: LogLimiter,
     pub(super) refusal_log: LogLimiter,
-    demands: Demands,
+    late_threads: LateThreads,
     uptime: Uptime,
 }
 
@@ -50,7 +50,7 @@ impl SharedState {
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
             refusal_log: LogLimiter::new(uptime),
-            demands: Demands::default(),
+            late_threads: LateThreads::default(),
             uptime,
         }
     }
@@ -59,6 +59,12 @@ impl SharedState {
     #[must_use]
     pub fn with_security(self, security: Security) -> Self {
         Self { security, ..self }
+    }
+
+    fn queue_limits(&self) -> QueueLimits {
+        let served = self.acceptor.as_ref().map(Acceptor::limits);
+        let connections = served.map_or(self.limits.connections_max, |it| it.clients / it.workers);
+        QueueLimits::new(self.limits.queue_max_ms, connections)
     }
 }
 
@@ -81,7 +87,7 @@ impl Worker {
             router: OnceCell::new(),
             new_router: Box::new(new_router),
             turn: Mutex::new(()),
-            shedder: RefCell::new(Shedder::new(shared.limits.queue_max_ms, &shared.demands)),
+            shedder: RefCell::new(Shedder::new(shared.queue_limits(), &shared.late_threads)),
             shared,
         }
     }
@@ -93,18 +99,37 @@ impl Worker {
         tokio::task::yield_now().await;
     }
 
-    /// Fails if the thread is overloaded, and the current request is among the excess.
+    /// Fails if the node is overloaded, and the current request is among the excess.
     pub(super) fn shed(self: &Rc<Self>, router: &Router) -> Result<(), ServiceError> {
-        let verdict = self.shedder.borrow_mut().judge(self.shared.uptime.now());
-        if verdict.starts_probe {
-            actix_rt::spawn(self.clone().probe());
-        }
-        if verdict.is_refused {
-            let refused = &router.handle().metrics().refused;
-            refused.with_label_values(&["overloaded"]).inc();
+        let is_refused = self.shedder.borrow().refuses_next();
+        self.record_request(router, is_refused);
+        if is_refused {
             return Err(ServiceError::Overloaded);
         }
         Ok(())
+    }
+
+    /// Decides on a request for a key before it reaches its handler. Returns true if it is refused.
+    /// Otherwise nothing is recorded, because the handler's turn follows.
+    pub(super) fn shed_early(self: &Rc<Self>, method: &'static str) -> bool {
+        let is_refused = self.shedder.borrow().refuses_next();
+        let Some(router) = self.router.get().filter(|_| is_refused) else {
+            return false;
+        };
+        self.record_request(router, true);
+        let requests = &router.handle().metrics().requests;
+        requests.with_label_values(&["/kvs", method, "503"]).inc();
+        true
+    }
+
+    fn record_request(self: &Rc<Self>, router: &Router, is_refused: bool) {
+        let now = self.shared.uptime.now();
+        if self.shedder.borrow_mut().record_request(is_refused, now) {
+            actix_rt::spawn(self.clone().probe());
+        }
+        if is_refused {
+            router.handle().count_overload();
+        }
     }
 
     async fn probe(self: Rc<Self>) {

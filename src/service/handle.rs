@@ -275,8 +275,7 @@ impl NodeHandle {
         let (reply, response) = oneshot::channel();
         edge.offer(message(reply)).inspect_err(|error| {
             if *error == MailboxError::Full {
-                let refused = &self.parts.metrics.refused;
-                refused.with_label_values(&["overloaded"]).inc();
+                self.count_overload();
             }
         })?;
         response.await.map_err(|_| ServiceError::ActorStopped)
@@ -294,6 +293,12 @@ impl NodeHandle {
             watchers: Arc::new(Semaphore::new(parts.limits.watchers())),
             parts,
         }
+    }
+
+    /// Counts a request that was refused because the node is overloaded.
+    pub(crate) fn count_overload(&self) {
+        let refused = &self.parts.metrics.refused;
+        refused.with_label_values(&["overloaded"]).inc();
     }
 
     /// Returns the current shard map and the list of live nodes.

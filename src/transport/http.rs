@@ -16,7 +16,7 @@ use std::{fmt, io};
 use actix_service::fn_service;
 use actix_tls::connect::{self, ConnectInfo};
 use awc::error::{ConnectError, SendRequestError};
-use awc::http::header::CONTENT_LENGTH;
+use awc::http::header::{CONTENT_LENGTH, HeaderMap};
 use awc::http::{StatusCode, Uri};
 use bytes::{Bytes, BytesMut};
 use futures::future::{LocalBoxFuture, OptionFuture};
@@ -212,8 +212,7 @@ impl Pool {
         let request = self.client.post(url);
         let mut response = request.send_body(progress.upload(body)).await?;
         progress.record_received();
-        let length = response.headers().get(CONTENT_LENGTH);
-        let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        let length = declared_length(response.headers());
         let capacity = length.unwrap_or(0).min(max_bytes).min(PRESIZE_MAX_BYTES);
         let (status, mut bytes) = (response.status(), BytesMut::with_capacity(capacity));
         while let Some(chunk) = response.next().await {
@@ -247,6 +246,12 @@ fn interpret(status: StatusCode, body: Bytes) -> Result<Bytes, CallError> {
 /// Returns the path of the route that serves `call`.
 pub fn path(call: Call) -> String {
     format!("/internal/v1/{}", call.name())
+}
+
+/// Returns the `Content-Length` of a message, if it has a valid one.
+pub(crate) fn declared_length(headers: &HeaderMap) -> Option<usize> {
+    let length: u64 = headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
+    Some(length.try_into().unwrap_or(usize::MAX))
 }
 
 impl PeerTransport for HttpTransport {

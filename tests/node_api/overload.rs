@@ -1,18 +1,25 @@
-//! With `--queue-max-ms`, a replica with a standing queue refuses requests (contract §2, ADR 22).
+//! A replica with a standing queue refuses requests (contract §2, ADR 22).
 
 use crate::support::requests::{get, put};
 use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, slots, until};
 
-/// Far more than the requests that must wait at one thread before the replica refuses any.
+/// With the default settings, this many busy connections are still too few for refusals.
 const CONNECTIONS: usize = 1_000;
 
 const REFUSED: &str = r#"causet_requests_refused_total{reason="overloaded"}"#;
+const RESPONSES: &str = r#"causet_http_requests_total{method="PUT",route="/kvs",status="503"}"#;
 
-/// Starts a replica that serves all connections on one thread, and opens them.
+/// The settings under which the connections make a long and slow queue, on a single thread.
+const STRICT: [(&str, &str); 3] = [
+    ("queue-max-ms", "1"),
+    ("connections-max", "1024"),
+    ("inline-connections", "1024"),
+];
+
+/// Starts a replica, and opens the connections.
 fn crowded_replica(settings: &[(&str, &str)]) -> (Replica, Vec<Connection>) {
     slots::HEAVY.take_slot();
-    let settings = [settings, &[("inline-connections", "1024")]].concat();
-    let replica = Replica::builder().settings(&settings).start();
+    let replica = Replica::builder().settings(settings).start();
     let connections = (0..CONNECTIONS).map(|_| replica.connect()).collect();
     (replica, connections)
 }
@@ -24,6 +31,8 @@ fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
     let value = format!("[{}0]", "[0],".repeat(500));
     let key = |index: usize| (index % 100 < 99).then(|| format!("k{round}-{index}"));
     let request = |index| match key(index) {
+        // This header leaves the refusal to the handler.
+        Some(key) if index % 4 == 0 => put(&key, &value, &Metadata::none()).header("Origin", "a"),
         Some(key) => put(&key, &value, &Metadata::none()),
         None => Request::new("GET", "/ready"),
     };
@@ -39,6 +48,7 @@ fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
             Some(_) if response.status == 201 => {}
             Some(key) => {
                 assert_eq!(response.header("retry-after"), Some("1"));
+                assert_eq!(response.header("cache-control"), Some("no-store"));
                 response.expect_error(503, "Overloaded; try again later");
                 refused.push(key);
             }
@@ -49,7 +59,7 @@ fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
 
 #[test]
 fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
-    let (replica, mut connections) = crowded_replica(&[("queue-max-ms", "1")]);
+    let (replica, mut connections) = crowded_replica(&STRICT);
     let (mut round, mut refused) = (0, Vec::new());
     until(TIMEOUT, "a write is refused", || {
         (round, refused) = (round + 1, write_at_once(&mut connections, round));
@@ -58,6 +68,7 @@ fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
     let metrics = replica.metrics();
     let count = f64::from(u32::try_from(refused.len()).unwrap());
     assert_eq!(metrics.value(REFUSED), Some(count));
+    assert_eq!(metrics.value(RESPONSES), Some(count));
     assert!(metrics.value("causet_queue_delay_seconds_sum") > Some(0.0));
 
     let mut status_of = |key: &String| {
@@ -71,11 +82,20 @@ fn a_standing_queue_gets_writes_refused_without_effect_until_it_ends() {
     });
 }
 
-#[test]
-fn by_default_every_request_waits_and_the_delay_is_measured() {
-    let (replica, mut connections) = crowded_replica(&[]);
+fn assert_every_request_waits(settings: &[(&str, &str)]) {
+    let (replica, mut connections) = crowded_replica(settings);
     for round in 0..10 {
         assert_eq!(write_at_once(&mut connections, round), [""; 0]);
     }
     assert!(replica.metrics().value("causet_queue_delay_seconds_count") > Some(0.0));
+}
+
+#[test]
+fn by_default_a_thousand_busy_connections_all_wait() {
+    assert_every_request_waits(&[]);
+}
+
+#[test]
+fn with_a_limit_of_zero_every_request_waits() {
+    assert_every_request_waits(&[("queue-max-ms", "0"), STRICT[1], STRICT[2]]);
 }
