@@ -66,8 +66,15 @@ async function run({ nodes, deadline, access_token, files, tokens, calls }) {
 const scripts = JSON.parse(readFileSync(process.argv[2], "utf8"));
 // Node.js loads `fetch` at its first use, which must not count against a deadline.
 await fetch("data:,");
-// Scripts run at once, because most of them only wait. Those with a short deadline go first: all
-// share one thread, which large values keep busy.
-const early = await Promise.all(scripts.map((it) => (it.deadline < 10 ? run(it) : null)));
-const outcomes = await Promise.all(scripts.map((it, index) => early[index] ?? run(it)));
+// Several scripts run at once, because most of them only wait. All share one thread, so too many
+// would time out on a busy machine. Those with a short deadline go first, before the large values.
+const CONCURRENCY = 8;
+const outcomes = [];
+for (const isEarly of [true, false]) {
+  const queue = [...scripts.entries()].filter(([, it]) => it.deadline < 10 === isEarly).values();
+  const work = async () => {
+    for (const [index, script] of queue) outcomes[index] = await run(script);
+  };
+  await Promise.all(Array.from({ length: CONCURRENCY }, work));
+}
 process.stdout.write(JSON.stringify(outcomes));

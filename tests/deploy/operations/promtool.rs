@@ -1,26 +1,32 @@
 //! Prometheus's own checks of the rules, the scrape configuration and the dashboard's queries.
 
 use std::fs;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::queries::{self, Query, RULES};
 use crate::support::files::{path_in, temp_dir};
-use crate::support::{Credentials, run, tools};
+use crate::support::{Credentials, Process, slots, tools};
 
 const CASES: &str = include_str!("../../../deploy/prometheus/alerts.test.yml");
 const CONFIGURATION: &str = include_str!("../../../deploy/prometheus/prometheus.yml");
+
+/// The unit tests of the rules keep a core busy for several seconds.
+const PROMTOOL_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[track_caller]
 fn expect_promtool_accepts(arguments: &[&str]) {
     if let Some(mut promtool) = tools::require_program("promtool", &["--version"]) {
         promtool.args(arguments);
-        run(promtool).expect_code(0);
+        let promtool = Process::spawn(promtool);
+        promtool.finish_within(PROMTOOL_TIMEOUT).expect_code(0);
     }
 }
 
 #[test]
 fn the_alert_rules_pass_their_unit_tests() {
+    slots::HEAVY.take_slot();
     let root = env!("CARGO_MANIFEST_DIR");
     let cases = format!("{root}/deploy/prometheus/alerts.test.yml");
     expect_promtool_accepts(&["test", "rules", &cases]);
