@@ -363,6 +363,8 @@ pub struct DigestReport {
     pub range_states: Vec<RangeState>,
     /// The slots that this node owns under the active shard map.
     pub owned_slots: SlotSet,
+    /// The slots that this node keeps only until their new owners have them.
+    pub handoff_slots: SlotSet,
     /// The time at which it became necessary for the owners to merge, that is, to compare all their
     /// data. `None` if no merge is pending.
     pub merge_mark: Option<Timestamp>,

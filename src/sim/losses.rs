@@ -1,7 +1,9 @@
 //! Tracks the acknowledged writes that faults have destroyed or made unreachable.
 //!
 //! - A write is *lost* if a fault destroyed its last copy: the memory of a process, the unsynced
-//!   tail of a log, or a disk. No other write may be absent at the end of a run.
+//!   tail of a log, or a disk. So is a write that the fault left only in handoff copies, unless an
+//!   owner fetches it again: the old owners may release those copies before they notice the fault.
+//!   No other write may be absent at the end of a run.
 //! - A write is *missing* if, at some time, no node held it, or a running node had dropped all its
 //!   holders from its member list. Readers may miss such a write. When it becomes reachable again,
 //!   it may undo a later delete of its key.
@@ -26,6 +28,8 @@ pub(super) struct CopyCensus {
     /// The slots and vector clocks of each node: from its memory if it is running, otherwise from
     /// its disk.
     by_node: Vec<Vec<RangeState>>,
+    /// For each node, the slots that it holds as handoff copies. None for a node that is stopped.
+    handoff_slots: Vec<SlotSet>,
     /// The slots and vector clocks on disks that are unmounted now and will be remounted later.
     unmounted: Vec<RangeState>,
     member_sets: BTreeSet<MemberSet>,
@@ -33,13 +37,18 @@ pub(super) struct CopyCensus {
 
 impl CopyCensus {
     pub(super) async fn take(cluster: &Cluster) -> Self {
-        let mut by_node = Vec::new();
+        let (mut by_node, mut handoff_slots) = (Vec::new(), Vec::new());
         for at in 0..cluster.addresses.len() {
-            let digest = cluster.digest(at).await;
-            by_node.push(digest.map_or_else(|| cluster.on_disk(at), |it| it.range_states));
+            let (range_states, handoff) = match cluster.digest(at).await {
+                Some(digest) => (digest.range_states, digest.handoff_slots),
+                None => (cluster.on_disk(at), SlotSet::empty()),
+            };
+            by_node.push(range_states);
+            handoff_slots.push(handoff);
         }
         Self {
             by_node,
+            handoff_slots,
             unmounted: cluster.on_unmounted_disks(),
             member_sets: member_sets(cluster).await,
         }
@@ -56,6 +65,14 @@ impl CopyCensus {
 
     fn has_copy(&self, write: &AcknowledgedWrite) -> bool {
         covers(self.all(), write)
+    }
+
+    /// Like `has_copy`, but ignores handoff copies.
+    fn has_lasting_copy(&self, write: &AcknowledgedWrite) -> bool {
+        let nodes = self.by_node.iter().zip(&self.handoff_slots);
+        let owners = nodes.filter(|(_, handoff)| !handoff.contains(slot_of(&write.key)));
+        let range_states = owners.flat_map(|(range_states, _)| range_states);
+        covers(range_states.chain(&self.unmounted), write)
     }
 
     fn is_reachable(&self, write: &AcknowledgedWrite) -> bool {
@@ -142,9 +159,10 @@ impl LossTracker {
             let writer = write.id.writer;
             before.has_copy(write) || self.ended.get(&writer.member) == Some(&writer.generation)
         };
-        let lost = acknowledged
-            .iter()
-            .filter(|(_, it)| !after.has_copy(it) && existed(it));
+        let lost = acknowledged.iter().filter(|(_, it)| {
+            !after.has_copy(it) && existed(it)
+                || !after.has_lasting_copy(it) && before.has_lasting_copy(it)
+        });
         self.lost.extend(lost.map(|(id, _)| *id));
         self.slot_lost |= !acknowledged.is_empty() && !after.has_all_slots();
         self.check(&after, acknowledged);
@@ -156,13 +174,14 @@ impl LossTracker {
     }
 
     /// Updates the lost and missing writes from `copies`. A write with no reachable copy becomes
-    /// missing. A lost write that has a copy again is no longer lost.
+    /// missing. A lost write that has a lasting copy again is no longer lost.
     pub(super) fn check(
         &mut self,
         copies: &CopyCensus,
         acknowledged: &BTreeMap<OperationId, AcknowledgedWrite>,
     ) {
-        self.lost.retain(|id| !copies.has_copy(&acknowledged[id]));
+        self.lost
+            .retain(|id| !copies.has_lasting_copy(&acknowledged[id]));
         let unchecked = acknowledged
             .iter()
             .filter(|(id, _)| !self.missing.contains(id));

@@ -4,6 +4,7 @@
 //! ends all faults and waits for the cluster to converge. Finally it checks the watchers' copies,
 //! the clients' history and the nodes' state.
 
+mod clock_history;
 mod convergence;
 mod judge;
 mod merge_anomalies;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use self::clock_history::ClockHistory;
 use super::clients::Clients;
 use super::cluster::Cluster;
 use super::losses::{CopyCensus, LossTracker};
@@ -64,6 +66,7 @@ struct Run {
     clients: Rc<RefCell<Clients>>,
     watchers: Vec<Rc<Watcher>>,
     losses: LossTracker,
+    clocks: ClockHistory,
     /// When the nodes' member lists were last checked for changes.
     members_checked: Instant,
     /// The number of completed shard map changes, by counter name.
@@ -93,6 +96,7 @@ impl Run {
             clients: Rc::default(),
             watchers,
             losses: LossTracker::default(),
+            clocks: ClockHistory::default(),
             members_checked: Instant::now(),
             map_changes: Rc::default(),
             violations: Vec::new(),
@@ -226,7 +230,7 @@ impl Run {
                 let by = Duration::from_millis(ms);
                 self.network.slow_down(address(node), by);
             }
-            Fault::ClockJump(node, by_ms) => self.cluster.jump_clock(node, by_ms),
+            Fault::ClockJump(node, by_ms) => self.clocks.jump(&self.cluster, node, by_ms),
             Fault::Remove(via, target) => self.change_view(via, target, false).await,
             Fault::Add(via, target) => self.change_view(via, target, true).await,
             Fault::Forget(via, target) => self.forget(via, target).await,

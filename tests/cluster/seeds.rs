@@ -157,6 +157,19 @@ fn the_judge_knows_that_a_forgotten_node_can_write_below_its_peers_watermarks() 
 }
 
 #[test]
+fn the_judge_knows_that_handoff_copies_may_be_released_just_after_all_new_owners_crash() {
+    run_watched(23_500_993..23_500_994, Plan::with_reshards);
+}
+
+#[test]
+fn replicas_converge_after_most_clocks_are_set_back_past_an_expiry() {
+    let batch = run_watched(23_700_244..23_700_245, |seed| {
+        Plan::from_seed(seed).at_distance()
+    });
+    assert!(batch.counts["digest_mismatches"] > 0);
+}
+
+#[test]
 fn fresh_seeds_pass() {
     let (started, mut batch) = (Instant::now(), BatchSummary::default());
     let mut seed = fresh_seed();

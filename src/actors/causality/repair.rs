@@ -162,6 +162,7 @@ impl Handler<Mail<ReadDigest>> for Causality {
             writer: self.replica.writer(),
             range_states: self.replica.held_states().cloned().collect(),
             owned_slots: self.replica.owned_slots(),
+            handoff_slots: self.replica.handoff_slots(),
             merge_mark: self.replica.pending_merge(),
             probed_members: self.replica.cluster().probed_members().collect(),
             summary: StoreSummary::default(),

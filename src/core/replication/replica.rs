@@ -322,6 +322,11 @@ impl Replica {
         self.cluster.active_map().slots_of(self.own)
     }
 
+    /// Returns the slots that this node keeps only until their new owners have them.
+    pub fn handoff_slots(&self) -> SlotSet {
+        self.handoff_copies.slots()
+    }
+
     /// Gives this node a new writer identity for its write IDs if its shard range has changed. Each
     /// identity thus writes to only one shard range, whose owners receive all its writes without
     /// gaps.

@@ -21,8 +21,6 @@ const METADATA_SAMPLES: usize = 100;
 /// The checks assume that an acknowledged write reaches all connected replicas within this many
 /// milliseconds.
 const PROPAGATION_MS: u64 = 1_000;
-/// The checks treat a clock as wrong if it jumps by at least this many milliseconds.
-const WRONG_CLOCK_MS: i64 = 60_000;
 
 impl Run {
     pub(super) async fn judge(mut self) -> RunReport {
@@ -166,21 +164,15 @@ impl Run {
         }
     }
 
-    /// Checks that the replicas' digests always matched when they compared their data.
-    ///
-    /// A run is exempt if it had a wrong clock and the cluster dropped a member. The remaining
-    /// members may then agree on a time that is too late, and expire values early.
+    /// Checks that the replicas' digests always matched when they compared their data. A run is
+    /// exempt if wrong clocks may have made some replicas remove values early.
     fn judge_digests(&mut self) {
         let counts = self.counts(0);
         let happened = |prefix: &str| {
             let mut counts = counts.iter();
             counts.any(|(name, count)| name.starts_with(prefix) && *count > 0)
         };
-        let is_wrong = |fault: &Timed<Fault>| match fault.event {
-            Fault::ClockJump(_, by_ms) => by_ms.abs() >= WRONG_CLOCK_MS,
-            _ => false,
-        };
-        let is_excused = happened("members_forgotten") && self.plan.faults.iter().any(is_wrong);
+        let is_excused = (self.clocks).may_have_expired_early(happened("members_forgotten"));
         if happened("digest_mismatches") && !is_excused {
             let text = "two replicas had the same clocks and different values".to_owned();
             self.violation("digests differed", text);

@@ -20,6 +20,7 @@ impl Fixture {
             writer: Some(writer(1)),
             range_states: Vec::new(),
             owned_slots,
+            handoff_slots: SlotSet::empty(),
             merge_mark: None,
             probed_members: Vec::new(),
             summary: StoreSummary::default(),
