@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::refusals::Refusals;
 use super::connection::{Channel, Connection, Timeouts};
+use super::fixed_responses::CONNECTION_REFUSED;
 use crate::metrics::{Metrics, as_gauge};
 use crate::security::Security;
 use crate::security::peer_key::Purpose;
@@ -53,11 +54,6 @@ const OVERFLOW_TIMEOUT_MIN: Duration = Duration::from_millis(50);
 
 /// The start of every call. A peer sends it in one segment.
 const CALL_PREFIX: &[u8] = b"POST /internal/";
-
-/// The response to a client that finds the waiting room full.
-const OVERLOADED_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
-    content-type: application/json\r\ncontent-length: 39\r\nretry-after: 1\r\n\
-    connection: close\r\n\r\n{\"error\":\"Overloaded; try again later\"}";
 
 /// The traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -304,7 +300,7 @@ impl Acceptor {
             }
             (None, Place::Overflow) => {
                 self.refused.fetch_add(1, Ordering::Relaxed);
-                self.refuse(stream, OVERLOADED_RESPONSE).await;
+                self.refuse(stream, CONNECTION_REFUSED).await;
                 return None;
             }
         };

@@ -19,12 +19,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::fixed_responses::HEAD_TIMED_OUT;
+use super::head::RequestShape;
 use crate::transport::stream::Stream;
-
-/// The 408 response for a request whose headers do not arrive in time. It is written directly to
-/// the socket, because actix-web has no complete request to answer.
-const HEAD_TIMEOUT_RESPONSE: &[u8] = b"HTTP/1.1 408 Request Timeout\r\ncontent-type: application/json\r\n\
-    content-length: 47\r\nconnection: close\r\n\r\n{\"error\":\"Request head did not arrive in time\"}";
 
 /// The kernel starts to probe a client that may pause after this much silence.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
@@ -139,50 +136,6 @@ impl ConnectionState {
     fn record_write(&self) {
         self.enter(self.0.phase.get().0);
     }
-
-    /// Records that `bytes` arrived on the socket. Returns how many of them to pass to actix-web. A
-    /// result of 0 closes the connection.
-    fn record_read(&self, bytes: &[u8]) -> usize {
-        match self.0.phase.get() {
-            // No request starts with a brace, so this is an undeclared body of the previous
-            // request.
-            (Phase::Idle, _) if bytes.starts_with(b"{") => return 0,
-            (Phase::Idle, _) => {
-                let head = head_length_if_body_undeclared(bytes);
-                self.enter(head.map_or(Phase::Head, |_| Phase::BodyWithoutLength));
-                return head.unwrap_or(bytes.len());
-            }
-            (Phase::Draining { remaining }, _) if remaining < bytes.len() => return 0,
-            (Phase::Draining { remaining }, since) => {
-                let remaining = remaining - bytes.len();
-                self.0.phase.set((Phase::Draining { remaining }, since));
-            }
-            _ => {}
-        }
-        bytes.len()
-    }
-}
-
-/// Detects a JSON body that the request's headers do not declare. Some clients send the bodies of
-/// GET and DELETE that way. Returns the offset at which that body starts, or `None` if there is no
-/// such body.
-fn head_length_if_body_undeclared(request: &[u8]) -> Option<usize> {
-    let mut length = 0;
-    for line in request.split_inclusive(|byte| *byte == b'\n') {
-        length += line.len();
-        if line == b"\r\n" {
-            return (request.get(length) == Some(&b'{')).then_some(length);
-        }
-        let name = line.split(|byte| *byte == b':').next().unwrap_or(line);
-        let length_headers = [&b"content-length"[..], b"transfer-encoding"];
-        if length_headers
-            .iter()
-            .any(|it| it.eq_ignore_ascii_case(name))
-        {
-            return None;
-        }
-    }
-    None
 }
 
 /// A stream that the kernel closes if its client stops reading.
@@ -214,6 +167,8 @@ pub(super) struct Connection<S> {
     is_write_blocked: bool,
     /// True once [`Socket::allow_pauses`] has been called.
     socket_allows_pauses: bool,
+    /// The shape of the request that the latest read began, until it is taken.
+    shape: RequestShape,
     /// The server's connection slot, which becomes free when this connection is dropped.
     slot: Option<OwnedSemaphorePermit>,
 }
@@ -227,6 +182,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             timer: Box::pin(sleep(timeouts.request)),
             is_write_blocked: false,
             socket_allows_pauses: false,
+            shape: RequestShape::Other,
             slot: None,
         }
     }
@@ -240,9 +196,36 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         self.state.clone()
     }
 
-    /// True if the latest bytes have begun a request that the server is ready for.
-    pub(super) fn is_reading_head(&self) -> bool {
-        self.state.0.phase.get().0 == Phase::Head
+    /// Returns the shape of the request that the latest read began, if the server was ready for a
+    /// request then.
+    pub(super) fn take_shape(&mut self) -> RequestShape {
+        std::mem::take(&mut self.shape)
+    }
+
+    /// Records that `bytes` arrived on the socket. Returns how many of them to pass to actix-web. A
+    /// result of 0 closes the connection.
+    fn record_read(&mut self, bytes: &[u8]) -> usize {
+        let state = &self.state;
+        match state.0.phase.get() {
+            // No request starts with a brace, so this is an undeclared body of the previous
+            // request.
+            (Phase::Idle, _) if bytes.starts_with(b"{") => return 0,
+            (Phase::Idle, _) => {
+                self.shape = RequestShape::of(bytes);
+                if let RequestShape::UndeclaredBody { head_length } = self.shape {
+                    state.enter(Phase::BodyWithoutLength);
+                    return head_length;
+                }
+                state.enter(Phase::Head);
+            }
+            (Phase::Draining { remaining }, _) if remaining < bytes.len() => return 0,
+            (Phase::Draining { remaining }, since) => {
+                let remaining = remaining - bytes.len();
+                state.0.phase.set((Phase::Draining { remaining }, since));
+            }
+            _ => {}
+        }
+        bytes.len()
     }
 
     /// Returns the time by which the client must send more bytes. Returns `None` while the server
@@ -278,7 +261,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// if the write would block.
     fn send_head_timeout(&mut self, context: &mut Context<'_>) {
         if matches!(self.state.0.phase.get(), (Phase::Head, _)) && !self.is_write_blocked {
-            let _ = Pin::new(&mut self.stream).poll_write(context, HEAD_TIMEOUT_RESPONSE);
+            let _ = Pin::new(&mut self.stream).poll_write(context, HEAD_TIMED_OUT);
         }
     }
 }
@@ -298,7 +281,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Connection<S> {
         if stream.poll_read(context, buffer)?.is_ready() {
             let read = &buffer.filled()[before..];
             if !read.is_empty() {
-                let visible = self.state.record_read(read);
+                let visible = self.record_read(read);
                 buffer.set_filled(before + visible);
             }
             return Poll::Ready(Ok(()));
@@ -385,9 +368,9 @@ mod tests {
         }
         client.write_all(b"GET / HT").await.unwrap();
         assert_eq!(closes_after(&mut connection).await, TIMEOUTS.request);
-        let mut response = [0; HEAD_TIMEOUT_RESPONSE.len()];
+        let mut response = [0; HEAD_TIMED_OUT.len()];
         client.read_exact(&mut response).await.unwrap();
-        assert_eq!(response, HEAD_TIMEOUT_RESPONSE);
+        assert_eq!(response, HEAD_TIMED_OUT);
     }
 
     #[tokio::test(start_paused = true)]

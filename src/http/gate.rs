@@ -4,29 +4,19 @@
 //! nearly all other work. A [`Gate`] answers with fixed bytes instead.
 //!
 //! That is safe only between two exchanges, when actix-web holds no part of a request or response.
-//! The gate therefore follows the requests' boundaries. It knows only *plain* requests: HTTP/1.1
-//! for one key, without pipelining, chunks or headers that change the response. After any other
-//! request it passes all bytes of the connection through, and leaves refusals to the handlers.
+//! The gate therefore follows the requests' boundaries. It knows only [plain](RequestShape::Plain)
+//! requests without pipelining. After any other request it passes all bytes of the connection
+//! through, and leaves refusals to the handlers.
 
 use std::io;
-use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connection::{Connection, ConnectionState, Socket};
-
-/// The response that a handler would give, apart from the optional `Date`.
-const REFUSAL: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 39\r\n\
-    content-type: application/json\r\ncache-control: no-store\r\nretry-after: 1\r\n\r\n\
-    {\"error\":\"Overloaded; try again later\"}";
-
-/// A request with more headers is not plain.
-const HEADERS_MAX: usize = 32;
-
-/// A request with one of these headers is not plain.
-const SPECIAL_HEADERS: [&str; 4] = ["transfer-encoding", "expect", "upgrade", "origin"];
+use super::fixed_responses::REQUEST_REFUSED;
+use super::head::RequestShape;
 
 /// The progress of the current exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,51 +27,6 @@ enum Exchange {
     Open { missing: usize },
     /// The connection has had a request that was not plain.
     Unknown,
-}
-
-/// The head of a plain request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct PlainRequest {
-    method: &'static str,
-    /// The length of the head and the body, in bytes.
-    length: usize,
-}
-
-impl PlainRequest {
-    /// Returns `None` unless `bytes` start with the whole head of a plain request.
-    fn parse(bytes: &[u8]) -> Option<Self> {
-        let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
-        let mut head = httparse::Request::new(&mut []);
-        let parsed = head.parse_with_uninit_headers(bytes, &mut headers);
-        let Ok(httparse::Status::Complete(head_length)) = parsed else {
-            return None;
-        };
-        let mut methods = ["GET", "PUT", "DELETE"].into_iter();
-        let method = methods.find(|it| head.method == Some(it))?;
-        let length = head_length.checked_add(body_length(head.headers)?)?;
-        let is_plain = head.version == Some(1) && head.path?.starts_with("/kvs/");
-        is_plain.then_some(Self { method, length })
-    }
-}
-
-/// Returns the declared length of the body, or `None` if the headers are not those of a plain
-/// request.
-fn body_length(headers: &[httparse::Header<'_>]) -> Option<usize> {
-    let mut length = None;
-    for header in headers {
-        let is = |name| header.name.eq_ignore_ascii_case(name);
-        if is("content-length") {
-            let digits = str::from_utf8(header.value).ok()?;
-            if length.replace(digits.parse().ok()?).is_some() || digits.starts_with('+') {
-                return None;
-            }
-        } else if SPECIAL_HEADERS.into_iter().any(is)
-            || is("connection") && !header.value.eq_ignore_ascii_case(b"keep-alive")
-        {
-            return None;
-        }
-    }
-    Some(length.unwrap_or(0))
 }
 
 /// A connection from which refused requests are removed.
@@ -114,17 +59,15 @@ where
 
     /// Follows the bytes of one read. Returns true if they are a whole request, and it is refused.
     fn examine(&mut self, bytes: &[u8]) -> bool {
-        let expected = match self.exchange {
-            Exchange::Complete if self.connection.is_reading_head() => {
-                match PlainRequest::parse(bytes) {
-                    Some(it) if it.length == bytes.len() && (self.refuses)(it.method) => {
-                        return true;
-                    }
-                    request => request.map(|it| it.length),
+        let expected = match (self.exchange, self.connection.take_shape()) {
+            (Exchange::Complete, RequestShape::Plain { method, length }) => {
+                if length == bytes.len() && (self.refuses)(method) {
+                    return true;
                 }
+                Some(length)
             }
-            Exchange::Open { missing } => Some(missing),
-            Exchange::Complete | Exchange::Unknown => None,
+            (Exchange::Open { missing }, _) => Some(missing),
+            (Exchange::Complete | Exchange::Unknown, _) => None,
         };
         let missing = expected.and_then(|it| it.checked_sub(bytes.len()));
         self.exchange = missing.map_or(Exchange::Unknown, |missing| Exchange::Open { missing });
@@ -169,7 +112,7 @@ where
             }
             buffer.set_filled(before);
             self.state().end_request();
-            self.unsent = Some(REFUSAL);
+            self.unsent = Some(REQUEST_REFUSED);
         }
     }
 }

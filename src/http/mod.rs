@@ -7,12 +7,13 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `error` | every error response: its status and its JSON body |
+//! | `error`, `fixed_responses` | every error response: its status and its JSON body |
 //! | `budget`, `body` | reading request bodies within limits of size, time and total memory |
 //! | `json` | splitting a JSON body into its fields |
 //! | `target`, `request`, `response` | the path and query; request headers; building responses |
 //! | `access`, `audit` | the rule for access to each route; the log of admin actions |
-//! | `shedding`, `gate` | the share of requests that an overloaded node refuses; cheap refusals |
+//! | `shedding`, `gate` | the requests that an overloaded node refuses; cheap refusals |
+//! | `head` | where a request ends, for `connection` and `gate` |
 //! | `endpoint` | the steps before and after every handler |
 //! | `handlers` | one function for each route and method |
 //! | `route`, `routes`, `series` | the routes; their handlers; the request metrics that start at 0 |
@@ -30,8 +31,10 @@ mod cors;
 mod credential_metrics;
 mod endpoint;
 mod error;
+mod fixed_responses;
 mod gate;
 mod handlers;
+mod head;
 mod inline;
 mod json;
 #[cfg(test)]

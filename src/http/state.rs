@@ -8,6 +8,7 @@ use tokio::sync::Mutex;
 
 use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
+use super::route::Route;
 use super::shedding::{LateThreads, QueueLimits, Shedder};
 use crate::config::Limits;
 use crate::security::Security;
@@ -74,6 +75,8 @@ pub(super) struct Worker {
     new_router: Box<dyn Fn() -> Option<Router>>,
     turn: Mutex<()>,
     shedder: RefCell<Shedder>,
+    /// The `route` label of the requests for a key.
+    key_label: String,
     pub(super) shared: SharedState,
 }
 
@@ -88,6 +91,7 @@ impl Worker {
             new_router: Box::new(new_router),
             turn: Mutex::new(()),
             shedder: RefCell::new(Shedder::new(shared.queue_limits(), &shared.late_threads)),
+            key_label: Route::ReadKey.label(),
             shared,
         }
     }
@@ -118,7 +122,8 @@ impl Worker {
         };
         self.record_request(router, true);
         let requests = &router.handle().metrics().requests;
-        requests.with_label_values(&["/kvs", method, "503"]).inc();
+        let labels = [self.key_label.as_str(), method, "503"];
+        requests.with_label_values(&labels).inc();
         true
     }
 

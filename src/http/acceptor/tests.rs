@@ -202,10 +202,10 @@ async fn a_full_server_admits_only_proven_peers_and_refuses_clients_over_tls() {
     let (mut remote, refused) = server.admit(server.client.clone()).await;
     let mut response = Vec::new();
     remote.read_to_end(&mut response).await.unwrap();
-    assert!(refused.is_none() && response == OVERLOADED_RESPONSE);
+    assert!(refused.is_none() && response == CONNECTION_REFUSED);
 
     for (start, expected) in [
-        (CALL, OVERLOADED_RESPONSE),
+        (CALL, CONNECTION_REFUSED),
         (&[LINK_FIRST_BYTE], SECRET_REQUIRED_RESPONSE),
     ] {
         let ((mut remote, stranger), mut response) = (connection(start).await, Vec::new());

@@ -61,7 +61,7 @@ impl Rig {
         let (passed, response) = (self.send(PUT).await, available(&mut self.client).await);
         let outcome = (passed.as_str(), response.as_bytes());
         assert!(
-            [("", REFUSAL), (PUT, b"")].contains(&outcome),
+            [("", REQUEST_REFUSED), (PUT, b"")].contains(&outcome),
             "{outcome:?}"
         );
         passed.is_empty()
@@ -86,7 +86,7 @@ async fn refusals_and_responses_alternate_on_one_connection() {
         rig.respond().await;
         rig.is_overloaded.set(true);
         assert_eq!(rig.send(request).await, "");
-        assert_eq!(available(&mut rig.client).await.as_bytes(), REFUSAL);
+        assert_eq!(available(&mut rig.client).await.as_bytes(), REQUEST_REFUSED);
     }
 }
 
@@ -170,7 +170,7 @@ async fn no_refusal_interrupts_a_response_that_is_partly_written() {
 #[tokio::test]
 async fn a_client_that_reads_late_gets_whole_refusals_before_its_next_request_passes() {
     let mut rig = Rig::new(true);
-    let count = CAPACITY / REFUSAL.len() + 1;
+    let count = CAPACITY / REQUEST_REFUSED.len() + 1;
     for _ in 0..count {
         assert_eq!(rig.send(PUT).await, "");
     }
@@ -179,7 +179,7 @@ async fn a_client_that_reads_late_gets_whole_refusals_before_its_next_request_pa
     let start = available(&mut rig.client).await;
     assert_eq!(available(&mut rig.gate).await, GET);
     let responses = start + &available(&mut rig.client).await;
-    assert_eq!(responses.as_bytes(), REFUSAL.repeat(count));
+    assert_eq!(responses.as_bytes(), REQUEST_REFUSED.repeat(count));
 }
 
 #[tokio::test(start_paused = true)]
