@@ -1,8 +1,8 @@
 """Offers three replicas more writes than they sustain, with and without load shedding.
 
 A generator that shares its cores with the nodes slows down with them, and cannot send twice their
-rate. The nodes are therefore confined to one core, and the generator to the others. If the
-generator is still too slow, busy loops take a share of the nodes' core.
+rate. The nodes are therefore confined to one core, and the generator to the others. A generator
+that falls behind all the same makes the nodes look worse, so its CPU time is reported.
 """
 
 # mypy: allow-untyped-calls
@@ -10,29 +10,26 @@ generator is still too slow, busy loops take a share of the nodes' core.
 import contextlib
 import http.client
 import os
-import sys
+import resource
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from local_cluster import Cluster, Violation
 
 from .load import Generator, Load
 from .plan import Plan
-from .processes import resident_bytes, running
-from .results import ENOUGH_REACH, Gauge, Overload
-from .subjects import bare_handler, servers_of
+from .processes import resident_bytes
+from .results import Gauge, Overload
+from .subjects import servers_of
 
 # Each run has a multiple of the sustainable rate, its seconds, and whether the nodes shed load.
 RUNS = (2.0, 60, True), (1.5, 20, True), (1.25, 20, True), (2.0, 20, False)
 # Three quarters of the number that three nodes serve by default.
 CONNECTIONS = 9_000
 PATIENCE_SECONDS = 30
-# The numbers of busy loops that are tried in turn. A loop ends with its parent.
-BUSY_LOOPS = 0, 3, 9
-BUSY_LOOP = "import os\nparent = os.getppid()\nwhile os.getppid() == parent: pass"
 # The gauges of the queues that a write passes through, and the names of their limits.
 QUEUES = {
     "causet_request_body_bytes": "bodies-max-bytes",
@@ -97,33 +94,17 @@ def time_to_agree(cluster: Cluster) -> float | None:
     return None
 
 
-def generator_reach(plan: Plan, load: Load, node_cores: list[int]) -> float:
-    """The share of the load that gets through if the bare handler stands in for the nodes."""
-    with contextlib.ExitStack() as stack:
-        with confined(node_cores):
-            servers = stack.enter_context(bare_handler(plan.bare))
-        report = Generator(plan.causet, f"http://{servers.addresses[0]}", "bare").offer(replace(load, seconds=2 * plan.scale))
-    return float(report["succeeded"] / (report["requests"] + report["unsent"]))
-
-
-@contextlib.contextmanager
-def busy_loops(count: int, cores: list[int]) -> Iterator[None]:
-    with contextlib.ExitStack() as stack:
-        with confined(cores):
-            for _ in range(count):
-                stack.enter_context(running(sys.executable, "-c", BUSY_LOOP))
-        yield
+def finished_children_cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 @dataclass(frozen=True)
 class Rig:
-    """The conditions under which the nodes run, and the rate that they then sustain."""
+    """The division of the cores between the nodes and the generator."""
 
     node_cores: list[int]
     generator_cores: int
-    busy_loops: int
-    rate: int = 0
-    reach: float = 0
 
 
 @contextlib.contextmanager
@@ -138,7 +119,6 @@ def filled_cluster(plan: Plan, rig: Rig, sheds: bool) -> Iterator[tuple[Cluster,
             stack.enter_context(cluster)
         generator = Generator(plan.causet, ",".join(f"http://{address}" for address in cluster.addresses))
         generator.fill(Load(0))
-        stack.enter_context(busy_loops(rig.busy_loops, rig.node_cores))
         yield cluster, generator
 
 
@@ -151,19 +131,9 @@ def sustainable_rate(plan: Plan, rig: Rig) -> int:
     return round(float(report["succeeded"] / report["seconds"]))
 
 
-def calibrate(plan: Plan, rig: Rig) -> Rig:
-    """Adds the fewest busy loops with which the generator reaches twice the nodes' rate."""
-    for loops in BUSY_LOOPS:
-        rate = sustainable_rate(plan, replace(rig, busy_loops=loops))
-        reach = generator_reach(plan, Load(0, connections=CONNECTIONS, rate=2 * rate), rig.node_cores)
-        plan.report(f"{loops} busy loops: {rate:,} writes a second; the generator reaches {reach:.0%} of twice that")
-        if reach >= ENOUGH_REACH:
-            break
-    return replace(rig, busy_loops=loops, rate=rate, reach=reach)
-
-
-def offer(plan: Plan, rig: Rig, factor: float, seconds: float, sheds: bool) -> Overload:
-    load = Load(seconds * plan.scale, connections=CONNECTIONS, rate=round(factor * rig.rate))
+def offer(plan: Plan, rig: Rig, sustainable: int, run: tuple[float, int, bool]) -> Overload:
+    factor, seconds, sheds = run
+    load = Load(seconds * plan.scale, connections=CONNECTIONS, rate=round(factor * sustainable))
     with filled_cluster(plan, rig, sheds) as (cluster, generator), ThreadPoolExecutor(1) as observer:
         limits, before = read_limits(cluster), max(map(resident_bytes, servers_of(cluster).pids))
         plan.report(f"offering {load.rate:,} writes a second for {load.seconds:g} s")
@@ -171,10 +141,12 @@ def offer(plan: Plan, rig: Rig, factor: float, seconds: float, sheds: bool) -> O
             replica.reset_peak_memory()
         ended = threading.Event()
         observing = observer.submit(observe, cluster, ended, load.seconds)
+        cpu_before = finished_children_cpu_seconds()
         try:
             report = generator.offer(load)
         finally:
             ended.set()
+        cpu_seconds = finished_children_cpu_seconds() - cpu_before
         agreement, (peaks, halfway) = time_to_agree(cluster), observing.result()
         return Overload(
             sheds=sheds,
@@ -182,10 +154,9 @@ def offer(plan: Plan, rig: Rig, factor: float, seconds: float, sheds: bool) -> O
             connections=load.connections,
             node_cores=len(rig.node_cores),
             generator_cores=rig.generator_cores,
-            busy_loops=rig.busy_loops,
-            sustainable_rate=rig.rate,
+            sustainable_rate=sustainable,
             factor=factor,
-            generator_reach=rig.reach,
+            generator_cpu_share=cpu_seconds / load.seconds,
             succeeded=report["succeeded"],
             refused=report["refused"],
             failed=report["failed"],
@@ -205,5 +176,6 @@ def offer(plan: Plan, rig: Rig, factor: float, seconds: float, sheds: bool) -> O
 def measure(plan: Plan) -> list[Overload]:
     cores = sorted(os.sched_getaffinity(0))
     with confined(cores[1:] or cores):
-        rig = calibrate(plan, Rig(node_cores=cores[:1], generator_cores=len(cores) - 1, busy_loops=0))
-        return [offer(plan, rig, *run) for run in RUNS]
+        rig = Rig(node_cores=cores[:1], generator_cores=len(cores) - 1)
+        sustainable = sustainable_rate(plan, rig)
+        return [offer(plan, rig, sustainable, run) for run in RUNS]

@@ -13,9 +13,6 @@ ETCD = "etcd, JSON gateway"
 
 GET_64, PUT_64, PUT_1 = LOADS = "GET, 64 connections", "PUT, 64 connections", "PUT, 1 connection"
 
-# With a lower `generator_reach`, requests may go unsent through no fault of the nodes.
-ENOUGH_REACH = 0.99
-
 
 class Sample(TypedDict):
     """One load on one subject. The CPU time is for one request, summed over all server processes."""
@@ -88,12 +85,10 @@ class Overload(TypedDict):
     connections: int
     node_cores: int
     generator_cores: int
-    # The processes that compete with the nodes for their core.
-    busy_loops: int
     sustainable_rate: float
     factor: float
-    # The share of twice the sustainable rate that the generator got answered by the bare handler.
-    generator_reach: float
+    # The share of one core that the generator used.
+    generator_cpu_share: float
     succeeded: int
     refused: int
     failed: int

@@ -15,7 +15,6 @@ from .markdown import (
 )
 from .results import (
     BARE,
-    ENOUGH_REACH,
     LOADS,
     Costs,
     Delays,
@@ -87,14 +86,11 @@ def values(results: Values) -> str:
 def overload_method(runs: list[Overload]) -> str:
     others = runs[0]["generator_cores"]
     generator = f"has the other {'core' if others == 1 else f'{others} cores'}" if others else "shares it"
-    reach = min(run["generator_reach"] for run in runs)
-    caveat = "" if reach >= ENOUGH_REACH else " The generator itself therefore limits the load."
     return paragraph(
         f"Three replicas share one core, and the load generator {generator}. PUTs arrive on {runs[0]['connections']:,} connections, "
         "spread over the replicas. The sustainable rate is that of a closed loop on as many connections, with `--queue-max-ms 0`. "
         "An open loop then offers a multiple of it, and ignores `Retry-After`. Latency counts from "
-        "a request's intended start. A request is never sent if no connection becomes free for it before the end. With the bare "
-        f"handler in place of the replicas, {percent(reach)} of the highest load is answered.{caveat}"
+        "a request's intended start. A request is never sent if no connection becomes free for it before the end."
     )
 
 
@@ -108,7 +104,7 @@ def overload_column(run: Overload) -> dict[str, str]:
     memory = run["bytes_before"], run["peak_bytes_halfway"], run["peak_bytes"]
     return {
         "Duration": f"{run['seconds']:g} s",
-        "Busy loops on the nodes' core": str(run["busy_loops"]),
+        "The generator's use of one core": percent(run["generator_cpu_share"]),
         "Sustainable PUTs a second": f"{run['sustainable_rate']:,.0f}",
         "Accepted PUTs a second": f"{run['succeeded'] / run['seconds']:,.0f}",
         "Accepted": share(run["succeeded"]),

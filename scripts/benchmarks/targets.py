@@ -7,7 +7,6 @@ from . import figures
 from .markdown import duration, mebibytes, number, percent
 from .results import (
     CAUSET,
-    ENOUGH_REACH,
     GET_64,
     PUT_1,
     PUT_64,
@@ -98,9 +97,6 @@ def of_overload(overload: Overload) -> Iterator[Verdict]:
     is_met: bool | None = p99 is not None and p99 <= REFUSAL_P99_US and unanswered <= UNANSWERED_SHARE
     if p99 is None and unanswered <= UNANSWERED_SHARE:
         # The nodes kept up, so there was no excess to refuse.
-        is_met = None
-    elif p99 is not None and not is_met and overload["generator_reach"] < ENOUGH_REACH:
-        # The generator's own backlog delays the refusals.
         is_met = None
     yield Verdict(f"{name}: the excess is refused quickly", f"{refusals}; {percent(unanswered)} unanswered", "", target, is_met)
     seconds = overload["agreement_seconds"]
