@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use rand::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use super::*;
@@ -191,4 +192,44 @@ async fn a_refusal_restarts_the_idle_timeout() {
     assert_eq!(rig.gate.read(&mut [0; 1]).await.unwrap(), 0);
     assert_eq!(start.elapsed(), TIMEOUTS.idle);
     assert_eq!(available(&mut rig.client).await, "");
+}
+
+#[tokio::test]
+async fn any_traffic_is_passed_or_refused_in_whole_requests_and_answered_in_order() {
+    const CHUNKED: &str = "PUT /kvs/a HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n";
+    let nested = format!(
+        "PUT /kvs/a HTTP/1.1\r\ncontent-length: {}\r\n\r\n{GET}",
+        GET.len()
+    );
+    let requests = [PUT, PUT, PUT, GET, GET, &nested, &nested, CHUNKED];
+    let mut refusals = 0;
+    for seed in 0..300 {
+        let (mut rig, mut random) = (Rig::new(false), StdRng::seed_from_u64(seed));
+        let mut unanswered = 0;
+        for _ in 0..10 {
+            let request = *requests.choose(&mut random).unwrap();
+            let head = request.find("\r\n\r\n").unwrap() + 4;
+            let cuts = [0, 0, head, random.random_range(0..request.len())];
+            let (start, end) = request.split_at(*cuts.choose(&mut random).unwrap());
+            let mut passed = String::new();
+            for piece in [start, end] {
+                rig.is_overloaded.set(random.random());
+                passed += &rig.send(piece).await;
+            }
+            let response = available(&mut rig.client).await;
+            if passed.is_empty() {
+                let outcome = (unanswered, response.as_bytes());
+                assert_eq!(outcome, (0, REQUEST_REFUSED), "seed {seed}");
+                refusals += 1;
+            } else {
+                assert_eq!((&*passed, &*response), (request, ""), "seed {seed}");
+                unanswered += 1;
+            }
+            while unanswered > 0 && random.random_bool(0.9) {
+                rig.respond().await;
+                unanswered -= 1;
+            }
+        }
+    }
+    assert!(refusals > 100, "{refusals}");
 }
