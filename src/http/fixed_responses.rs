@@ -1,4 +1,4 @@
-//! The responses that are written directly to a socket, because actix-web has no request to answer.
+//! The responses for overload and timeouts that bypass actix-web and go directly to a socket.
 
 /// Expands to a 503 for overload, with the given header.
 macro_rules! overloaded {

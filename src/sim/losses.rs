@@ -28,7 +28,7 @@ pub(super) struct CopyCensus {
     /// The slots and vector clocks of each node: from its memory if it is running, otherwise from
     /// its disk.
     by_node: Vec<Vec<RangeState>>,
-    /// For each node, the slots that it holds as handoff copies. None for a node that is stopped.
+    /// For each node, the slots that it holds as handoff copies. A stopped node's set is empty.
     handoff_slots: Vec<SlotSet>,
     /// The slots and vector clocks on disks that are unmounted now and will be remounted later.
     unmounted: Vec<RangeState>,
@@ -174,7 +174,7 @@ impl LossTracker {
     }
 
     /// Updates the lost and missing writes from `copies`. A write with no reachable copy becomes
-    /// missing. A lost write that has a lasting copy again is no longer lost.
+    /// missing. A write with a lasting copy does not count as lost.
     pub(super) fn check(
         &mut self,
         copies: &CopyCensus,

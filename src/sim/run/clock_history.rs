@@ -15,6 +15,8 @@ pub(super) struct ClockHistory {
     /// The latest time that a majority of clocks had passed before some jump.
     passed_ms: u64,
     has_long_jump: bool,
+    /// True if a jump has left the majority's time below `passed_ms` by any amount, and some clock
+    /// a minute below it. One jump of the median clock can do so.
     is_majority_set_back: bool,
 }
 
