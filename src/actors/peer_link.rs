@@ -12,6 +12,7 @@
 //!
 //! [`Link`] judges outages, and [`LinkSession`] is the protocol on one connection.
 
+mod call_timeout;
 mod calls;
 mod carrier;
 mod connection;
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler, SpawnHandle};
 
+use self::call_timeout::CallTimeout;
 use self::carrier::Carrier;
 use self::connection::{Connection, Ending};
 use self::connector::{ConnectFailure, Connector};
@@ -112,6 +114,7 @@ pub struct PeerLink {
     connection: Option<Connection>,
     /// The latest heartbeat. A new connection sends it at once.
     announcement: Announcement,
+    call_timeout: CallTimeout,
     /// The start and the call of each repair in progress, by the request's generation and number.
     pending_repairs: BTreeMap<(Generation, u64), (Millis, SpawnHandle)>,
     /// True once this node has said goodbye. The link then opens and accepts no connection.
@@ -132,6 +135,7 @@ impl PeerLink {
             connector: Connector::new(peer, parts.transport.clone(), parts.sender.clone()),
             connection: None,
             announcement,
+            call_timeout: CallTimeout::default(),
             pending_repairs: BTreeMap::new(),
             has_left: false,
             goodbye: None,
@@ -272,6 +276,7 @@ impl PeerLink {
     /// connection, dials a member or gives up a guest.
     fn tick(&mut self) {
         self.count_call_progress();
+        self.update_call_timeout();
         let now_us = self.parts.uptime.now_us();
         match (&mut self.connection, self.role) {
             (Some(connection), _) => {

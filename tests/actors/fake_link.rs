@@ -145,12 +145,25 @@ impl RemoteEnd {
 
     /// Sends a heartbeat, after its cluster state.
     pub(crate) async fn send_heartbeat(&mut self, heartbeat: &Heartbeat) {
+        self.send_echoing_heartbeat(heartbeat, None).await;
+    }
+
+    /// Answers the latest heartbeat that has arrived, which gives the node a round-trip sample.
+    pub(crate) async fn echo_heartbeat(&mut self, heartbeat: &Heartbeat) {
+        let echo_us = self.take_frames().iter().rev().find_map(|it| match it {
+            Frame::Heartbeat(frame) => Some(frame.sent_at_us),
+            _ => None,
+        });
+        self.send_echoing_heartbeat(heartbeat, echo_us).await;
+    }
+
+    async fn send_echoing_heartbeat(&mut self, heartbeat: &Heartbeat, echo_us: Option<u64>) {
         let encoded = announcement(heartbeat).heartbeat;
         self.send(&Frame::Table(encoded.table.bytes().clone()))
             .await;
         let frame = HeartbeatFrame {
             sent_at_us: 0,
-            echo_us: None,
+            echo_us,
             stride: 1,
             queued: None,
             progress: encoded.progress.clone(),

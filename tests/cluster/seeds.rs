@@ -157,6 +157,14 @@ fn the_judge_knows_that_a_forgotten_node_can_write_below_its_peers_watermarks() 
 }
 
 #[test]
+fn a_lost_repair_request_after_a_delayed_handshake_is_repeated_in_time() {
+    run_watched(24_500_765..24_500_766, Plan::with_lifecycle_faults);
+    run_watched(24_300_773..24_300_774, |seed| {
+        Plan::from_seed(seed).with_accidents()
+    });
+}
+
+#[test]
 fn the_judge_knows_that_handoff_copies_may_be_released_just_after_all_new_owners_crash() {
     run_watched(23_500_993..23_500_994, Plan::with_reshards);
 }

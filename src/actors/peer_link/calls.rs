@@ -1,7 +1,6 @@
 //! The calls that a link makes beside its connection: for repair pages, and for large writes.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use actix::fut::ActorFutureExt;
 use actix::{AsyncContext, Context, Handler, WrapFuture};
@@ -28,10 +27,9 @@ impl PeerLink {
         message: &M,
         decode: fn(&Bytes) -> Result<A, WireError>,
     ) -> impl Future<Output = Result<A, String>> + use<M, A> {
-        let allowance = Duration::from_millis(self.link.round_trip().allowance_ms());
-        let timeout = self.parts.config.call_timeout + allowance;
-        let body = wire::encode(message).into();
-        let response = self.parts.transport.call(self.peer, call, body, timeout);
+        self.update_call_timeout();
+        let request = (call, wire::encode(message).into());
+        let response = self.call_timeout.call(&self.parts, self.peer, request);
         let metrics = self.parts.metrics.clone();
         async move {
             let bytes = response.await.map_err(|error| error.to_string())?;
@@ -41,6 +39,11 @@ impl PeerLink {
                 error.to_string()
             })
         }
+    }
+
+    pub(super) fn update_call_timeout(&self) {
+        let base = self.parts.config.call_timeout;
+        self.call_timeout.update(base, self.link.round_trip());
     }
 
     /// Fetches a large write that the peer has announced. `from` is this node's address.

@@ -5,9 +5,11 @@ use causet::core::wire::{RepairPage, RepairRefusal, RepairRequest, RepairRespons
 use causet::messages::causality::RepairFetched;
 use causet::messages::lifecycle::Halt;
 use causet::transport::Call;
+use tokio::time::Instant;
 
 use super::Fixture;
-use crate::builders::{address, at, batch_from, fetch_repair, generation, writer};
+use crate::builders::{address, at, batch_from, fetch_repair, generation, identity, writer};
+use crate::fake_link::{heartbeat, hello};
 use crate::fake_transport::PendingCall;
 use crate::support::{in_virtual_time, pass};
 
@@ -19,6 +21,27 @@ fn page() -> RepairResponse {
 }
 
 impl Fixture {
+    /// Starts a link whose only round-trip sample is 3 s, and a repair on it.
+    async fn repairing_after_slow_handshake() -> (Self, PendingCall) {
+        let mut link = Self::dialling().await;
+        let mut remote = link.transport.accept_dial();
+        remote.read_hello().await;
+        pass(3_000).await;
+        remote.send_bytes(&hello(identity(2)).encode()).await;
+        remote.read_byte().await;
+        link.remote = Some(remote);
+        pass(1).await;
+        let call = link.begin_repair().await;
+        (link, call)
+    }
+
+    /// Lets the link measure a round trip of a few milliseconds.
+    async fn measure_short_round_trip(&mut self) {
+        self.tick().await;
+        let heartbeat = heartbeat(identity(2), 7);
+        self.remote().echo_heartbeat(&heartbeat).await;
+    }
+
     /// Asks the link to start a repair, and returns the link's unanswered call to the peer.
     async fn begin_repair(&self) -> PendingCall {
         self.actor.tell(fetch_repair(2));
@@ -115,6 +138,32 @@ fn a_repair_without_a_response_fails_after_the_call_timeout() {
         assert!(link.repairs.borrow().is_empty());
         pass(100).await;
         assert!(link.repair_result().await.is_err());
+    });
+}
+
+#[test]
+fn a_pending_repair_adopts_the_timeout_of_a_much_shorter_round_trip() {
+    in_virtual_time(async {
+        let (mut link, _pending) = Fixture::repairing_after_slow_handshake().await;
+        link.run(5_000).await;
+        assert!(link.repairs.borrow().is_empty(), "the link seems distant");
+        link.measure_short_round_trip().await;
+        link.run(500).await;
+        assert!(link.repair_result().await.is_err());
+    });
+}
+
+#[test]
+fn a_shorter_timeout_does_not_end_a_repair_whose_page_is_arriving() {
+    in_virtual_time(async {
+        let (mut link, call) = Fixture::repairing_after_slow_handshake().await;
+        link.measure_short_round_trip().await;
+        for _ in 0..5 {
+            link.transport.last_response_bytes.set(Some(Instant::now()));
+            link.run(1_000).await;
+        }
+        call.respond(&page());
+        assert_eq!(link.repair_result().await, Ok(Some(page())));
     });
 }
 
