@@ -1,9 +1,9 @@
 //! Tracks the acknowledged writes that faults have destroyed or made unreachable.
 //!
 //! - A write is *lost* if a fault destroyed its last copy: the memory of a process, the unsynced
-//!   tail of a log, or a disk. So is a write that the fault left only in handoff copies, unless an
-//!   owner fetches it again: the old owners may release those copies before they notice the fault.
-//!   No other write may be absent at the end of a run.
+//!   tail of a log, or a disk. So is a write that the fault left only in handoff copies, if the old
+//!   owners release those before they can notice the fault. No other write may be absent at the end
+//!   of a run.
 //! - A write is *missing* if, at some time, no node held it, or a running node had dropped all its
 //!   holders from its member list. Readers may miss such a write. When it becomes reachable again,
 //!   it may undo a later delete of its key.
@@ -17,6 +17,10 @@ use crate::core::causality::range_state::RangeState;
 use crate::core::id::writer::{Generation, Member, WriteId, Writer};
 use crate::core::sharding::placement::{Slot, slot_of};
 use crate::core::sharding::slots::SlotSet;
+
+/// An old owner must not rely on the heartbeats of a node that has been gone for this long. It is
+/// the contract's limit for noticing a failure.
+const STALE_HEARTBEAT_MS: u64 = 5_000;
 
 /// The indexes of the nodes that one running node still counts as cluster members.
 type MemberSet = BTreeSet<usize>;
@@ -128,6 +132,9 @@ struct Destruction {
 pub(super) struct LossTracker {
     lost: BTreeSet<OperationId>,
     missing: BTreeSet<OperationId>,
+    /// The lost writes that a fault left in handoff copies, by the time at which the old owners
+    /// must have noticed that fault.
+    stranded: BTreeMap<u64, Vec<OperationId>>,
     /// True if, since the first write, faults have destroyed all copies of some slot. An empty slot
     /// counts too.
     slot_lost: bool,
@@ -159,11 +166,15 @@ impl LossTracker {
             let writer = write.id.writer;
             before.has_copy(write) || self.ended.get(&writer.member) == Some(&writer.generation)
         };
-        let lost = acknowledged.iter().filter(|(_, it)| {
-            !after.has_copy(it) && existed(it)
-                || !after.has_lasting_copy(it) && before.has_lasting_copy(it)
-        });
-        self.lost.extend(lost.map(|(id, _)| *id));
+        for (id, write) in acknowledged {
+            if !after.has_copy(write) {
+                self.lost.extend(existed(write).then_some(id));
+            } else if !after.has_lasting_copy(write) && before.has_lasting_copy(write) {
+                self.lost.insert(*id);
+                let noticed_ms = at_ms + STALE_HEARTBEAT_MS;
+                self.stranded.entry(noticed_ms).or_default().push(*id);
+            }
+        }
         self.slot_lost |= !acknowledged.is_empty() && !after.has_all_slots();
         self.check(&after, acknowledged);
         self.destructions.push(Destruction {
@@ -171,6 +182,22 @@ impl LossTracker {
             ended: self.ended.clone(),
             remaining: after,
         });
+    }
+
+    /// Returns the time at which [`Self::check_stranded`] is due next.
+    pub(super) fn stranded_until_ms(&self) -> Option<u64> {
+        self.stranded.keys().next().copied()
+    }
+
+    /// Stops excusing the oldest stranded writes that an old owner still holds.
+    pub(super) fn check_stranded(
+        &mut self,
+        copies: &CopyCensus,
+        acknowledged: &BTreeMap<OperationId, AcknowledgedWrite>,
+    ) {
+        let (_, stranded) = self.stranded.pop_first().unwrap_or_default();
+        let is_held = |id: &OperationId| copies.has_copy(&acknowledged[id]);
+        (self.lost).retain(|id| !(stranded.contains(id) && is_held(id)));
     }
 
     /// Updates the lost and missing writes from `copies`. A write with no reachable copy becomes

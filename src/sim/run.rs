@@ -153,10 +153,24 @@ impl Run {
     async fn wait_until(&mut self, time: Instant) {
         let may_forget = self.plan.may_forget();
         while may_forget && Instant::now() < time {
-            tokio::time::sleep_until(time.min(self.members_checked + MEMBER_CHECK_INTERVAL)).await;
+            self.sleep_until(time.min(self.members_checked + MEMBER_CHECK_INTERVAL))
+                .await;
             if self.members_checked.elapsed() >= MEMBER_CHECK_INTERVAL {
                 self.check_forgotten_members().await;
             }
+        }
+        self.sleep_until(time).await;
+    }
+
+    /// Sleeps until `time`, and checks the stranded writes whose time comes first.
+    async fn sleep_until(&mut self, time: Instant) {
+        while let Some(due_ms) = self.losses.stranded_until_ms()
+            && let due = self.started + Duration::from_millis(due_ms)
+            && due <= time
+        {
+            tokio::time::sleep_until(due).await;
+            let copies = CopyCensus::take(&self.cluster).await;
+            (self.losses).check_stranded(&copies, self.clients.borrow().acknowledged());
         }
         tokio::time::sleep_until(time).await;
     }

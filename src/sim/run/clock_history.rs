@@ -4,6 +4,8 @@
 //! deadline. If most clocks are then set back, a replica that still has the value keeps it. The
 //! digests report that difference once the deadline is again a minute away.
 
+use std::collections::BTreeSet;
+
 use super::Cluster;
 
 /// The checks treat a clock as wrong if it is off by at least this many milliseconds.
@@ -15,8 +17,9 @@ pub(super) struct ClockHistory {
     /// The latest time that a majority of clocks had passed before some jump.
     passed_ms: u64,
     has_long_jump: bool,
-    /// True if a jump has left the majority's time below `passed_ms` by any amount, and some clock
-    /// a minute below it. One jump of the median clock can do so.
+    jumped_nodes: BTreeSet<usize>,
+    /// True if jumps of several clocks, and of at least half of them, have left the majority's time
+    /// below `passed_ms`, and some clock a minute below it.
     is_majority_set_back: bool,
 }
 
@@ -26,7 +29,10 @@ impl ClockHistory {
         self.passed_ms = self.passed_ms.max(majority_clock_ms(cluster));
         cluster.jump_clock(node, by_ms);
         self.has_long_jump |= by_ms.unsigned_abs() >= WRONG_CLOCK_MS;
-        self.is_majority_set_back |= majority_clock_ms(cluster) < self.passed_ms
+        self.jumped_nodes.insert(node);
+        let half = cluster.addresses.len().div_ceil(2);
+        self.is_majority_set_back |= self.jumped_nodes.len() >= half.max(2)
+            && majority_clock_ms(cluster) < self.passed_ms
             && cluster.slowest_clock_ms() + WRONG_CLOCK_MS <= self.passed_ms;
     }
 
