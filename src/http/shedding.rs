@@ -28,8 +28,10 @@ const BURST_MS: Millis = 200;
 /// A standing queue has ended once it has not been long for this time.
 const MEMORY_MS: Millis = 1_000;
 
-/// A thread admits one request after this many refusals, so that some work always gets done.
-const REFUSALS_MAX: u32 = 15;
+/// A thread always admits this many consecutive requests of each [`CYCLE`], so that some work gets
+/// done. Writes that are admitted together share the actors' wake-ups and the pushes to the peers.
+const ADMITTED_MIN: u64 = 32;
+const CYCLE: u64 = 512;
 
 /// The estimate of a thread's pace averages over about this many probes. It must change more slowly
 /// than the queue, or refusals would raise the pace and so cause further refusals.
@@ -84,8 +86,6 @@ pub(super) struct Shedder {
     /// The probes in flight, oldest first.
     probes: VecDeque<Probe>,
     taken: u64,
-    /// The number of refusals since the latest admission.
-    refusals: u32,
     congestion: Option<Congestion>,
 }
 
@@ -97,20 +97,18 @@ impl Shedder {
             is_late: false,
             probes: VecDeque::new(),
             taken: 0,
-            refusals: 0,
             congestion: None,
         }
     }
 
     /// True if the next request is to be refused.
     pub(super) fn refuses_next(&self) -> bool {
-        self.refusals < REFUSALS_MAX && self.late_threads.0.load(Ordering::Relaxed) > 0
+        self.taken % CYCLE >= ADMITTED_MIN && self.late_threads.0.load(Ordering::Relaxed) > 0
     }
 
     /// Records a request. Returns true if the caller must send a probe, and call
     /// [`Self::end_probe`] when it returns.
-    pub(super) fn record_request(&mut self, is_refused: bool, now: Millis) -> bool {
-        self.refusals = if is_refused { self.refusals + 1 } else { 0 };
+    pub(super) fn record_request(&mut self, now: Millis) -> bool {
         self.taken += 1;
         let starts_probe = self.taken.is_multiple_of(PROBE_INTERVAL);
         if starts_probe {

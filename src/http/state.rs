@@ -129,7 +129,7 @@ impl Worker {
 
     fn record_request(self: &Rc<Self>, router: &Router, is_refused: bool) {
         let now = self.shared.uptime.now();
-        if self.shedder.borrow_mut().record_request(is_refused, now) {
+        if self.shedder.borrow_mut().record_request(now) {
             actix_rt::spawn(self.clone().probe());
         }
         if is_refused {

@@ -79,7 +79,7 @@ impl Thread {
             Some(Task::Request { arrived_us }) => {
                 totals.longest_wait_ms = totals.longest_wait_ms.max(now - arrived_us / 1_000);
                 let is_refused = self.shedder.refuses_next();
-                if self.shedder.record_request(is_refused, now) {
+                if self.shedder.record_request(now) {
                     self.queue.push_back(Task::Probe);
                 }
                 totals.refused += u64::from(is_refused);
@@ -114,14 +114,18 @@ fn an_overload_has_a_bounded_wait_and_only_its_excess_is_refused() {
 }
 
 #[test]
-fn a_hopeless_overload_still_has_some_requests_served() {
+fn a_hopeless_overload_still_has_one_request_in_16_served_in_batches() {
     let mut thread = thread();
     thread.run(200, 5_000);
-    let totals = thread.run(200, 5_000);
-    assert!(
-        totals.served >= totals.refused / u64::from(REFUSALS_MAX),
-        "{totals:?}"
-    );
+    let (mut totals, mut batches, mut was_refused) = (Totals::default(), 0, true);
+    while totals.served + totals.refused < 10 * CYCLE {
+        let is_refused = thread.shedder.refuses_next();
+        batches += u64::from(was_refused && !is_refused);
+        was_refused = is_refused;
+        thread.now_us += thread.work(&mut totals);
+    }
+    assert_eq!(15 * totals.served, totals.refused);
+    assert!(batches <= 11, "{batches}");
 }
 
 #[test]
