@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -44,10 +45,9 @@ pub(super) struct ContainerCluster {
     image: &'static str,
     /// The `N` of the subnet `10.231.N.0/24`.
     subnet: u8,
-    /// The time at which `docker start` returned.
+    /// The time at which Docker had started all replicas and their tunnels.
     pub(super) started: Instant,
-    /// The open tunnels into the containers, by replica index. The first request to a replica opens
-    /// its tunnel.
+    /// The open tunnels into the containers, by replica index.
     tunnels: Mutex<HashMap<usize, Tunnel>>,
 }
 
@@ -80,9 +80,7 @@ impl ContainerCluster {
         for replica in cluster.all() {
             cluster.create_container(replica, shards);
         }
-        let names = cluster.map(Self::container);
-        let names = names.iter().map(String::as_str);
-        docker::run(&["start"].into_iter().chain(names).collect::<Vec<_>>());
+        cluster.start_containers(&cluster.all().collect::<Vec<_>>());
         cluster.started = now();
         Some(cluster)
     }
@@ -93,8 +91,26 @@ impl ContainerCluster {
         let newcomer = self.size;
         self.size += 1;
         self.create_container(newcomer, None);
-        docker::run(&["start", &self.container(newcomer)]);
+        self.start_containers(&[newcomer]);
         newcomer
+    }
+
+    /// Starts the replicas and their tunnels. Either can take seconds on a busy machine, which must
+    /// not count against a time bound.
+    fn start_containers(&self, replicas: &[usize]) {
+        let names: Vec<String> = replicas.iter().map(|it| self.container(*it)).collect();
+        let arguments = ["start"]
+            .into_iter()
+            .chain(names.iter().map(String::as_str));
+        docker::run(&arguments.collect::<Vec<_>>());
+        thread::scope(|scope| {
+            for (&replica, name) in replicas.iter().zip(&names) {
+                scope.spawn(move || {
+                    let tunnel = Tunnel::open(name);
+                    self.tunnels().insert(replica, tunnel);
+                });
+            }
+        });
     }
 
     fn create_container(&self, replica: usize, shards: Option<usize>) {
@@ -106,6 +122,8 @@ impl ContainerCluster {
         arguments.extend(["--network", &self.name, "--ip", &ip]);
         arguments.extend(["--publish", "127.0.0.1::8090", &address, &view]);
         arguments.extend(shards.as_deref());
+        // Docker starts a process for each health check, and many of them slow its other commands.
+        arguments.extend((self.size > 3).then_some("--no-healthcheck"));
         arguments.push(self.image);
         docker::run(&arguments);
     }
@@ -166,8 +184,7 @@ impl ContainerCluster {
 
     /// Starts a replica that was killed or stopped.
     pub(super) fn restart(&self, replica: usize) {
-        self.tunnels().remove(&replica);
-        docker::run(&["start", &self.container(replica)]);
+        self.start_containers(&[replica]);
     }
 
     /// Suspends the replica with SIGSTOP. This avoids `docker pause`, which sometimes fails to
@@ -324,7 +341,7 @@ impl ContainerCluster {
 
 impl Drop for ContainerCluster {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        if thread::panicking() {
             for replica in self.all() {
                 let logs = docker::logs(&self.container(replica));
                 eprintln!("--- log of replica {replica}\n{logs}");

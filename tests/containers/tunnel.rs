@@ -5,7 +5,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::Duration;
 
@@ -14,8 +14,14 @@ use crate::support::{Request, Response};
 
 /// The shell script that runs in the container. It reads requests, sends each to the replica on a
 /// new connection, and prints the responses. A NUL byte ends each request and each response. The
-/// response is empty if the replica refuses the connection.
+/// response is empty if the replica refuses the connection. A first NUL byte says that the script
+/// is ready.
+///
+/// It begins by reading the program into the page cache. If Docker stores images with FUSE, a
+/// replica that runs code for the first time would otherwise wait for a busy file system daemon.
 const RELAY_SCRIPT: &str = r#"
+cat /usr/local/bin/causet >/dev/null
+printf '\0'
 while IFS= read -r -d '' request; do
   { printf %s "$request" >&3 && timeout 5 cat <&3; } 3<>/dev/tcp/127.0.0.1/8090
   printf '\0'
@@ -24,6 +30,9 @@ done"#;
 /// The deadline for the relay script's response. It is longer than the script's own timeout, so it
 /// expires only if the whole container hangs.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The deadline for Docker to start the relay script.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A shell inside a container that relays requests to the replica. The shell exits when this value
 /// is dropped or the container stops.
@@ -39,7 +48,8 @@ pub(super) struct Tunnel {
 pub(super) struct Broken;
 
 impl Tunnel {
-    /// Opens a tunnel. If the container is not running, the first request fails.
+    /// Opens a tunnel, and waits until it is ready. If the container is not running, the first
+    /// request fails.
     pub(super) fn open(container: &str) -> Self {
         let command = ["exec", "-i", container, "bash", "-c", RELAY_SCRIPT];
         let mut process = docker::command(&command)
@@ -58,6 +68,8 @@ impl Tunnel {
                 }
             }
         });
+        let ready = responses.recv_timeout(OPEN_TIMEOUT);
+        assert_ne!(ready, Err(RecvTimeoutError::Timeout), "{container} hangs");
         Self {
             process,
             requests,
