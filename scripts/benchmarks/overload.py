@@ -123,11 +123,14 @@ def filled_cluster(plan: Plan, rig: Rig, sheds: bool) -> Iterator[tuple[Cluster,
 
 
 def sustainable_rate(plan: Plan, rig: Rig) -> int:
-    """The rate of a closed loop on the overload's connections, at nodes that let every request wait."""
+    """The rate of a closed loop on the overload's connections, at nodes that let every request wait.
+
+    It runs as long as the longest overload, because a virtual machine's speed varies within a minute.
+    """
     with filled_cluster(plan, rig, sheds=False) as (_, generator):
         # The first run only lets the heaps grow.
         generator.offer(Load(2 * plan.scale, connections=CONNECTIONS))
-        report = generator.offer(Load(10 * plan.scale, connections=CONNECTIONS))
+        report = generator.offer(Load(max(seconds for _, seconds, _ in RUNS) * plan.scale, connections=CONNECTIONS))
     return round(float(report["succeeded"] / report["seconds"]))
 
 
