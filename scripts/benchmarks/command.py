@@ -7,7 +7,7 @@
   values      CPU of a PUT as the value grows from 100 bytes to 1 MB
   overload    more than the sustainable rate of writes, with and without load shedding
 
-A run takes about ten minutes after the build, and needs Linux and a quiet machine. Peers that are not
+A run takes about 15 minutes after the build, and needs Linux and a quiet machine. Peers that are not
 installed (redis-server, redis-benchmark, webdis, etcd) are left out. All traffic stays on 127.0.0.1.
 
 New results replace those of the same sections in target/benchmark/results.json. Once that file has all

@@ -27,6 +27,7 @@ from .subjects import servers_of
 
 # Each run has a multiple of the sustainable rate, its seconds, and whether the nodes shed load.
 RUNS = (2.0, 60, True), (1.5, 20, True), (1.25, 20, True), (2.0, 20, False)
+RUNS_ON_DISK = RUNS[:1]
 # Three quarters of the number that three nodes serve by default.
 CONNECTIONS = 9_000
 PATIENCE_SECONDS = 30
@@ -101,16 +102,17 @@ def finished_children_cpu_seconds() -> float:
 
 @dataclass(frozen=True)
 class Rig:
-    """The division of the cores between the nodes and the generator."""
+    """The division of the cores between the nodes and the generator, and the nodes' storage."""
 
     node_cores: list[int]
     generator_cores: int
+    on_disk: bool
 
 
 @contextlib.contextmanager
 def filled_cluster(plan: Plan, rig: Rig, sheds: bool) -> Iterator[tuple[Cluster, Generator]]:
     """Three replicas, and a generator that spreads its connections over them."""
-    cluster = Cluster(plan.causet)
+    cluster = Cluster(plan.causet, sync="interval" if rig.on_disk else None)
     if not sheds:
         for replica in cluster.replicas:
             replica.environment["CAUSET_QUEUE_MAX_MS"] = "0"
@@ -153,6 +155,7 @@ def offer(plan: Plan, rig: Rig, sustainable: int, run: tuple[float, int, bool]) 
         agreement, (peaks, halfway) = time_to_agree(cluster), observing.result()
         return Overload(
             sheds=sheds,
+            on_disk=rig.on_disk,
             seconds=load.seconds,
             connections=load.connections,
             node_cores=len(rig.node_cores),
@@ -179,6 +182,10 @@ def offer(plan: Plan, rig: Rig, sustainable: int, run: tuple[float, int, bool]) 
 def measure(plan: Plan) -> list[Overload]:
     cores = sorted(os.sched_getaffinity(0))
     with confined(cores[1:] or cores):
-        rig = Rig(node_cores=cores[:1], generator_cores=len(cores) - 1)
-        sustainable = sustainable_rate(plan, rig)
-        return [offer(plan, rig, sustainable, run) for run in RUNS]
+        measured = []
+        for on_disk, runs in (True, RUNS_ON_DISK), (False, RUNS):
+            rig = Rig(node_cores=cores[:1], generator_cores=len(cores) - 1, on_disk=on_disk)
+            plan.report(f"measuring the sustainable rate {'on disk' if on_disk else 'in memory'}")
+            sustainable = sustainable_rate(plan, rig)
+            measured += [offer(plan, rig, sustainable, run) for run in runs]
+        return measured

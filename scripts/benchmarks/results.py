@@ -81,6 +81,7 @@ class Overload(TypedDict):
 
     # False if `--queue-max-ms 0` has turned load shedding off.
     sheds: bool
+    on_disk: bool
     seconds: float
     connections: int
     node_cores: int

@@ -126,7 +126,7 @@ def overload(runs: list[Overload]) -> str:
         overload_method(runs),
         table(["offered rate and setting", *heads], [[name, *(it[name] for it in columns)] for name in columns[0]]),
         paragraph(
-            "The nodes keep their data in memory. Memory and gauges are those of the largest node, and the gauges are sampled "
+            "Nodes on disk have `--sync interval`. Memory and gauges are those of the largest node, and the gauges are sampled "
             "about once a second. The target for memory is the [node's estimate](limits.md#memory), with the stored bytes in "
             "place of `--store-max-bytes`."
         ),

@@ -83,11 +83,12 @@ def agreement(overload: Overload) -> str:
 
 
 def setting(overload: Overload) -> str:
-    return "default settings" if overload["sheds"] else "`--queue-max-ms 0`"
+    storage = "on disk" if overload["on_disk"] else "in memory"
+    return storage if overload["sheds"] else f"{storage}, `--queue-max-ms 0`"
 
 
 def of_overload(overload: Overload) -> Iterator[Verdict]:
-    name = "Twice the sustainable rate"
+    name = f"Twice the sustainable rate, {setting(overload)}"
     peak, allowed = overload["peak_bytes"], overload["allowed_bytes"]
     yield Verdict(f"{name}: peak memory of a node", mebibytes(peak), "", f"{mebibytes(allowed)}, by its limits", peak <= allowed)
     unanswered = (overload["failed"] + overload["unsent"]) / offered(overload)

@@ -20,7 +20,7 @@ def samples(*cpu_us: float) -> list[raw.Sample]:
 def overload(is_good: bool) -> raw.Overload:
     latency = {"p50": 900.0, "p99": 9_000.0, "max": 2e6}
     return raw.Overload(
-        sheds=True, seconds=60, connections=4_000, node_cores=1, generator_cores=1,
+        sheds=True, on_disk=False, seconds=60, connections=4_000, node_cores=1, generator_cores=1,
         sustainable_rate=10, factor=2, generator_cpu_share=0.5,
         succeeded=600, refused=600 * is_good, failed=0, unsent=600 * (not is_good),
         accepted_us=latency, refusals_us=latency if is_good else {},
