@@ -49,8 +49,8 @@ impl CallTimeout {
         }
     }
 
-    /// Completes once the timeout is below half of its present value, and no response bytes have
-    /// arrived for that long. Smaller changes are left to the transport, which sees more progress.
+    /// Completes once the timeout is below half of the one that the call began with, and no
+    /// response bytes have arrived for that long. Smaller changes are left to the transport.
     fn overdue(
         &self,
         parts: &PeerLinkParts,
