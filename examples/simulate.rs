@@ -81,6 +81,10 @@ struct PlanKind {
     /// bandwidth, and make some values large; combines with the flags above
     #[arg(long)]
     distance: bool,
+    /// Add outages: long faults, faults during slow copies, store limits, hung disks, and an
+    /// operator who trusts the cluster's checks; combines with the flags above
+    #[arg(long)]
+    outages: bool,
     /// Leave out the watching clients
     #[arg(long)]
     no_watchers: bool,
@@ -105,6 +109,11 @@ impl PlanKind {
         } else {
             plan
         };
+        let plan = if self.outages {
+            plan.with_outages()
+        } else {
+            plan
+        };
         if self.no_watchers {
             return plan;
         }
@@ -114,12 +123,17 @@ impl PlanKind {
     /// Returns all command-line flags that select these plans, with a leading space.
     fn flags(&self) -> String {
         let distance = if self.distance { " --distance" } else { "" };
+        let outages = if self.outages { " --outages" } else { "" };
         let watchers = if self.no_watchers {
             " --no-watchers"
         } else {
             ""
         };
-        format!("{}{}{distance}{watchers}", self.flag(), self.disk_flag())
+        format!(
+            "{}{}{distance}{outages}{watchers}",
+            self.flag(),
+            self.disk_flag()
+        )
     }
 
     fn disk_flag(&self) -> &'static str {
@@ -203,6 +217,11 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
     if let Some(regions) = &cluster.regions {
         println!("{regions:?}");
     }
+    println!("disks: {:?}, {:?}", cluster.disks, cluster.outages);
+    println!(
+        "forget after: {:?} ms, most tombstones: {:?}",
+        cluster.forget_after_ms, cluster.tombstones_max
+    );
     println!("slow heartbeats: {}", cluster.slow_heartbeats);
     println!("most due keys of a feed: {:?}", cluster.watch_due_max);
     for watcher in &short.watchers {

@@ -1,4 +1,4 @@
-"""What the scripts that break the protocol on purpose share: a scratch copy of this tree with one patch of mutants/.
+"""What the scripts that break the protocol on purpose share: a scratch copy of this tree with one patch of tests/mutants/.
 
 Not a command of its own. Only Python's standard library.
 """
@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PATCHES = ROOT / "mutants"
+PATCHES = ROOT / "tests" / "mutants"
 SCRATCH = ROOT / "target" / "mutants"
 # What is built runs for seconds: what counts is how soon it is built.
 PROFILE = {

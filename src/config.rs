@@ -89,7 +89,8 @@ impl Settings {
 
     /// Returns the flag and the value of each setting that limits a size, a count or a time.
     pub fn named_limits(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let is_limit = |flag: &str| flag.contains("max") || flag == "forget-after-ms";
+        let intervals = ["forget-after-ms", "heartbeat-ms", "sync-interval-ms"];
+        let is_limit = move |flag: &str| flag.contains("max") || intervals.contains(&flag);
         SETTINGS
             .iter()
             .filter_map(move |setting| match &setting.kind {
@@ -315,9 +316,7 @@ pub struct Limits {
     /// The maximum total size of the stored keys, values and metadata. A PUT beyond it gets 507.
     pub store_max_bytes: u64,
     /// The number of tombstones at which the cluster forgets (stops waiting for) members that are
-    /// down, so that it can discard tombstones. The member that has been down longest goes first. A
-    /// tombstone takes about 400 bytes, so the default uses a tenth of the default
-    /// `store_max_bytes`.
+    /// down, so that it can discard tombstones. They also have a share of `store_max_bytes`.
     pub tombstones_max: u64,
     /// How many replicas must have a write before its client gets the response, unless the request
     /// specifies another number.
@@ -342,8 +341,8 @@ pub struct Limits {
     pub max_drift_ms: u64,
     /// The maximum number of messages in one actor's mailbox. Requests get 503 while it is full.
     pub mailbox_max: usize,
-    /// The time that a request for a key may wait in a standing queue before it gets 503. The queue
-    /// must also hold a quarter of `connections_max` requests. 0 means no refusals.
+    /// The time that a request for a key may wait in the node's queues before it gets 503. 0 means
+    /// no refusals.
     pub queue_max_ms: u64,
 }
 
@@ -381,7 +380,7 @@ impl Default for Limits {
             wait_default_ms: None,
             max_drift_ms: 60_000,
             mailbox_max: 10_000,
-            queue_max_ms: 100,
+            queue_max_ms: 0,
         }
     }
 }

@@ -14,21 +14,19 @@
 //! | `status` | the verdict on a cluster's health, from its members' reports |
 //! | [`service`] | routing, forwarding, retries and admin operations, independent of HTTP |
 //! | [`http`] | the HTTP interface: parses, calls the service, prints |
+//! | [`server`] | sockets, TLS and threads below the HTTP interface |
 //! | [`node`] | assembles and runs one node |
-//! | [`admin_client`] | the HTTP client that operators' commands use |
-//! | `bench` | the load generator of `causet bench` |
-//! | [`cli`] | the `causet` command |
+//! | `terminal` | messages and progress on standard error |
+//! | [`tools`] | programs that drive a cluster from outside: admin, bench, verify, import, export |
+//! | [`cli`] | the `causet` command: arguments in, text out |
 //!
-//! Three modules test the system: [`checker`] checks recorded histories for causal consistency,
-//! `sim` runs whole clusters in virtual time (only with the `sim` feature), and [`verify`] drives a
-//! running cluster from outside.
+//! Two modules test the system: [`checker`] checks recorded histories for causal consistency, and
+//! `sim` runs whole clusters in virtual time (only with the `sim` feature).
 //!
 //! Comments cite the manual. "Contract §2" is section 2 of `docs/reference/http.md`, "protocol §6"
 //! is section 6 of `docs/internals/protocol.md`, and "ADR 14" is in `docs/internals/adr/`.
 
 pub mod actors;
-pub mod admin_client;
-mod bench;
 pub mod checker;
 pub mod cli;
 pub mod config;
@@ -41,10 +39,12 @@ pub mod metrics;
 pub mod node;
 mod prose;
 pub mod security;
+pub mod server;
 pub mod service;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod status;
+mod terminal;
 pub mod time;
+pub mod tools;
 pub mod transport;
-pub mod verify;

@@ -4,6 +4,7 @@
 //! A counter's series exists at 0 before its first event. Prometheus computes an increase from two
 //! samples, so it would miss the event with which a series appears.
 
+mod detached;
 mod process;
 
 use std::collections::HashMap;
@@ -16,6 +17,7 @@ use prometheus::{
     core::{Collector, MetricVec, MetricVecBuilder},
 };
 
+use self::detached::Detached;
 pub use self::process::open_files;
 use self::process::{free_space, open_files_max, resident_memory, size_of_files};
 use crate::core::store::StoreSummary;
@@ -44,6 +46,7 @@ macro_rules! families {
             mailboxes: Mutex<Vec<(&'static str, MailboxDepth)>>,
             mailbox_depth: IntGaugeVec,
             directory: OnceLock<PathBuf>,
+            directory_reader: Detached,
             $($(#[doc = $help])+ pub $field: $kind,)*
         }
 
@@ -58,6 +61,7 @@ macro_rules! families {
                     mailboxes: Mutex::default(),
                     mailbox_depth: IntGaugeVec::new(depth, &["actor"])?,
                     directory: OnceLock::new(),
+                    directory_reader: Detached::default(),
                     $($field: families!(@new $kind, $name, concat!($($help),+).trim() $(, $labels)?),)*
                     registry,
                 };
@@ -112,6 +116,8 @@ families! {
     map_epoch: IntGauge("causet_shard_map_epoch");
     /// 1 for the shard that this replica owns.
     shard: IntGaugeVec("causet_shard", &["shard"]);
+    /// 1 for a shard that did not answer the probe which a recent status request caused.
+    shard_unreachable: IntGaugeVec("causet_shard_unreachable", &["shard"]);
     /// Shards in the active shard map.
     shards: IntGauge("causet_shards");
     /// Keys that a reshard assigned to other replicas, kept here until those have them.
@@ -203,12 +209,32 @@ families! {
     clock_ahead_ms: IntGaugeVec("causet_peer_clock_ahead_ms", &["peer"]);
     /// Bytes of stored keys, values and their metadata.
     store_bytes: IntGauge("causet_store_bytes");
+    /// Bytes that count against the store limit: those of the active shard map's slots.
+    owned_bytes: IntGauge("causet_store_owned_bytes");
+    /// 1 while the store is at its limit, so that PUTs are refused.
+    store_full: IntGauge("causet_store_full");
+    /// Bytes of stored tombstones.
+    tombstone_bytes: IntGauge("causet_tombstone_bytes");
+    /// 1 if tombstones of DELETEs were collected for lack of room while a member is away.
+    deletes_dropped: IntGauge("causet_deletes_dropped");
+    /// Slots that the active or the pending shard map assigns to this node.
+    slots_assigned: IntGauge("causet_slots_assigned");
+    /// Assigned slots that this node has not copied yet.
+    slots_uncopied: IntGauge("causet_slots_uncopied");
+    /// 1 for a silent member for which this node's copy or the pending shard map waits.
+    awaited_member: IntGaugeVec("causet_member_awaited", &["member"]);
+    /// 1 for a member that was forgotten automatically and has not returned.
+    away_member: IntGaugeVec("causet_member_away", &["member"]);
+    /// 1 while a write or sync of the data directory has taken 10 s or more.
+    disk_hung: IntGauge("causet_disk_hung");
     /// Resident memory of the process, in bytes.
     memory: IntGaugeVec("process_resident_memory_bytes", &[]);
     /// Open file descriptors of the process, including its connections.
     open_files: IntGaugeVec("process_open_fds", &[]);
     /// The limit on open file descriptors of the process.
     open_files_max: IntGaugeVec("process_max_fds", &[]);
+    /// Always 1; the label holds the path of the data directory.
+    directory_info: IntGaugeVec("causet_directory_info", &["path"]);
     /// Total size of the files in the data directory, in bytes.
     directory_bytes: IntGaugeVec("causet_directory_bytes", &[]);
     /// 1 while the disk has no room for values, so that PUTs are refused.
@@ -251,8 +277,7 @@ impl Families {
     /// Creates the series of the counters whose labels are the same on every node. The links and
     /// the HTTP server create theirs.
     fn start_counters(&self) {
-        let refusals =
-            "unmet starting removed stopping paused moved clock_skew store_full overloaded";
+        let refusals = "unmet starting removed stopping paused moved clock_skew store_full disk_hung overloaded";
         let outcomes = "answered refused not_serving other_map unreachable unanswered malformed";
         for (family, values) in [
             (&self.refused, refusals),
@@ -315,9 +340,9 @@ impl Metrics {
         self.mailboxes().push((actor, depth.clone()));
     }
 
-    /// Updates the gauges of memory, files and disk from the operating system. A gauge whose value is not
-    /// available is left out.
-    pub fn measure_process(&self) {
+    /// Updates the gauges of memory, files and disk from the operating system. A gauge whose value is
+    /// not available is left out. A disk that hangs delays the call only briefly.
+    pub async fn measure_process(&self) {
         let set = |gauge: &IntGaugeVec, bytes: Option<u64>| {
             if let Some(bytes) = bytes {
                 gauge.with_label_values(&[] as &[&str]).set(as_gauge(bytes));
@@ -326,9 +351,16 @@ impl Metrics {
         set(&self.memory, resident_memory());
         set(&self.open_files, open_files());
         set(&self.open_files_max, open_files_max());
-        if let Some(path) = self.directory.get() {
-            set(&self.directory_bytes, size_of_files(path));
-            set(&self.directory_free, free_space(path));
+        if let Some(path) = self.directory.get().cloned() {
+            self.directory_info
+                .with_label_values(&[path.to_string_lossy()])
+                .set(1);
+            let metrics = self.clone();
+            let measure = move || {
+                set(&metrics.directory_bytes, size_of_files(&path));
+                set(&metrics.directory_free, free_space(&path));
+            };
+            self.directory_reader.run(measure).await;
         }
     }
 
@@ -396,84 +428,4 @@ impl Default for Metrics {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dropping_a_peer_removes_its_series_and_keeps_those_of_other_peers() {
-        let metrics = Metrics::new();
-        let (gone, stays) = ("10.10.0.3:8090", "10.10.0.4:8090");
-        for peer in [gone, stays] {
-            metrics.link_state.with_label_values(&[peer]).set(1);
-            metrics.clock_ahead.with_label_values(&[peer]).set(0.5);
-            metrics.clock_ahead_ms.with_label_values(&[peer]).set(500);
-            metrics.outbox_writes.with_label_values(&[peer]).set(1);
-            metrics.outbox_overflows.with_label_values(&[peer]).inc();
-            for result in ["admitted", "failed"] {
-                metrics.pushes.with_label_values(&[peer, result]).inc();
-            }
-        }
-        let series = |peer: &str| metrics.to_text().matches(peer).count();
-        assert_eq!((series(gone), series(stays)), (7, 7));
-        metrics.drop_peer(gone);
-        assert_eq!((series(gone), series(stays)), (0, 7));
-    }
-
-    #[test]
-    fn every_family_registers_and_prints() {
-        let metrics = Metrics::new();
-        metrics.watch_mailbox("store", &MailboxDepth::with_limit(1));
-        metrics.keys.set(3);
-        let text = metrics.to_text();
-        assert!(text.contains("\ncauset_keys 3\n"), "{text}");
-        assert!(text.contains("causet_mailbox_depth{actor=\"store\"} 0"));
-    }
-
-    #[test]
-    fn every_counter_starts_at_zero_unless_the_links_or_the_http_server_create_it() {
-        let elsewhere = "http_requests handshakes_failed pushes link_breaks outbox_overflows";
-        let text = Metrics::new().to_text();
-        for (_, name, _) in FAMILIES.iter().filter(|it| it.0.contains("Counter")) {
-            let is_zero = |line: &str| line.starts_with(name) && line.ends_with(" 0");
-            let is_elsewhere = elsewhere.split(' ').any(|it| name.contains(it));
-            assert_ne!(text.lines().any(is_zero), is_elsewhere, "{name}");
-        }
-    }
-
-    /// Checks the metric names against those rules of `promtool check metrics` that a newly added
-    /// metric could break.
-    #[test]
-    fn every_name_has_the_suffix_of_its_type_and_uses_only_base_units() {
-        const NON_BASE_UNITS: [&str; 9] = [
-            "ms",
-            "us",
-            "ns",
-            "sec",
-            "s",
-            "milliseconds",
-            "minutes",
-            "kb",
-            "mb",
-        ];
-        const HISTOGRAM_SUFFIXES: [&str; 3] = ["bucket", "count", "sum"];
-        for (kind, name, help) in FAMILIES {
-            // A deprecated name is kept unchanged for existing dashboards.
-            if help.trim().starts_with("Deprecated") {
-                continue;
-            }
-            let words: Vec<&str> = name.split('_').collect();
-            let last = words[words.len() - 1];
-            assert_eq!(kind.contains("Counter"), last == "total", "{name}");
-            assert!(!HISTOGRAM_SUFFIXES.contains(&last), "{name}");
-            assert!(
-                !words.iter().any(|word| NON_BASE_UNITS.contains(word)),
-                "{name}"
-            );
-            assert!(
-                !words.contains(&"gauge") && !words.contains(&"counter"),
-                "{name}"
-            );
-            assert_eq!(name.to_lowercase(), *name);
-        }
-    }
-}
+mod tests;

@@ -41,7 +41,7 @@ use crate::core::id::writer::Member;
 use crate::core::membership::cluster::NodeIdentity;
 use crate::core::membership::view::Membership;
 use crate::core::sharding::routing::Topology;
-use crate::core::store::{PageLimits, RecentDeletes};
+use crate::core::store::{PageLimits, RecentDeletes, StoreLimits};
 use crate::core::wire::envelope::EnvelopeIdentity;
 pub use crate::disk::is_volume_entry;
 use crate::disk::{Disk, RecoveredState};
@@ -120,6 +120,7 @@ impl Node {
             view: settings.view.clone(),
             unreachable: Vec::new(),
             round_trips_ms: BTreeMap::new(),
+            zones: BTreeMap::new(),
         });
         // Create the contexts first, so that every actor can get edges to all the others.
         let causality = Context::<Causality>::new();
@@ -156,8 +157,10 @@ impl Node {
             page_limits: PageLimits {
                 bytes: settings.replication.batch_max_bytes / PageLimits::ENLARGEMENT_MAX,
             },
-            bytes_max: limits.store_max_bytes,
-            tombstones_max: limits.tombstones_max,
+            limits: StoreLimits {
+                bytes: limits.store_max_bytes,
+                tombstones: limits.tombstones_max,
+            },
             feed_limits: feed_limits(&limits),
             first_feed_id: initial.generation.as_u64(),
             condition_confirmed: graph.to_causality(),

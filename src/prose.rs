@@ -10,6 +10,24 @@ pub(crate) fn format_duration(seconds: u64) -> String {
     }
 }
 
+/// Formats a size in binary units, such as `1.5 KiB` or `50 MiB`.
+pub(crate) fn format_bytes(bytes: u64) -> String {
+    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
+    let mut unit = 0;
+    let mut rest = bytes;
+    let mut tenths = 0;
+    while rest >= 1_024 && unit + 1 < UNITS.len() {
+        tenths = rest % 1_024 * 10 / 1_024;
+        rest /= 1_024;
+        unit += 1;
+    }
+    if unit == 0 || rest >= 10 {
+        format!("{rest} {}", UNITS[unit])
+    } else {
+        format!("{rest}.{tenths} {}", UNITS[unit])
+    }
+}
+
 /// Formats a number with its noun: `1 key`, `2 keys`.
 pub(crate) fn pluralize(number: u64, noun: &str) -> String {
     let suffix = if number == 1 { "" } else { "s" };
@@ -42,6 +60,19 @@ pub(crate) fn short_list<T: ToString>(parts: impl IntoIterator<Item = T>) -> Str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sizes_are_formatted_for_people() {
+        for (bytes, expected) in [
+            (0, "0 B"),
+            (1_023, "1023 B"),
+            (1_536, "1.5 KiB"),
+            (50 << 20, "50 MiB"),
+            (5 << 30, "5.0 GiB"),
+        ] {
+            assert_eq!(format_bytes(bytes), expected);
+        }
+    }
 
     #[test]
     fn durations_and_lists_are_formatted_for_people() {

@@ -5,22 +5,31 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `metrics`, `digest`, `report` | the data that one member reports |
-//! | `links`, `refusals` | facts that are read from a member's metrics |
+//! | `metrics`, `digest`, `slot_clocks`, `report` | the data that one member reports |
+//! | `gauges`, `links`, `refusals` | facts that are read from a member's metrics |
 //! | `poll` | collects the reports, and again while they disagree |
 //! | `snapshot` | combines them into one description |
-//! | `finding`, `security`, `zones`, `diagnosis` | the problems and warnings, each with advice |
+//! | `finding`, `evidence`, `outages`, `security`, `zones` | problems and warnings, with advice |
+//! | `diagnosis` | the remaining checks, and the verdict |
+//! | `capacity` | whether the data fits into fewer shards |
 //! | `json` | the result as JSON |
 
+pub(crate) mod capacity;
 pub(crate) mod diagnosis;
 pub(crate) mod digest;
+mod evidence;
 pub(crate) mod finding;
+mod gauges;
 pub(crate) mod json;
 pub(crate) mod links;
 pub(crate) mod metrics;
+mod outages;
 pub(crate) mod poll;
 mod refusals;
 pub(crate) mod report;
 pub(crate) mod security;
+pub(crate) mod slot_clocks;
 pub(crate) mod snapshot;
+#[cfg(test)]
+mod tests;
 mod zones;

@@ -1,32 +1,36 @@
+// Generated from clients/js/src/. Do not edit: change the modules there, then run
+// `node clients/js/generate.js`.
+
 // The JavaScript client of causet, a causally consistent, replicated key-value store.
 //
-// One module without dependencies, for browsers and Node.js 20. causet.d.ts documents the
-// interface. Each section uses only the sections above it:
+// It has no dependencies, and runs in browsers and Node.js 20. causet.d.ts documents the
+// interface. A call passes through these modules:
 //
-//   errors, JSON, time, access tokens     foundations
-//   transport                             `fetch`, or the modules of Node.js
-//   nodes                                 one request to one node
-//   attempts                              one call at one node, with proof that metadata arrived
-//   failover                              one call at all nodes
-//   watches, sessions                     the interface
+//   session, watch     the interface
+//   cluster            one call at all nodes
+//   attempt            one call at one node, with proof that metadata arrived
+//   peer               one request to one node
+//   transport          `fetch`, or the modules of Node.js
 //
 // "Token" alone means a metadata token: the JSON text of one `causal-metadata`. All times are in
 // seconds.
 //
 // SPDX-License-Identifier: MIT OR Apache-2.0
 
-/** @typedef {import("./causet.js").Json} Json */
-/** @typedef {import("./causet.js").Happened} Happened */
 /** @typedef {import("./causet.js").Entry} Entry */
+/** @typedef {import("./causet.js").Happened} Happened */
+/** @typedef {import("./causet.js").Json} Json */
 /** @typedef {import("./causet.js").WatchEvent} WatchEvent */
 
 // ------------------------------------------------------------------------------------------------
-// Errors
+// src/errors.js
+//
+// The errors that a program can catch. Each says whether a write may have happened.
 // ------------------------------------------------------------------------------------------------
 
 // The names are spelled out because a minifier renames classes.
 
-export class CausetError extends Error {
+class CausetError extends Error {
   name = "CausetError";
 
   /**
@@ -41,7 +45,7 @@ export class CausetError extends Error {
   }
 }
 
-export class KeyChanged extends CausetError {
+class KeyChanged extends CausetError {
   name = "KeyChanged";
 
   /** @param {string} key @param {Entry | null} entry @param {string} version */
@@ -53,7 +57,7 @@ export class KeyChanged extends CausetError {
   }
 }
 
-export class Refused extends CausetError {
+class Refused extends CausetError {
   name = "Refused";
 
   /**
@@ -71,19 +75,19 @@ export class Refused extends CausetError {
   }
 }
 
-export class Denied extends Refused {
+class Denied extends Refused {
   name = "Denied";
 }
 
-export class TlsError extends CausetError {
+class TlsError extends CausetError {
   name = "TlsError";
 }
 
-export class Unavailable extends CausetError {
+class Unavailable extends CausetError {
   name = "Unavailable";
 }
 
-export class Undecodable extends CausetError {
+class Undecodable extends CausetError {
   name = "Undecodable";
 
   /** @param {string} key @param {string} reason */
@@ -98,55 +102,10 @@ function earlierAttempt(happened) {
   return happened === "no" ? "" : "; an earlier attempt may have been done";
 }
 
-// The next four never leave the module. Each ends an attempt at one node.
-
-/** The node has not served the request. Another attempt may succeed. */
-class Failure extends Error {
-  isTimeout = false;
-
-  /**
-   * @param {string} message
-   * @param {Happened} happened
-   * @param {Answer} [answer] Is absent if no complete response has arrived.
-   */
-  constructor(message, happened, answer) {
-    super(message);
-    this.happened = happened;
-    this.answer = answer;
-  }
-}
-
-/** A response without metadata that a retry at the same node would not change. */
-class Rejected extends Error {
-  /** @param {Answer} answer */
-  constructor(answer) {
-    super(`${answer.status} ${answer.reason}`);
-    this.answer = answer;
-  }
-}
-
-/** The path to the node cannot carry the request. Nothing was applied. */
-class Undeliverable extends Error {}
-
-/** The TLS handshake has failed in a way that a retry would not change. Nothing was sent. */
-class HandshakeFailed extends Error {}
-
-/**
- * Awaits requests that cannot write, so that their failure casts no doubt on the call's write.
- * @template T
- * @param {Promise<T>} requests
- */
-async function harmless(requests) {
-  try {
-    return await requests;
-  } catch (error) {
-    if (error instanceof Failure) error.happened = "no";
-    throw error;
-  }
-}
-
 // ------------------------------------------------------------------------------------------------
-// JSON
+// src/json.js
+//
+// Encodes and decodes values and metadata without loss.
 //
 // `JSON.parse` rounds large integers, and `JSON.stringify` drops or replaces what JSON lacks. Both
 // would change a value without a word.
@@ -159,7 +118,7 @@ const SUSPECT_NUMBER = /\d{16}|\d[eE]\+?\d{3}/;
 /** A pair of surrogates is one code point, so only half of a pair matches. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
-export class RawJson {
+class RawJson {
   /** @param {string} text */
   constructor(text) {
     JSON.parse(wellFormed(text, "raw JSON"));
@@ -311,24 +270,607 @@ function tokenOf(metadata) {
 }
 
 // ------------------------------------------------------------------------------------------------
-// Time
+// src/attempt-errors.js
+//
+// The errors that end an attempt at one node. They never reach the program: failover either tries
+// again or turns them into a `CausetError`.
 // ------------------------------------------------------------------------------------------------
 
-/** Sent bytes are assumed to reach the node at 1 Mbit/s. `fetch` reports no upload progress. */
-const UPLOAD_BYTES_PER_S = 125_000;
-/** A slower response is abandoned if another node is left to try. */
-const RESPONSE_BYTES_PER_S = 8_000;
-/** A timer that is later than this shows that the program was busy or suspended. */
-const TIMER_SLACK = 0.1;
+/** The node has not served the request. Another attempt may succeed. */
+class Failure extends Error {
+  isTimeout = false;
+
+  /**
+   * @param {string} message
+   * @param {Happened} happened
+   * @param {Answer} [answer] Is absent if no complete response has arrived.
+   */
+  constructor(message, happened, answer) {
+    super(message);
+    this.happened = happened;
+    this.answer = answer;
+  }
+}
+
+/** A response without metadata that a retry at the same node would not change. */
+class Rejected extends Error {
+  /** @param {Answer} answer */
+  constructor(answer) {
+    super(`${answer.status} ${answer.reason}`);
+    this.answer = answer;
+  }
+}
+
+/** The path to the node cannot carry the request. Nothing was applied. */
+class Undeliverable extends Error {}
+
+/** The TLS handshake has failed in a way that a retry would not change. Nothing was sent. */
+class HandshakeFailed extends Error {}
 
 /**
- * The limits of one attempt.
- * @typedef {object} Limits
- * @property {number} step The longest silence.
- * @property {number} deadline The end of the whole call, by `now`.
- * @property {boolean} hasAlternative The call has yet to try another node, and must leave it time.
- * @property {AbortSignal} [signal]
+ * Awaits requests that cannot write, so that their failure casts no doubt on the call's write.
+ * @template T
+ * @param {Promise<T>} requests
  */
+async function harmless(requests) {
+  try {
+    return await requests;
+  } catch (error) {
+    if (error instanceof Failure) error.happened = "no";
+    throw error;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/attempt.js
+//
+// One call at one node, with proof that the session's metadata arrived.
+//
+// A node that gets no metadata serves the request anyway, possibly with old data. A response
+// therefore counts only if each channel that the request relied on is proven:
+//
+// - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
+// - A PUT cannot succeed without its body.
+// - In all other cases, a probe goes first. It has malformed content in the channel, which the node
+//   rejects with a known error only if the content arrives.
+//
+// A read can be repeated, so it hopes for the echo. A write does so only if the node's last
+// response had one.
+// ------------------------------------------------------------------------------------------------
+
+/** No node accepts a longer key, whatever its settings. */
+const KEY_MAX_CHARS = 1024;
+/** JSON that is neither metadata nor a request body. */
+const MALFORMED = "0";
+/** Metadata that is not the version of any key, present or absent. */
+const NO_VERSION = '{"stamp":1,"clocks":{}}';
+
+/**
+ * @typedef {object} Operation A request without its metadata.
+ * @property {string} method
+ * @property {string} path
+ * @property {string} [fields] JSON members of the body, each followed by a comma.
+ * @property {boolean} [once] The operation must not be applied twice.
+ * @property {number} [replicas]
+ */
+
+/** @typedef {(added: Iterable<string>, covered?: string[]) => void} Learn */
+
+/** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
+class Needed {
+  /** @param {Iterable<string>} tokens @param {Learn} tellSession */
+  constructor(tokens, tellSession) {
+    this.tokens = new Set(tokens);
+    this.tellSession = tellSession;
+  }
+
+  /** @param {string[]} covered @param {Answer} answer */
+  replace(covered, { token }) {
+    for (const old of covered) this.tokens.delete(old);
+    this.tokens.add(token);
+    this.tellSession([token], covered);
+  }
+}
+
+/**
+ * Returns an operation that changes nothing, with the same target and the same need of a grant.
+ * A write becomes a write with `method`, under a condition that never holds.
+ * @param {Operation} operation @param {string} method @returns {Operation}
+ */
+function dryRun(operation, method) {
+  if (operation.method === "GET") return operation;
+  const value = method === "PUT" ? '"value":null,' : "";
+  return { method, path: operation.path, fields: `${value}"if-unchanged":${NO_VERSION},` };
+}
+
+/** @param {Operation} operation @param {Envelope} envelope @returns {Message} */
+function messageOf({ method, path, fields = "", replicas }, { body: [token], header }) {
+  const body = fields || token ? `{${fields}"causal-metadata":${token ?? null}}` : "";
+  return { method, path, body, metadata: header.join(), replicas };
+}
+
+/** One attempt of a call at one node. */
+class Attempt {
+  #node;
+  #route;
+  #limits;
+  #needed;
+
+  /** @param {Peer} node @param {Route} route @param {Limits} limits @param {Needed} needed */
+  constructor(node, route, limits, needed) {
+    this.#node = node;
+    this.#route = route;
+    this.#limits = limits;
+    this.#needed = needed;
+  }
+
+  /** @param {Operation} operation */
+  async run(operation) {
+    if (operation.once) await this.#node.checkConnection(this.#limits);
+    while (true) {
+      const envelope = this.#pack(operation);
+      if (envelope.body.length + envelope.header.length < this.#needed.tokens.size) {
+        await harmless(this.#merge(operation));
+      } else {
+        const answer = await this.#exchange(operation, envelope);
+        if (answer) return answer;
+      }
+    }
+  }
+
+  /** @param {Operation} operation */
+  #pack({ method, fields }) {
+    if (fields && !this.#route.carriesBody(method)) throw this.#route.obstacle(method);
+    return this.#route.pack(method, this.#needed.tokens);
+  }
+
+  /**
+   * Replaces several tokens by one: the metadata of a response covers every token of its request.
+   * @param {Operation} operation
+   */
+  async #merge(operation) {
+    try {
+      // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+      await this.#mergeBy(dryRun(operation, "PUT"));
+    } catch (error) {
+      const isFull = error instanceof Rejected && error.answer.status === 507;
+      if (!isFull || operation.method !== "DELETE") throw error;
+      await this.#mergeBy(dryRun(operation, "DELETE"));
+    }
+  }
+
+  /** @param {Operation} operation */
+  async #mergeBy(operation) {
+    const envelope = this.#pack(operation);
+    if (envelope.body.length + envelope.header.length < 2) {
+      throw this.#route.obstacle(operation.method);
+    }
+    await this.#exchange(operation, envelope);
+  }
+
+  /**
+   * Returns null if nothing was applied, and more is now known about the route.
+   * @param {Operation} operation @param {Envelope} envelope
+   */
+  async #exchange(operation, envelope) {
+    try {
+      return await this.#probeAndSend(operation, envelope);
+    } catch (error) {
+      if (!(error instanceof Rejected) || envelope.header.length === 0) throw error;
+      const { status, isForeign } = error.answer;
+      if (status !== 431 && status !== 494 && !(status === 400 && isForeign)) throw error;
+      this.#route.headerRejected(envelope, status);
+      return null;
+    }
+  }
+
+  /** @param {Operation} operation @param {Envelope} envelope */
+  async #probeAndSend(operation, envelope) {
+    const message = messageOf(operation, envelope);
+    if (message.body && message.method !== "PUT" && !(await this.#bodyArrives(operation))) {
+      this.#route.bodiless.push(message.method);
+      return null;
+    }
+    const isRead = message.method === "GET";
+    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead);
+    if (message.metadata && !needsEcho && !(await this.#headerArrives(message))) {
+      this.#route.headerRemoved();
+      return null;
+    }
+    const answer = await this.#send(message);
+    if (message.metadata) this.#node.echoes = answer.hasEcho;
+    if (!needsEcho || answer.hasEcho) {
+      this.#needed.replace([...envelope.body, ...envelope.header], answer);
+    } else if (!isRead && answer.status < 300) {
+      // The write cannot be undone, but the session keeps the tokens of the header.
+      this.#needed.replace(envelope.body, answer);
+    } else {
+      return null;
+    }
+    return answer;
+  }
+
+  /** @param {Message} message */
+  #headerArrives({ method, path, metadata }) {
+    // A PUT without a value needs the grant to write, and cannot write.
+    const kind = method === "GET" ? { method } : { method: "PUT", body: "{}" };
+    const probe = { ...kind, path, metadata: `${metadata},${MALFORMED}` };
+    return this.#arrives(probe, "causal-metadata is malformed");
+  }
+
+  /** @param {Operation} operation A GET or DELETE. */
+  async #bodyArrives({ method, path, fields }) {
+    // Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
+    const suffix = method === "DELETE" ? "-".repeat(KEY_MAX_CHARS) : "";
+    const probe = { method, path: path + suffix, body: MALFORMED };
+    try {
+      return await this.#arrives(probe, "Request body is not a JSON object");
+    } catch (error) {
+      // Some proxies reject a body that others would drop.
+      if (error instanceof Rejected && this.#route.prefersBody && !fields) return false;
+      throw error;
+    }
+  }
+
+  /** @param {Message} probe @param {string} expectedError */
+  async #arrives(probe, expectedError) {
+    try {
+      await harmless(this.#send(probe));
+      return false;
+    } catch (error) {
+      if (!(error instanceof Rejected)) throw error;
+      if (error.answer.status !== 400 || error.answer.isForeign) throw error;
+      return error.answer.reason === expectedError;
+    }
+  }
+
+  /** @param {Message} message */
+  async #send(message) {
+    try {
+      const answer = await this.#node.ask(message, this.#limits);
+      if (!answer.token) throw new Rejected(answer);
+      return answer;
+    } catch (error) {
+      if (error instanceof Failure) this.#route.failed(error);
+      throw error;
+    }
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/access-tokens.js
+//
+// Turns the `token` option, a string or a function, into `Authorization` headers.
+// ------------------------------------------------------------------------------------------------
+
+/**
+ * Returns the `Authorization` header for a token that may have padding and a leading `Bearer`.
+ * No error shows the token.
+ * @param {unknown} token
+ */
+function authorization(token) {
+  if (typeof token !== "string") throw new TypeError(`the token is a string, not ${typeof token}`);
+  const bare = token.trim().replace(/^bearer(\s+|$)/i, "");
+  if (!/^[!-~]+$/.test(bare)) throw new TypeError("the token is one word of visible ASCII");
+  return `Bearer ${bare}`;
+}
+
+/**
+ * Supplies the `Authorization` header, which is empty if there is no access token.
+ *
+ * A function may return a new token before the nodes know it, or read a half-written file. The
+ * source therefore remembers the last token that a node accepted.
+ */
+class TokenSource {
+  #read;
+  #latest = "";
+  #accepted = "";
+
+  /** @param {import("./causet.js").SessionOptions["token"]} token */
+  constructor(token = null) {
+    if (typeof token === "function") {
+      this.#read = token;
+      // The first token can stand in if the function fails later. Errors are left to the calls.
+      this.candidates().catch(() => null);
+    } else if (token !== null) {
+      this.#latest = authorization(token);
+    }
+  }
+
+  /** Returns the headers to try at a node, in order. */
+  async candidates() {
+    const read = this.#read;
+    try {
+      const token = read && (await read());
+      if (token === null) this.#latest = this.#accepted = "";
+      else if (read) this.#latest = authorization(token);
+    } catch (error) {
+      if (!this.#latest) throw error;
+    }
+    this.#accepted ||= this.#latest;
+    return [...new Set([this.#latest, this.#accepted])];
+  }
+
+  /**
+   * Records that a node has accepted this header.
+   * @param {string} header
+   */
+  confirm(header) {
+    // A late response to an older token must not bring that token back.
+    if (header === this.#latest) this.#accepted = header;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/failures.js
+//
+// Collects the failed attempts of one call, and chooses the error that the program sees.
+// ------------------------------------------------------------------------------------------------
+
+const OUTCOMES = {
+  no: "was not done",
+  maybe: "may have been done",
+  yes: "was done, but its answer is lost",
+};
+
+/** The failed attempts of one call. They decide which nodes are left, and which error ends it. */
+class Failures {
+  #operation;
+  #nodes;
+  /** @type {Happened} */
+  #happened = "no";
+  /** @type {Map<Peer, string>} The last outcome at each node that was tried. */
+  #said = new Map();
+  /** @type {Map<Peer, {answer: Answer, said: string}>} The last passing error of each node. */
+  #responses = new Map();
+  /** @type {Answer | undefined} */
+  #full;
+  /** @type {string | undefined} */
+  #handshake;
+  /** @type {Map<Peer, Answer>} */
+  denials = new Map();
+  /** @type {Set<Peer>} The nodes that the call need not try again. */
+  excluded = new Set();
+  timeouts = 0;
+
+  /** @param {Operation} operation @param {Peer[]} nodes */
+  constructor(operation, nodes) {
+    this.#operation = operation;
+    this.#nodes = nodes;
+  }
+
+  get isFinal() {
+    return this.#isInDoubt || this.excluded.size === this.#nodes.length || this.#blamesCredentials;
+  }
+
+  /** @param {Peer} node */
+  hasUntriedBesides(node) {
+    return this.#nodes.some((other) => other !== node && !this.#said.has(other));
+  }
+
+  /**
+   * Records a failure that another attempt may not have.
+   * @param {Peer} node @param {Failure} failure @param {boolean} isLate The deadline has passed.
+   */
+  record(node, { message, answer, happened, isTimeout }, isLate) {
+    this.#suspect(happened);
+    if (isTimeout) this.timeouts++;
+    if (answer) {
+      this.#responses.set(node, { answer, said: message });
+      this.#said.set(node, message);
+    } else if (!isLate || !this.#said.has(node)) {
+      // An attempt that the deadline cut short says nothing new about the node.
+      const earlier = this.#responses.get(node);
+      this.#said.set(node, earlier ? `${earlier.said}, then ${message}` : message);
+    }
+  }
+
+  /**
+   * Records that the call need not try this node again. Throws if no other node could do better.
+   * @param {Peer} node @param {unknown} reason
+   */
+  exclude(node, reason) {
+    if (reason instanceof Rejected) this.#recordRejection(node, reason.answer);
+    else if (reason instanceof HandshakeFailed) {
+      this.#handshake ??= `no TLS connection to ${node.url}: ${reason.message}`;
+    } else if (!(reason instanceof Undeliverable)) throw reason;
+    this.excluded.add(node);
+    this.#responses.delete(node);
+    this.#said.set(node, reason.message);
+  }
+
+  /** Returns the error of a call that no node has served. */
+  error() {
+    const happened = this.#happened;
+    const answers = [...this.#responses.values()].map(({ answer }) => answer);
+    const refusal = this.#full ?? answers.find(({ status }) => status === 429);
+    if (refusal && !this.#isInDoubt) return this.#refused(refusal);
+    if (this.#blamesCredentials && !this.#isInDoubt) {
+      const [denial] = this.denials.values();
+      if (denial) return this.#refused(denial, Denied);
+      return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
+    }
+    const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
+    const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
+    return new Unavailable(`${this.#asked} ${OUTCOMES[happened]}: ${said}`, facts);
+  }
+
+  get #asked() {
+    return `${this.#operation.method} ${this.#operation.path}`;
+  }
+
+  get #isInDoubt() {
+    return Boolean(this.#operation.once) && this.#happened !== "no";
+  }
+
+  /**
+   * True if a node has rejected the credentials, and no other node has shown that it might accept
+   * them. The call then ends without waiting for nodes that are down.
+   */
+  get #blamesCredentials() {
+    const isRejected = this.denials.size > 0 || this.#handshake !== undefined;
+    return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
+  }
+
+  /** @param {Happened} happened */
+  #suspect(happened) {
+    const isWrite = this.#operation.method !== "GET";
+    if (isWrite && happened !== "no" && this.#happened !== "yes") this.#happened = happened;
+  }
+
+  /** @param {Peer} node @param {Answer} answer */
+  #recordRejection(node, answer) {
+    // A success without metadata may be the response of a node, damaged on its way.
+    if (answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
+    if ([401, 403].includes(answer.status) && !answer.isForeign) this.denials.set(node, answer);
+    else if (answer.status === 507) this.#full ??= answer;
+    else throw this.#refused(answer);
+  }
+
+  /** @param {Answer} answer */
+  #refused({ status, reason, detail }, Kind = Refused) {
+    return new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/answer.js
+//
+// Parses a response into its status, JSON members, metadata token and error text.
+// ------------------------------------------------------------------------------------------------
+
+/** A response. */
+class Answer {
+  /** @type {EventStream | undefined} The receiver must close it. */
+  stream;
+
+  /** @param {Response} response @param {string} text */
+  constructor(response, text) {
+    const members = parseObject(text);
+    this.status = response.status;
+    this.members = members ?? {};
+    this.texts = memberTexts(members ? text : "{}");
+    const metadata = this.texts.get("causal-metadata");
+    /** Is empty if the response has no metadata. */
+    this.token = metadata ? tokenOf(decode(metadata)) : "";
+    /** The body is not that of a node. */
+    this.isForeign = !this.token && !this.texts.has("error");
+    this.hasEcho = response.headers.has("Causal-Metadata");
+    this.reason = String(this.members.error ?? foreignReason(response));
+  }
+
+  get detail() {
+    if (this.members.detail) return String(this.members.detail);
+    const others = [...this.texts].filter(([name]) => name !== "error");
+    return others.map(([name, text]) => `${name}: ${text}`).join(", ");
+  }
+}
+
+/** @param {Response} response */
+function foreignReason(response) {
+  if (response.type === "opaqueredirect") return "a redirect, which is not followed";
+  return `${response.statusText} from a server that is not a causet node`.trim();
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/event-stream.js
+//
+// Reads and parses server-sent events, the format of a watch's response.
+// ------------------------------------------------------------------------------------------------
+
+/** @param {Response} response */
+function isEventStream({ status, headers }) {
+  return status === 200 && /^text\/event-stream\b/i.test(headers.get("Content-Type") ?? "");
+}
+
+/** @typedef {{name: string, id: string, data: string}} ServerEvent */
+
+/** The server-sent events of one open response. An event that is cut off is never returned. */
+class EventStream {
+  #reader;
+  #patience;
+  #silence;
+  #decoder = new TextDecoder();
+  #partialLine = "";
+  #followsCr = false;
+  #name = "";
+  #id = "";
+  /** @type {string[]} */
+  #data = [];
+  /** @type {ServerEvent[]} Complete events, with the next one last. */
+  #received = [];
+  /** True once the node has ended the stream in good order. */
+  hasEndedCleanly = false;
+
+  /** @param {ReadableStream<Uint8Array>} body @param {Patience} patience @param {number} silence */
+  constructor(body, patience, silence) {
+    this.#reader = body.getReader();
+    this.#patience = patience;
+    this.#silence = silence;
+  }
+
+  /** Returns the next event, or null if the stream has ended, broken or fallen silent. */
+  async next() {
+    while (this.#received.length === 0) {
+      const chunk = await this.#read();
+      if (!chunk) return null;
+      this.#received = this.#parse(this.#decoder.decode(chunk, { stream: true })).reverse();
+    }
+    return this.#received.pop() ?? null;
+  }
+
+  close() {
+    this.#patience.cutOff();
+  }
+
+  async #read() {
+    // The time that the program spends between two reads is not the node's silence.
+    this.#patience.restart(this.#silence);
+    try {
+      const { done, value } = await this.#reader.read();
+      this.hasEndedCleanly = done;
+      return value;
+    } catch {
+      return undefined;
+    } finally {
+      this.#patience.pause();
+    }
+  }
+
+  /**
+   * Returns the events that this text completes.
+   * @param {string} text
+   */
+  #parse(text) {
+    const lines = text.slice(this.#followsCr && text[0] === "\n" ? 1 : 0).split(/\r\n|\r|\n/);
+    this.#followsCr = text.endsWith("\r");
+    lines[0] = this.#partialLine + lines[0];
+    this.#partialLine = lines.pop() ?? "";
+    return lines.flatMap((line) => (line ? this.#addField(line) : this.#endEvent()));
+  }
+
+  /** @param {string} line */
+  #addField(line) {
+    const [field] = line.split(":", 1);
+    const value = line.slice(field.length + 1).replace(/^ /, "");
+    if (field === "data") this.#data.push(value);
+    else if (field === "event") this.#name = value;
+    else if (field === "id") this.#id = value;
+    return [];
+  }
+
+  #endEvent() {
+    const event = { name: this.#name, id: this.#id, data: this.#data.join("\n") };
+    [this.#name, this.#data] = ["", []];
+    return event.data ? [event] : [];
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/time.js
+//
+// The monotonic clock, and waits that an `AbortSignal` can end.
+// ------------------------------------------------------------------------------------------------
 
 function now() {
   return performance.now() / 1000;
@@ -368,6 +910,28 @@ async function sleep(seconds, signal) {
     clearTimeout(timer);
   }
 }
+
+// ------------------------------------------------------------------------------------------------
+// src/patience.js
+//
+// The timeout of one request, which follows the progress of its upload and its response.
+// ------------------------------------------------------------------------------------------------
+
+/** Sent bytes are assumed to reach the node at 1 Mbit/s. `fetch` reports no upload progress. */
+const UPLOAD_BYTES_PER_S = 125_000;
+/** A slower response is abandoned if another node is left to try. */
+const RESPONSE_BYTES_PER_S = 8_000;
+/** A timer that is later than this shows that the program was busy or suspended. */
+const TIMER_SLACK = 0.1;
+
+/**
+ * The limits of one attempt.
+ * @typedef {object} Limits
+ * @property {number} step The longest silence.
+ * @property {number} deadline The end of the whole call, by `now`.
+ * @property {boolean} hasAlternative The call has yet to try another node, and must leave it time.
+ * @property {AbortSignal} [signal]
+ */
 
 /**
  * Aborts one request when its node has been silent for too long, or its call is aborted.
@@ -448,72 +1012,10 @@ class Patience {
 }
 
 // ------------------------------------------------------------------------------------------------
-// Access tokens
-// ------------------------------------------------------------------------------------------------
-
-/**
- * Returns the `Authorization` header for a token that may have padding and a leading `Bearer`.
- * No error shows the token.
- * @param {unknown} token
- */
-function authorization(token) {
-  if (typeof token !== "string") throw new TypeError(`the token is a string, not ${typeof token}`);
-  const bare = token.trim().replace(/^bearer(\s+|$)/i, "");
-  if (!/^[!-~]+$/.test(bare)) throw new TypeError("the token is one word of visible ASCII");
-  return `Bearer ${bare}`;
-}
-
-/**
- * Supplies the `Authorization` header, which is empty if there is no access token.
- *
- * A function may return a new token before the nodes know it, or read a half-written file. The
- * source therefore remembers the last token that a node accepted.
- */
-class TokenSource {
-  #read;
-  #latest = "";
-  #accepted = "";
-
-  /** @param {import("./causet.js").SessionOptions["token"]} token */
-  constructor(token = null) {
-    if (typeof token === "function") {
-      this.#read = token;
-      // The first token can stand in if the function fails later. Errors are left to the calls.
-      this.candidates().catch(() => null);
-    } else if (token !== null) {
-      this.#latest = authorization(token);
-    }
-  }
-
-  /** Returns the headers to try at a node, in order. */
-  async candidates() {
-    const read = this.#read;
-    try {
-      const token = read && (await read());
-      if (token === null) this.#latest = this.#accepted = "";
-      else if (read) this.#latest = authorization(token);
-    } catch (error) {
-      if (!this.#latest) throw error;
-    }
-    this.#accepted ||= this.#latest;
-    return [...new Set([this.#latest, this.#accepted])];
-  }
-
-  /**
-   * Records that a node has accepted this header.
-   * @param {string} header
-   */
-  confirm(header) {
-    // A late response to an older token must not bring that token back.
-    if (header === this.#latest) this.#accepted = header;
-  }
-}
-
-// ------------------------------------------------------------------------------------------------
-// Transport
+// src/runtime.js
 //
-// `fetch` sends no body with a GET, and takes no CA file. Node.js has modules that can do both.
-// They are looked up at run time, because browsers and bundlers would fail on an import.
+// Detects Node.js and supplies its modules. They are looked up at run time, because browsers and
+// bundlers would fail on an import.
 // ------------------------------------------------------------------------------------------------
 
 const PROCESS = Reflect.get(globalThis, "process");
@@ -522,198 +1024,16 @@ const IS_NODE_JS = Boolean(PROCESS?.versions?.node);
 /** Deno and Bun imitate the modules, and are not known to apply their TLS options. */
 const HAS_NODE_MODULES =
   IS_NODE_JS && "getBuiltinModule" in PROCESS && !PROCESS.versions.deno && !PROCESS.versions.bun;
-/** An idle connection is closed after this time, before its server is likely to close it. */
-const IDLE_MAX = 4;
-/** A system's whole bundle of certificates is a tenth of this. */
-const CA_FILE_MAX_BYTES = 4 * 1024 * 1024;
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[\s\w+/=]+-----END CERTIFICATE-----/g;
 
 /** @param {string} name @returns {any} */
 function nodeModule(name) {
   return PROCESS.getBuiltinModule(`node:${name}`);
 }
 
-/** The certificates to trust: the last valid contents of a PEM file. */
-class CaFile {
-  #path;
-  #text = "";
-  #context;
-
-  /** @param {string} path */
-  constructor(path) {
-    // A change of the working directory must not lose the file.
-    this.#path = nodeModule("path").resolve(wellFormed(path, "caFile"));
-    try {
-      this.#context = this.#load();
-    } catch (error) {
-      const { code, message } = /** @type {any} */ (error);
-      const name = /causet_\w{16}/.test(path) ? "(its name looks like a token)" : path;
-      throw new TypeError(`the CA file ${name} ${code ? `cannot be read: ${code}` : message}`);
-    }
-  }
-
-  /** Returns an agent of `node:https` that reads the file again for each new connection. */
-  agent() {
-    const [tls, { Agent }] = [nodeModule("tls"), nodeModule("https")];
-    const agent = new Agent({ keepAlive: true, timeout: IDLE_MAX * 1000 });
-    // Only the subjectAltName names a host, as in the other libraries.
-    const checkServerIdentity = (/** @type {string} */ host, /** @type {object} */ certificate) =>
-      tls.checkServerIdentity(host, { ...certificate, subject: {} });
-    // The agent's own method resumes TLS sessions, which would outlast a change of the file.
-    agent.createConnection = (/** @type {object} */ options) => {
-      const checks = { secureContext: this.#reload(), rejectUnauthorized: true };
-      return tls.connect({ ...options, ...checks, checkServerIdentity }).setNoDelay();
-    };
-    return agent;
-  }
-
-  #reload() {
-    try {
-      // A pipe is not read again, because that could block.
-      if (nodeModule("fs").statSync(this.#path).isFile()) this.#context = this.#load();
-    } catch {
-      // The file may be in the middle of its replacement.
-    }
-    return this.#context;
-  }
-
-  /** @returns {unknown} */
-  #load() {
-    const text = this.#read();
-    if (this.#context && text === this.#text) return this.#context;
-    const count = text.split("-----BEGIN CERTIFICATE-----").length - 1;
-    if (count === 0) throw new Error("has no certificate; expected PEM");
-    // Node.js would skip a damaged certificate without an error.
-    const ca = (text.match(CERTIFICATE) ?? []).filter(isCertificate);
-    if (ca.length < count) throw new Error("has an incomplete or damaged certificate");
-    // A certificate that is itself in the file needs no issuer.
-    const context = nodeModule("tls").createSecureContext({ ca, allowPartialTrustChain: true });
-    this.#text = text;
-    return context;
-  }
-
-  #read() {
-    const [fs, bytes] = [nodeModule("fs"), new Uint8Array(CA_FILE_MAX_BYTES + 1)];
-    const file = fs.openSync(this.#path);
-    let size = 0;
-    try {
-      for (let count = 1; count > 0 && size < bytes.length; size += count) {
-        count = fs.readSync(file, bytes.subarray(size));
-      }
-    } finally {
-      fs.closeSync(file);
-    }
-    if (size > CA_FILE_MAX_BYTES) throw new Error("is larger than 4 MiB");
-    // PEM is ASCII, so in UTF-16 of either byte order it is enough to drop the zero bytes.
-    return new TextDecoder().decode(bytes.subarray(0, size)).replaceAll("\0", "");
-  }
-}
-
-/** @param {string} pem */
-function isCertificate(pem) {
-  try {
-    return Boolean(new (nodeModule("crypto").X509Certificate)(pem));
-  } catch {
-    return false;
-  }
-}
-
-/**
- * Does the work of `fetch` with the modules of Node.js. It follows no redirect. An error has
- * `isUnsent` if the TLS handshake was not complete.
- * @param {string} url @param {RequestInit} init A body is a `Uint8Array`.
- * @param {unknown} agent @returns {Promise<Response>}
- */
-function nodeFetch(url, { method, headers, body, signal }, agent) {
-  return new Promise((resolve, reject) => {
-    const { request: start } = nodeModule(url.startsWith("https:") ? "https" : "http");
-    const request = start(url, { method, headers, agent });
-    request.setHeader("Cache-Control", "no-cache");
-    // Node.js gives the body of a GET or DELETE neither a length nor chunks by itself.
-    if (body instanceof Uint8Array) request.setHeader("Content-Length", body.length);
-    let isUnsent = true;
-    const fail = (/** @type {Error} */ error) => reject(Object.assign(error, { isUnsent }));
-    const send = () => {
-      isUnsent = false;
-      request.end(body);
-    };
-    request.on("error", fail);
-    const unlink = onAbort(signal ?? undefined, () => request.destroy(new Error("aborted")));
-    request.on("close", () => {
-      unlink();
-      fail(new Error("the connection was closed"));
-    });
-    request.on("socket", (/** @type {any} */ socket) => {
-      // A pending write would turn the error of a failed handshake into a bare EPROTO.
-      if (socket.secureConnecting) socket.once("secureConnect", send);
-      else send();
-    });
-    request.on("response", (/** @type {unknown} */ incoming) => {
-      try {
-        resolve(responseOf(incoming));
-      } catch (error) {
-        request.destroy(error);
-      }
-    });
-  });
-}
-
-/**
- * Throws if the status or a header is one that `Response` does not allow.
- * @param {any} incoming An `IncomingMessage` of Node.js.
- */
-function responseOf(incoming) {
-  const { statusCode: status, statusMessage: statusText, headers } = incoming;
-  if ([204, 205, 304].includes(status)) {
-    incoming.resume();
-    return new Response(null, { status, statusText, headers });
-  }
-  const chunks = incoming[Symbol.asyncIterator]();
-  const body = new ReadableStream({
-    async pull(controller) {
-      const { done, value } = await chunks.next();
-      if (done) controller.close();
-      else controller.enqueue(value);
-    },
-  });
-  return new Response(body, { status, statusText, headers });
-}
-
-/** Sends each request with `fetch` if that can do it, and otherwise with the modules of Node.js. */
-class Transport {
-  #fetch;
-  /** @type {unknown} Is present if HTTPS uses a CA file. */
-  #agent;
-
-  /** @param {import("./causet.js").SessionOptions} options @param {boolean} hasHttps */
-  constructor({ fetch: custom, caFile = null }, hasHttps) {
-    this.#fetch = custom;
-    // No request bypasses the program's own `fetch`, which may add credentials or a proxy.
-    this.sendsGetBody = HAS_NODE_MODULES && !custom;
-    if (caFile === null) return;
-    if (!HAS_NODE_MODULES) {
-      throw new TypeError("caFile needs Node.js 20.16 or later; fetch cannot take a CA file");
-    }
-    if (custom) throw new TypeError("a session takes caFile or fetch, not both");
-    if (hasHttps) this.#agent = new CaFile(caFile).agent();
-  }
-
-  get hasCaFile() {
-    return Boolean(this.#agent);
-  }
-
-  /** @param {string} url @param {RequestInit} init */
-  send(url, init) {
-    const agent = url.startsWith("https:") ? this.#agent : undefined;
-    if (agent || (init.method === "GET" && init.body)) return nodeFetch(url, init, agent);
-    // A browser's `fetch` throws if it is called as a method of another object.
-    const send = this.#fetch ?? fetch;
-    return send(url, init);
-  }
-}
-
 // ------------------------------------------------------------------------------------------------
-// Nodes
+// src/peer.js
+//
+// One request to one node: its headers, its timeout, and what its failure proves about a write.
 // ------------------------------------------------------------------------------------------------
 
 /** With less time left, a node is asked not to wait: its reason says more than a timeout. */
@@ -732,62 +1052,6 @@ const STREAM_SILENCE = 3;
  * @property {number} [replicas]
  * @property {boolean} [isStream] A response of server-sent events is left open.
  */
-
-/** A response. */
-class Answer {
-  /** @type {EventStream | undefined} The receiver must close it. */
-  stream;
-
-  /** @param {Response} response @param {string} text */
-  constructor(response, text) {
-    const members = parseObject(text);
-    this.status = response.status;
-    this.members = members ?? {};
-    this.texts = memberTexts(members ? text : "{}");
-    const metadata = this.texts.get("causal-metadata");
-    /** Is empty if the response has no metadata. */
-    this.token = metadata ? tokenOf(decode(metadata)) : "";
-    /** The body is not that of a node. */
-    this.isForeign = !this.token && !this.texts.has("error");
-    this.hasEcho = response.headers.has("Causal-Metadata");
-    this.reason = String(this.members.error ?? foreignReason(response));
-  }
-
-  get detail() {
-    if (this.members.detail) return String(this.members.detail);
-    const others = [...this.texts].filter(([name]) => name !== "error");
-    return others.map(([name, text]) => `${name}: ${text}`).join(", ");
-  }
-}
-
-/** @param {Response} response */
-function foreignReason(response) {
-  if (response.type === "opaqueredirect") return "a redirect, which is not followed";
-  return `${response.statusText} from a server that is not a causet node`.trim();
-}
-
-/**
- * Returns the URL of a node, without a final slash.
- * @param {string | URL} address @param {boolean} needsScheme
- */
-function baseUrl(address, needsScheme) {
-  const text = String(address).trim();
-  if (/^[^/]*(\/\/[^/]*)?@|causet_\w{32}/.test(text)) {
-    throw new TypeError("a node's address has a user name or a token; give the token separately");
-  }
-  const url = /^[^/]+:\d+(\/|$)/.test(text) ? `http://${text}` : text;
-  // A forgotten scheme must not mean plaintext.
-  if (needsScheme && url !== text) {
-    throw new TypeError(`a CA file was given, but ${text} has no scheme; write https://${text}`);
-  }
-  try {
-    if (/^https?:\/\/[^/?#][^?#]*$/i.test(url)) return new URL(url).href.replace(/\/+$/, "");
-  } catch {
-    // The error below says more than that of `URL`.
-  }
-  const expected = "HOST:PORT, or an http or https URL without a query";
-  throw new TypeError(`a node is ${expected}, not ${JSON.stringify(text)}`);
-}
 
 /**
  * Returns the cause and the remedy of a failed handshake, or null for any other error of Node.js.
@@ -972,147 +1236,18 @@ function judged(message, { status, headers }, answer) {
   throw new Failure(`${status} ${answer.reason}`, isSure ? "no" : "maybe", answer);
 }
 
-/** @param {Response} response */
-function isEventStream({ status, headers }) {
-  return status === 200 && /^text\/event-stream\b/i.test(headers.get("Content-Type") ?? "");
-}
-
-/** @typedef {{name: string, id: string, data: string}} ServerEvent */
-
-/** The server-sent events of one open response. An event that is cut off is never returned. */
-class EventStream {
-  #reader;
-  #patience;
-  #silence;
-  #decoder = new TextDecoder();
-  #partialLine = "";
-  #followsCr = false;
-  #name = "";
-  #id = "";
-  /** @type {string[]} */
-  #data = [];
-  /** @type {ServerEvent[]} Complete events, with the next one last. */
-  #received = [];
-  /** True once the node has ended the stream in good order. */
-  hasEndedCleanly = false;
-
-  /** @param {ReadableStream<Uint8Array>} body @param {Patience} patience @param {number} silence */
-  constructor(body, patience, silence) {
-    this.#reader = body.getReader();
-    this.#patience = patience;
-    this.#silence = silence;
-  }
-
-  /** Returns the next event, or null if the stream has ended, broken or fallen silent. */
-  async next() {
-    while (this.#received.length === 0) {
-      const chunk = await this.#read();
-      if (!chunk) return null;
-      this.#received = this.#parse(this.#decoder.decode(chunk, { stream: true })).reverse();
-    }
-    return this.#received.pop() ?? null;
-  }
-
-  close() {
-    this.#patience.cutOff();
-  }
-
-  async #read() {
-    // The time that the program spends between two reads is not the node's silence.
-    this.#patience.restart(this.#silence);
-    try {
-      const { done, value } = await this.#reader.read();
-      this.hasEndedCleanly = done;
-      return value;
-    } catch {
-      return undefined;
-    } finally {
-      this.#patience.pause();
-    }
-  }
-
-  /**
-   * Returns the events that this text completes.
-   * @param {string} text
-   */
-  #parse(text) {
-    const lines = text.slice(this.#followsCr && text[0] === "\n" ? 1 : 0).split(/\r\n|\r|\n/);
-    this.#followsCr = text.endsWith("\r");
-    lines[0] = this.#partialLine + lines[0];
-    this.#partialLine = lines.pop() ?? "";
-    return lines.flatMap((line) => (line ? this.#addField(line) : this.#endEvent()));
-  }
-
-  /** @param {string} line */
-  #addField(line) {
-    const [field] = line.split(":", 1);
-    const value = line.slice(field.length + 1).replace(/^ /, "");
-    if (field === "data") this.#data.push(value);
-    else if (field === "event") this.#name = value;
-    else if (field === "id") this.#id = value;
-    return [];
-  }
-
-  #endEvent() {
-    const event = { name: this.#name, id: this.#id, data: this.#data.join("\n") };
-    [this.#name, this.#data] = ["", []];
-    return event.data ? [event] : [];
-  }
-}
-
 // ------------------------------------------------------------------------------------------------
-// Attempts
+// src/route.js
 //
-// A node that gets no metadata serves the request anyway, possibly with old data. A response
-// therefore counts only if each channel that the request relied on is proven:
-//
-// - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
-// - A PUT cannot succeed without its body.
-// - In all other cases, a probe goes first. It has malformed content in the channel, which the node
-//   rejects with a known error only if the content arrives.
-//
-// A read can be repeated, so it hopes for the echo. A write does so only if the node's last
-// response had one.
+// Divides a request's metadata tokens between its header and its body, to get them past proxies.
 // ------------------------------------------------------------------------------------------------
 
-/** No node accepts a longer key, whatever its settings. */
-const KEY_MAX_CHARS = 1024;
-/** JSON that is neither metadata nor a request body. */
-const MALFORMED = "0";
-/** Metadata that is not the version of any key, present or absent. */
-const NO_VERSION = '{"stamp":1,"clocks":{}}';
 /** A node accepts a request head of 128 KiB. This leaves room for the longest keys. */
 const HEADER_MAX_BYTES = 96 * 1024;
 /** The header size after a failure. Many proxies limit a header, or the whole head, to 8 KiB. */
 const HEADER_MODEST_BYTES = 7 * 1024;
 
-/**
- * @typedef {object} Operation A request without its metadata.
- * @property {string} method
- * @property {string} path
- * @property {string} [fields] JSON members of the body, each followed by a comma.
- * @property {boolean} [once] The operation must not be applied twice.
- * @property {number} [replicas]
- */
-
 /** @typedef {{body: string[], header: string[]}} Envelope The body has at most one token. */
-/** @typedef {(added: Iterable<string>, covered?: string[]) => void} Learn */
-
-/** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
-class Needed {
-  /** @param {Iterable<string>} tokens @param {Learn} tellSession */
-  constructor(tokens, tellSession) {
-    this.tokens = new Set(tokens);
-    this.tellSession = tellSession;
-  }
-
-  /** @param {string[]} covered @param {Answer} answer */
-  replace(covered, { token }) {
-    for (const old of covered) this.tokens.delete(old);
-    this.tokens.add(token);
-    this.tellSession([token], covered);
-  }
-}
 
 /**
  * Decides where a request carries its tokens, given what one call has learned about the path to
@@ -1200,173 +1335,209 @@ class Route {
   }
 }
 
-/**
- * Returns an operation that changes nothing, with the same target and the same need of a grant.
- * A write becomes a write with `method`, under a condition that never holds.
- * @param {Operation} operation @param {string} method @returns {Operation}
- */
-function dryRun(operation, method) {
-  if (operation.method === "GET") return operation;
-  const value = method === "PUT" ? '"value":null,' : "";
-  return { method, path: operation.path, fields: `${value}"if-unchanged":${NO_VERSION},` };
-}
+// ------------------------------------------------------------------------------------------------
+// src/ca-file.js
+//
+// The `caFile` option: HTTPS connections that trust the certificates of a PEM file. Node.js only.
+// ------------------------------------------------------------------------------------------------
 
-/** @param {Operation} operation @param {Envelope} envelope @returns {Message} */
-function messageOf({ method, path, fields = "", replicas }, { body: [token], header }) {
-  const body = fields || token ? `{${fields}"causal-metadata":${token ?? null}}` : "";
-  return { method, path, body, metadata: header.join(), replicas };
-}
+/** An idle connection is closed after this time, before its server is likely to close it. */
+const IDLE_MAX = 4;
+/** A system's whole bundle of certificates is a tenth of this. */
+const CA_FILE_MAX_BYTES = 4 * 1024 * 1024;
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[\s\w+/=]+-----END CERTIFICATE-----/g;
 
-/** One attempt of a call at one node. */
-class Attempt {
-  #node;
-  #route;
-  #limits;
-  #needed;
+/** The certificates to trust: the last valid contents of a PEM file. */
+class CaFile {
+  #path;
+  #text = "";
+  #context;
 
-  /** @param {Peer} node @param {Route} route @param {Limits} limits @param {Needed} needed */
-  constructor(node, route, limits, needed) {
-    this.#node = node;
-    this.#route = route;
-    this.#limits = limits;
-    this.#needed = needed;
+  /** @param {string} path */
+  constructor(path) {
+    // A change of the working directory must not lose the file.
+    this.#path = nodeModule("path").resolve(wellFormed(path, "caFile"));
+    try {
+      this.#context = this.#load();
+    } catch (error) {
+      const { code, message } = /** @type {any} */ (error);
+      const name = /causet_\w{16}/.test(path) ? "(its name looks like a token)" : path;
+      throw new TypeError(`the CA file ${name} ${code ? `cannot be read: ${code}` : message}`);
+    }
   }
 
-  /** @param {Operation} operation */
-  async run(operation) {
-    if (operation.once) await this.#node.checkConnection(this.#limits);
-    while (true) {
-      const envelope = this.#pack(operation);
-      if (envelope.body.length + envelope.header.length < this.#needed.tokens.size) {
-        await harmless(this.#merge(operation));
-      } else {
-        const answer = await this.#exchange(operation, envelope);
-        if (answer) return answer;
+  /** Returns an agent of `node:https` that reads the file again for each new connection. */
+  agent() {
+    const [tls, { Agent }] = [nodeModule("tls"), nodeModule("https")];
+    const agent = new Agent({ keepAlive: true, timeout: IDLE_MAX * 1000 });
+    // Only the subjectAltName names a host, as in the other libraries.
+    const checkServerIdentity = (/** @type {string} */ host, /** @type {object} */ certificate) =>
+      tls.checkServerIdentity(host, { ...certificate, subject: {} });
+    // The agent's own method resumes TLS sessions, which would outlast a change of the file.
+    agent.createConnection = (/** @type {object} */ options) => {
+      const checks = { secureContext: this.#reload(), rejectUnauthorized: true };
+      return tls.connect({ ...options, ...checks, checkServerIdentity }).setNoDelay();
+    };
+    return agent;
+  }
+
+  #reload() {
+    try {
+      // A pipe is not read again, because that could block.
+      if (nodeModule("fs").statSync(this.#path).isFile()) this.#context = this.#load();
+    } catch {
+      // The file may be in the middle of its replacement.
+    }
+    return this.#context;
+  }
+
+  /** @returns {unknown} */
+  #load() {
+    const text = this.#read();
+    if (this.#context && text === this.#text) return this.#context;
+    const count = text.split("-----BEGIN CERTIFICATE-----").length - 1;
+    if (count === 0) throw new Error("has no certificate; expected PEM");
+    // Node.js would skip a damaged certificate without an error.
+    const ca = (text.match(CERTIFICATE) ?? []).filter(isCertificate);
+    if (ca.length < count) throw new Error("has an incomplete or damaged certificate");
+    // A certificate that is itself in the file needs no issuer.
+    const context = nodeModule("tls").createSecureContext({ ca, allowPartialTrustChain: true });
+    this.#text = text;
+    return context;
+  }
+
+  #read() {
+    const [fs, bytes] = [nodeModule("fs"), new Uint8Array(CA_FILE_MAX_BYTES + 1)];
+    const file = fs.openSync(this.#path);
+    let size = 0;
+    try {
+      for (let count = 1; count > 0 && size < bytes.length; size += count) {
+        count = fs.readSync(file, bytes.subarray(size));
       }
+    } finally {
+      fs.closeSync(file);
     }
+    if (size > CA_FILE_MAX_BYTES) throw new Error("is larger than 4 MiB");
+    // PEM is ASCII, so in UTF-16 of either byte order it is enough to drop the zero bytes.
+    return new TextDecoder().decode(bytes.subarray(0, size)).replaceAll("\0", "");
   }
+}
 
-  /** @param {Operation} operation */
-  #pack({ method, fields }) {
-    if (fields && !this.#route.carriesBody(method)) throw this.#route.obstacle(method);
-    return this.#route.pack(method, this.#needed.tokens);
-  }
-
-  /**
-   * Replaces several tokens by one: the metadata of a response covers every token of its request.
-   * @param {Operation} operation
-   */
-  async #merge(operation) {
-    try {
-      // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
-      await this.#mergeBy(dryRun(operation, "PUT"));
-    } catch (error) {
-      const isFull = error instanceof Rejected && error.answer.status === 507;
-      if (!isFull || operation.method !== "DELETE") throw error;
-      await this.#mergeBy(dryRun(operation, "DELETE"));
-    }
-  }
-
-  /** @param {Operation} operation */
-  async #mergeBy(operation) {
-    const envelope = this.#pack(operation);
-    if (envelope.body.length + envelope.header.length < 2) {
-      throw this.#route.obstacle(operation.method);
-    }
-    await this.#exchange(operation, envelope);
-  }
-
-  /**
-   * Returns null if nothing was applied, and more is now known about the route.
-   * @param {Operation} operation @param {Envelope} envelope
-   */
-  async #exchange(operation, envelope) {
-    try {
-      return await this.#probeAndSend(operation, envelope);
-    } catch (error) {
-      if (!(error instanceof Rejected) || envelope.header.length === 0) throw error;
-      const { status, isForeign } = error.answer;
-      if (status !== 431 && status !== 494 && !(status === 400 && isForeign)) throw error;
-      this.#route.headerRejected(envelope, status);
-      return null;
-    }
-  }
-
-  /** @param {Operation} operation @param {Envelope} envelope */
-  async #probeAndSend(operation, envelope) {
-    const message = messageOf(operation, envelope);
-    if (message.body && message.method !== "PUT" && !(await this.#bodyArrives(operation))) {
-      this.#route.bodiless.push(message.method);
-      return null;
-    }
-    const isRead = message.method === "GET";
-    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead);
-    if (message.metadata && !needsEcho && !(await this.#headerArrives(message))) {
-      this.#route.headerRemoved();
-      return null;
-    }
-    const answer = await this.#send(message);
-    if (message.metadata) this.#node.echoes = answer.hasEcho;
-    if (!needsEcho || answer.hasEcho) {
-      this.#needed.replace([...envelope.body, ...envelope.header], answer);
-    } else if (!isRead && answer.status < 300) {
-      // The write cannot be undone, but the session keeps the tokens of the header.
-      this.#needed.replace(envelope.body, answer);
-    } else {
-      return null;
-    }
-    return answer;
-  }
-
-  /** @param {Message} message */
-  #headerArrives({ method, path, metadata }) {
-    // A PUT without a value needs the grant to write, and cannot write.
-    const kind = method === "GET" ? { method } : { method: "PUT", body: "{}" };
-    const probe = { ...kind, path, metadata: `${metadata},${MALFORMED}` };
-    return this.#arrives(probe, "causal-metadata is malformed");
-  }
-
-  /** @param {Operation} operation A GET or DELETE. */
-  async #bodyArrives({ method, path, fields }) {
-    // Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
-    const suffix = method === "DELETE" ? "-".repeat(KEY_MAX_CHARS) : "";
-    const probe = { method, path: path + suffix, body: MALFORMED };
-    try {
-      return await this.#arrives(probe, "Request body is not a JSON object");
-    } catch (error) {
-      // Some proxies reject a body that others would drop.
-      if (error instanceof Rejected && this.#route.prefersBody && !fields) return false;
-      throw error;
-    }
-  }
-
-  /** @param {Message} probe @param {string} expectedError */
-  async #arrives(probe, expectedError) {
-    try {
-      await harmless(this.#send(probe));
-      return false;
-    } catch (error) {
-      if (!(error instanceof Rejected)) throw error;
-      if (error.answer.status !== 400 || error.answer.isForeign) throw error;
-      return error.answer.reason === expectedError;
-    }
-  }
-
-  /** @param {Message} message */
-  async #send(message) {
-    try {
-      const answer = await this.#node.ask(message, this.#limits);
-      if (!answer.token) throw new Rejected(answer);
-      return answer;
-    } catch (error) {
-      if (error instanceof Failure) this.#route.failed(error);
-      throw error;
-    }
+/** @param {string} pem */
+function isCertificate(pem) {
+  try {
+    return Boolean(new (nodeModule("crypto").X509Certificate)(pem));
+  } catch {
+    return false;
   }
 }
 
 // ------------------------------------------------------------------------------------------------
-// Failover
+// src/transport.js
+//
+// Sends one HTTP request.
+//
+// `fetch` sends no body with a GET, and takes no CA file. Node.js has modules that can do both.
+// ------------------------------------------------------------------------------------------------
+
+/**
+ * Does the work of `fetch` with the modules of Node.js. It follows no redirect. An error has
+ * `isUnsent` if the TLS handshake was not complete.
+ * @param {string} url @param {RequestInit} init A body is a `Uint8Array`.
+ * @param {unknown} agent @returns {Promise<Response>}
+ */
+function nodeFetch(url, { method, headers, body, signal }, agent) {
+  return new Promise((resolve, reject) => {
+    const { request: start } = nodeModule(url.startsWith("https:") ? "https" : "http");
+    const request = start(url, { method, headers, agent });
+    request.setHeader("Cache-Control", "no-cache");
+    // Node.js gives the body of a GET or DELETE neither a length nor chunks by itself.
+    if (body instanceof Uint8Array) request.setHeader("Content-Length", body.length);
+    let isUnsent = true;
+    const fail = (/** @type {Error} */ error) => reject(Object.assign(error, { isUnsent }));
+    const send = () => {
+      isUnsent = false;
+      request.end(body);
+    };
+    request.on("error", fail);
+    const unlink = onAbort(signal ?? undefined, () => request.destroy(new Error("aborted")));
+    request.on("close", () => {
+      unlink();
+      fail(new Error("the connection was closed"));
+    });
+    request.on("socket", (/** @type {any} */ socket) => {
+      // A pending write would turn the error of a failed handshake into a bare EPROTO.
+      if (socket.secureConnecting) socket.once("secureConnect", send);
+      else send();
+    });
+    request.on("response", (/** @type {unknown} */ incoming) => {
+      try {
+        resolve(responseOf(incoming));
+      } catch (error) {
+        request.destroy(error);
+      }
+    });
+  });
+}
+
+/**
+ * Throws if the status or a header is one that `Response` does not allow.
+ * @param {any} incoming An `IncomingMessage` of Node.js.
+ */
+function responseOf(incoming) {
+  const { statusCode: status, statusMessage: statusText, headers } = incoming;
+  if ([204, 205, 304].includes(status)) {
+    incoming.resume();
+    return new Response(null, { status, statusText, headers });
+  }
+  const chunks = incoming[Symbol.asyncIterator]();
+  const body = new ReadableStream({
+    async pull(controller) {
+      const { done, value } = await chunks.next();
+      if (done) controller.close();
+      else controller.enqueue(value);
+    },
+  });
+  return new Response(body, { status, statusText, headers });
+}
+
+/** Sends each request with `fetch` if that can do it, and otherwise with the modules of Node.js. */
+class Transport {
+  #fetch;
+  /** @type {unknown} Is present if HTTPS uses a CA file. */
+  #agent;
+
+  /** @param {import("./causet.js").SessionOptions} options @param {boolean} hasHttps */
+  constructor({ fetch: custom, caFile = null }, hasHttps) {
+    this.#fetch = custom;
+    // No request bypasses the program's own `fetch`, which may add credentials or a proxy.
+    this.sendsGetBody = HAS_NODE_MODULES && !custom;
+    if (caFile === null) return;
+    if (!HAS_NODE_MODULES) {
+      throw new TypeError("caFile needs Node.js 20.16 or later; fetch cannot take a CA file");
+    }
+    if (custom) throw new TypeError("a session takes caFile or fetch, not both");
+    if (hasHttps) this.#agent = new CaFile(caFile).agent();
+  }
+
+  get hasCaFile() {
+    return Boolean(this.#agent);
+  }
+
+  /** @param {string} url @param {RequestInit} init */
+  send(url, init) {
+    const agent = url.startsWith("https:") ? this.#agent : undefined;
+    if (agent || (init.method === "GET" && init.body)) return nodeFetch(url, init, agent);
+    // A browser's `fetch` throws if it is called as a method of another object.
+    const send = this.#fetch ?? fetch;
+    return send(url, init);
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/cluster.js
+//
+// Failover: one call at all nodes, in order of their health, until the deadline.
 // ------------------------------------------------------------------------------------------------
 
 /** An attempt is abandoned after this silence. It doubles whenever all nodes have timed out. */
@@ -1379,130 +1550,27 @@ const REST = 30;
 const PAUSE = 0.05;
 const PAUSE_MAX = 1;
 
-const OUTCOMES = {
-  no: "was not done",
-  maybe: "may have been done",
-  yes: "was done, but its answer is lost",
-};
-
-/** The failed attempts of one call. They decide which nodes are left, and which error ends it. */
-class Failures {
-  #operation;
-  #nodes;
-  /** @type {Happened} */
-  #happened = "no";
-  /** @type {Map<Peer, string>} The last outcome at each node that was tried. */
-  #said = new Map();
-  /** @type {Map<Peer, {answer: Answer, said: string}>} The last passing error of each node. */
-  #responses = new Map();
-  /** @type {Answer | undefined} */
-  #full;
-  /** @type {string | undefined} */
-  #handshake;
-  /** @type {Map<Peer, Answer>} */
-  denials = new Map();
-  /** @type {Set<Peer>} The nodes that the call need not try again. */
-  excluded = new Set();
-  timeouts = 0;
-
-  /** @param {Operation} operation @param {Peer[]} nodes */
-  constructor(operation, nodes) {
-    this.#operation = operation;
-    this.#nodes = nodes;
+/**
+ * Returns the URL of a node, without a final slash.
+ * @param {string | URL} address @param {boolean} needsScheme
+ */
+function baseUrl(address, needsScheme) {
+  const text = String(address).trim();
+  if (/^[^/]*(\/\/[^/]*)?@|causet_\w{32}/.test(text)) {
+    throw new TypeError("a node's address has a user name or a token; give the token separately");
   }
-
-  get isFinal() {
-    return this.#isInDoubt || this.excluded.size === this.#nodes.length || this.#blamesCredentials;
+  const url = /^[^/]+:\d+(\/|$)/.test(text) ? `http://${text}` : text;
+  // A forgotten scheme must not mean plaintext.
+  if (needsScheme && url !== text) {
+    throw new TypeError(`a CA file was given, but ${text} has no scheme; write https://${text}`);
   }
-
-  /** @param {Peer} node */
-  hasUntriedBesides(node) {
-    return this.#nodes.some((other) => other !== node && !this.#said.has(other));
+  try {
+    if (/^https?:\/\/[^/?#][^?#]*$/i.test(url)) return new URL(url).href.replace(/\/+$/, "");
+  } catch {
+    // The error below says more than that of `URL`.
   }
-
-  /**
-   * Records a failure that another attempt may not have.
-   * @param {Peer} node @param {Failure} failure @param {boolean} isLate The deadline has passed.
-   */
-  record(node, { message, answer, happened, isTimeout }, isLate) {
-    this.#suspect(happened);
-    if (isTimeout) this.timeouts++;
-    if (answer) {
-      this.#responses.set(node, { answer, said: message });
-      this.#said.set(node, message);
-    } else if (!isLate || !this.#said.has(node)) {
-      // An attempt that the deadline cut short says nothing new about the node.
-      const earlier = this.#responses.get(node);
-      this.#said.set(node, earlier ? `${earlier.said}, then ${message}` : message);
-    }
-  }
-
-  /**
-   * Records that the call need not try this node again. Throws if no other node could do better.
-   * @param {Peer} node @param {unknown} reason
-   */
-  exclude(node, reason) {
-    if (reason instanceof Rejected) this.#recordRejection(node, reason.answer);
-    else if (reason instanceof HandshakeFailed) {
-      this.#handshake ??= `no TLS connection to ${node.url}: ${reason.message}`;
-    } else if (!(reason instanceof Undeliverable)) throw reason;
-    this.excluded.add(node);
-    this.#responses.delete(node);
-    this.#said.set(node, reason.message);
-  }
-
-  /** Returns the error of a call that no node has served. */
-  error() {
-    const happened = this.#happened;
-    const answers = [...this.#responses.values()].map(({ answer }) => answer);
-    const refusal = this.#full ?? answers.find(({ status }) => status === 429);
-    if (refusal && !this.#isInDoubt) return this.#refused(refusal);
-    if (this.#blamesCredentials && !this.#isInDoubt) {
-      const [denial] = this.denials.values();
-      if (denial) return this.#refused(denial, Denied);
-      return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
-    }
-    const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
-    const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
-    return new Unavailable(`${this.#asked} ${OUTCOMES[happened]}: ${said}`, facts);
-  }
-
-  get #asked() {
-    return `${this.#operation.method} ${this.#operation.path}`;
-  }
-
-  get #isInDoubt() {
-    return Boolean(this.#operation.once) && this.#happened !== "no";
-  }
-
-  /**
-   * True if a node has rejected the credentials, and no other node has shown that it might accept
-   * them. The call then ends without waiting for nodes that are down.
-   */
-  get #blamesCredentials() {
-    const isRejected = this.denials.size > 0 || this.#handshake !== undefined;
-    return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
-  }
-
-  /** @param {Happened} happened */
-  #suspect(happened) {
-    const isWrite = this.#operation.method !== "GET";
-    if (isWrite && happened !== "no" && this.#happened !== "yes") this.#happened = happened;
-  }
-
-  /** @param {Peer} node @param {Answer} answer */
-  #recordRejection(node, answer) {
-    // A success without metadata may be the response of a node, damaged on its way.
-    if (answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
-    if ([401, 403].includes(answer.status) && !answer.isForeign) this.denials.set(node, answer);
-    else if (answer.status === 507) this.#full ??= answer;
-    else throw this.#refused(answer);
-  }
-
-  /** @param {Answer} answer */
-  #refused({ status, reason, detail }, Kind = Refused) {
-    return new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
-  }
+  const expected = "HOST:PORT, or an http or https URL without a query";
+  throw new TypeError(`a node is ${expected}, not ${JSON.stringify(text)}`);
 }
 
 /** Asks one node after another until one serves the call. */
@@ -1606,42 +1674,123 @@ class Cluster {
 }
 
 // ------------------------------------------------------------------------------------------------
-// Watches
+// src/node-choice.js
+//
+// Finds a better node for a watch whose node is cut off from other members.
 // ------------------------------------------------------------------------------------------------
 
-/** A stream that ends sooner counts as a failure of its node, and lengthens the next pause. */
-const STEADY_AFTER = 1;
-/** A smaller batch means more requests, and a larger one a larger session. */
-const MERGE_AFTER_TOKENS = 128;
 /** A single high count of unreachable owners may be a link that is being reopened. */
 const RISES_BEFORE_SURVEY = 2;
 /** It doubles after each survey, until the count is 0 again. */
 const SURVEY_PAUSE = 30;
 const SURVEY_PAUSE_MAX = 600;
 
-/** @typedef {{node: Peer, stream: EventStream, openedAt: number}} Connection */
+/**
+ * Decides when a watch leaves a node whose stream works but may be stale.
+ *
+ * `unreachable` is above 0 at an isolated node, but also at every node while one member is down.
+ * Only a survey of the other nodes' counts tells the two cases apart. It costs each node a resume,
+ * so it is repeated only if the count rises, or after a pause that grows.
+ */
+class NodeChoice {
+  #source;
+  /** The lowest count since the last survey began. */
+  #tolerated = 0;
+  /** The number of consecutive counts above the tolerated one. */
+  #rises = 0;
+  #pause = SURVEY_PAUSE;
+  #nextSurvey = 0;
+  /** @type {{counts?: Map<Peer, number>} | undefined} It has `counts` once it is complete. */
+  #survey;
+
+  /** @param {WatchSource} source */
+  constructor(source) {
+    this.#source = source;
+  }
+
+  /**
+   * Returns the nodes to move to, best first. The stream is read while a survey runs.
+   * @param {Peer} node @param {import("./causet.js").SyncedEvent} synced
+   */
+  review(node, { unreachable, cursor }) {
+    if (!this.#survey && this.#isSurveyDue(unreachable)) {
+      const survey = (this.#survey = {});
+      this.#source.survey(node, cursor).then((counts) => Object.assign(survey, { counts }));
+    }
+    const counts = this.#survey?.counts;
+    if (!counts) return [];
+    this.#survey = undefined;
+    const better = [...counts].filter(([other, count]) => other !== node && count < unreachable);
+    return better.sort((a, b) => a[1] - b[1]).map(([other]) => other);
+  }
+
+  /** @param {number} unreachable */
+  #isSurveyDue(unreachable) {
+    this.#rises = unreachable > this.#tolerated ? this.#rises + 1 : 0;
+    this.#tolerated = Math.min(this.#tolerated, unreachable);
+    if (unreachable === 0) this.#pause = SURVEY_PAUSE;
+    const isPauseOver = this.#tolerated > 0 && now() >= this.#nextSurvey;
+    if (this.#rises < RISES_BEFORE_SURVEY && !isPauseOver) return false;
+    [this.#tolerated, this.#rises, this.#nextSurvey] = [unreachable, 0, now() + this.#pause];
+    this.#pause = Math.min(2 * this.#pause, SURVEY_PAUSE_MAX);
+    return true;
+  }
+}
+
+// ------------------------------------------------------------------------------------------------
+// src/watch-metadata.js
+//
+// Carries the metadata of a watch's events into its session.
+// ------------------------------------------------------------------------------------------------
+
+/** A smaller batch means more requests, and a larger one a larger session. */
+const MERGE_AFTER_TOKENS = 128;
 
 /**
- * Returns null for an unknown type. Throws for a malformed event: skipping it could lose a change.
- * @param {ServerEvent} event @returns {WatchEvent | null}
+ * Adds the metadata of a watch's events to its session, and keeps that metadata small.
+ *
+ * Only a node can merge tokens, so a session that makes no calls would collect them without limit.
+ * A background read merges them in batches. It carries only the watch's tokens, because the
+ * session's others may name a write that no node can serve.
  */
-function decodeEvent({ name: type, id: cursor, data }) {
-  if (type !== "reset" && type !== "put" && type !== "delete" && type !== "synced") return null;
-  const malformed = () => new CausetError(`the watch received a malformed ${type} event`);
-  const members = parseObject(data);
-  if (!members || !cursor) throw malformed();
-  if (type === "reset") return { type, cursor };
-  if (type === "synced") {
-    if (!Number.isInteger(members.unreachable)) throw malformed();
-    return { type, unreachable: members.unreachable, cursor };
+class WatchMetadata {
+  #source;
+  #learn;
+  /** @type {Set<string>} */
+  #unmerged = new Set();
+  #addedSinceMerge = 0;
+  #isMerging = false;
+
+  /** @param {WatchSource} source @param {Learn} learn */
+  constructor(source, learn) {
+    this.#source = source;
+    this.#learn = learn;
   }
-  const [key, texts] = [members.key, memberTexts(data)];
-  const [metadata, text] = [texts.get("causal-metadata"), texts.get("value")];
-  if (typeof key !== "string" || !metadata?.startsWith("{")) throw malformed();
-  const change = { key, version: tokenOf(decode(metadata)), cursor };
-  if (type === "delete" || !text) return { type, ...change };
-  return withContent({ type: /** @type {"put"} */ (type), ...change }, text);
+
+  /** @param {string} token */
+  add(token) {
+    this.#learn([token]);
+    this.#unmerged.add(token);
+    this.#addedSinceMerge++;
+  }
+
+  async mergeIfDue() {
+    if (this.#addedSinceMerge < MERGE_AFTER_TOKENS || this.#isMerging) return;
+    const needed = new Needed(this.#unmerged, this.#learn);
+    [this.#unmerged, this.#addedSinceMerge, this.#isMerging] = [new Set(), 0, true];
+    await this.#source.merge(needed);
+    for (const token of needed.tokens) this.#unmerged.add(token);
+    this.#isMerging = false;
+  }
 }
+
+// ------------------------------------------------------------------------------------------------
+// src/watch-source.js
+//
+// The requests that a watch sends to the cluster.
+// ------------------------------------------------------------------------------------------------
+
+/** @typedef {{node: Peer, stream: EventStream, openedAt: number}} Connection */
 
 /** The requests of one watch. They open its streams, survey other nodes and merge its metadata. */
 class WatchSource {
@@ -1749,94 +1898,35 @@ async function firstCount(stream) {
   return typeof count === "number" ? count : null;
 }
 
-/**
- * Adds the metadata of a watch's events to its session, and keeps that metadata small.
- *
- * Only a node can merge tokens, so a session that makes no calls would collect them without limit.
- * A background read merges them in batches. It carries only the watch's tokens, because the
- * session's others may name a write that no node can serve.
- */
-class WatchMetadata {
-  #source;
-  #learn;
-  /** @type {Set<string>} */
-  #unmerged = new Set();
-  #addedSinceMerge = 0;
-  #isMerging = false;
+// ------------------------------------------------------------------------------------------------
+// src/watch.js
+//
+// The iterator that `Session.watch` returns. It decodes events and resumes a stream that has ended.
+// ------------------------------------------------------------------------------------------------
 
-  /** @param {WatchSource} source @param {Learn} learn */
-  constructor(source, learn) {
-    this.#source = source;
-    this.#learn = learn;
-  }
-
-  /** @param {string} token */
-  add(token) {
-    this.#learn([token]);
-    this.#unmerged.add(token);
-    this.#addedSinceMerge++;
-  }
-
-  async mergeIfDue() {
-    if (this.#addedSinceMerge < MERGE_AFTER_TOKENS || this.#isMerging) return;
-    const needed = new Needed(this.#unmerged, this.#learn);
-    [this.#unmerged, this.#addedSinceMerge, this.#isMerging] = [new Set(), 0, true];
-    await this.#source.merge(needed);
-    for (const token of needed.tokens) this.#unmerged.add(token);
-    this.#isMerging = false;
-  }
-}
+/** A stream that ends sooner counts as a failure of its node, and lengthens the next pause. */
+const STEADY_AFTER = 1;
 
 /**
- * Decides when a watch leaves a node whose stream works but may be stale.
- *
- * `unreachable` is above 0 at an isolated node, but also at every node while one member is down.
- * Only a survey of the other nodes' counts tells the two cases apart. It costs each node a resume,
- * so it is repeated only if the count rises, or after a pause that grows.
+ * Returns null for an unknown type. Throws for a malformed event: skipping it could lose a change.
+ * @param {ServerEvent} event @returns {WatchEvent | null}
  */
-class NodeChoice {
-  #source;
-  /** The lowest count since the last survey began. */
-  #tolerated = 0;
-  /** The number of consecutive counts above the tolerated one. */
-  #rises = 0;
-  #pause = SURVEY_PAUSE;
-  #nextSurvey = 0;
-  /** @type {{counts?: Map<Peer, number>} | undefined} It has `counts` once it is complete. */
-  #survey;
-
-  /** @param {WatchSource} source */
-  constructor(source) {
-    this.#source = source;
+function decodeEvent({ name: type, id: cursor, data }) {
+  if (type !== "reset" && type !== "put" && type !== "delete" && type !== "synced") return null;
+  const malformed = () => new CausetError(`the watch received a malformed ${type} event`);
+  const members = parseObject(data);
+  if (!members || !cursor) throw malformed();
+  if (type === "reset") return { type, cursor };
+  if (type === "synced") {
+    if (!Number.isInteger(members.unreachable)) throw malformed();
+    return { type, unreachable: members.unreachable, cursor };
   }
-
-  /**
-   * Returns the nodes to move to, best first. The stream is read while a survey runs.
-   * @param {Peer} node @param {import("./causet.js").SyncedEvent} synced
-   */
-  review(node, { unreachable, cursor }) {
-    if (!this.#survey && this.#isSurveyDue(unreachable)) {
-      const survey = (this.#survey = {});
-      this.#source.survey(node, cursor).then((counts) => Object.assign(survey, { counts }));
-    }
-    const counts = this.#survey?.counts;
-    if (!counts) return [];
-    this.#survey = undefined;
-    const better = [...counts].filter(([other, count]) => other !== node && count < unreachable);
-    return better.sort((a, b) => a[1] - b[1]).map(([other]) => other);
-  }
-
-  /** @param {number} unreachable */
-  #isSurveyDue(unreachable) {
-    this.#rises = unreachable > this.#tolerated ? this.#rises + 1 : 0;
-    this.#tolerated = Math.min(this.#tolerated, unreachable);
-    if (unreachable === 0) this.#pause = SURVEY_PAUSE;
-    const isPauseOver = this.#tolerated > 0 && now() >= this.#nextSurvey;
-    if (this.#rises < RISES_BEFORE_SURVEY && !isPauseOver) return false;
-    [this.#tolerated, this.#rises, this.#nextSurvey] = [unreachable, 0, now() + this.#pause];
-    this.#pause = Math.min(2 * this.#pause, SURVEY_PAUSE_MAX);
-    return true;
-  }
+  const [key, texts] = [members.key, memberTexts(data)];
+  const [metadata, text] = [texts.get("causal-metadata"), texts.get("value")];
+  if (typeof key !== "string" || !metadata?.startsWith("{")) throw malformed();
+  const change = { key, version: tokenOf(decode(metadata)), cursor };
+  if (type === "delete" || !text) return { type, ...change };
+  return withContent({ type: /** @type {"put"} */ (type), ...change }, text);
 }
 
 /**
@@ -1970,12 +2060,14 @@ class Watch {
 }
 
 // ------------------------------------------------------------------------------------------------
-// Sessions
+// src/session.js
+//
+// The interface: a session's reads, writes, lists and watches, and the metadata that orders them.
 // ------------------------------------------------------------------------------------------------
 
 const PAGE_MAX_KEYS = 1000;
 
-export const ABSENT = null;
+const ABSENT = null;
 
 /** @param {string} key */
 function keyPath(key) {
@@ -2012,7 +2104,7 @@ function tokensOf(metadata) {
   return list.map(tokenOf);
 }
 
-export class Session {
+class Session {
   #cluster;
   /**
    * There is more than one token after calls that overlapped, events of a watch, and merges. A
@@ -2152,3 +2244,16 @@ function checkedOptions(options) {
   if (typeof options !== "object") throw new TypeError("the argument is an object: { prefix }");
   return options;
 }
+
+export {
+  ABSENT,
+  CausetError,
+  Denied,
+  KeyChanged,
+  RawJson,
+  Refused,
+  Session,
+  TlsError,
+  Unavailable,
+  Undecodable,
+};

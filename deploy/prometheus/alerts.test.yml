@@ -296,3 +296,61 @@ tests:
       - expr: *firing
         eval_time: 30m
         exp_samples: [{labels: '{alertname="CausetTombstonesCrowded",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_deletes_dropped{job="causet-well",instance="a"}', values: 0x30}
+      - {series: 'causet_deletes_dropped{job="causet-ill",instance="a"}', values: 1x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetDeletesDropped",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_member_away{job="causet-well",instance="a",member="b"}', values: 1x10 stale}
+      - {series: 'causet_member_away{job="causet-ill",instance="a",member="b"}', values: 1x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetMemberAway",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_disk_hung{job="causet-well",instance="a"}', values: 0x30}
+      - {series: 'causet_disk_hung{job="causet-ill",instance="a"}', values: 0x29 1}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetDiskHung",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_slots_uncopied{job="causet-well",instance="a"}', values: 0x20 900-90x9}
+      - {series: 'causet_slots_uncopied{job="causet-ill",instance="a"}', values: 900x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetCopyUnfinished",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_store_full{job="causet-well",instance="a"}', values: 0x30}
+      - {series: 'causet_store_full{job="causet-ill",instance="a"}', values: 1x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetStoreFull",job="causet-ill"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - {series: 'causet_store_bytes{job="causet-well",instance="a"}', values: 150x30}
+      - {series: 'causet_store_bytes{job="causet-ill",instance="a"}', values: 150x30}
+      - {series: 'causet_store_owned_bytes{job="causet-well",instance="a"}', values: 79x30}
+      - {series: 'causet_store_owned_bytes{job="causet-ill",instance="a"}', values: 81x30}
+      - {series: 'causet_limit{job="causet-well",instance="a",name="store-max-bytes"}', values: 100x30}
+      - {series: 'causet_limit{job="causet-ill",instance="a",name="store-max-bytes"}', values: 100x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: [{labels: '{alertname="CausetStoreNearlyFull",job="causet-ill"}', value: 1}]

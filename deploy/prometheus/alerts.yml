@@ -39,6 +39,23 @@ groups:
             The cluster has waited for {{ $labels.member }} for 15 minutes, and keeps all tombstones
             meanwhile. Start it, or run `causet forget` if it is gone for good.
 
+      - alert: CausetMemberAway
+        expr: max by (job, member) (causet_member_away) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The cluster has stopped waiting for {{ $labels.member }}, and lacks the writes that only
+            it has. Start or reconnect it, or run `causet forget` if it is gone for good.
+
+      - alert: CausetDiskHung
+        expr: causet_disk_hung == 1
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The disk of {{ $labels.instance }} does not respond, so the node has left the cluster
+            and takes no writes. Check its volume and the kernel log.
+
       - alert: CausetRequestsFail
         expr: >-
           sum without (route, method, status) (rate(causet_http_requests_total{route=~"/kvs.*",status=~"5.."}[5m]))
@@ -145,6 +162,16 @@ groups:
             {{ $labels.instance }} and a peer held different values after the same writes. They
             repair that by themselves; please report it as a bug, with their logs.
 
+      # Raise the time if a shard takes longer to copy.
+      - alert: CausetCopyUnfinished
+        expr: causet_slots_uncopied > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has not copied all its keys after 15 minutes. Replace no other
+            node of its shard; `causet status` shows the progress, and whom it waits for.
+
       - alert: CausetMergeStuck
         expr: causet_merge_pending == 1
         for: 5m
@@ -216,13 +243,23 @@ groups:
 
   - name: causet-limits
     rules:
+      # Nodes before version 0.2 have only the second gauge.
       - alert: CausetStoreNearlyFull
-        expr: causet_store_bytes / ignoring (name) causet_limit{name="store-max-bytes"} > 0.8
+        expr: >-
+          (causet_store_owned_bytes or causet_store_bytes) / ignoring (name) causet_limit{name="store-max-bytes"} > 0.8
         labels: {severity: warning}
         annotations:
           summary: >-
             The store of {{ $labels.instance }} is over 80 % full, and PUT gets 507 at the limit.
             Delete keys, raise --store-max-bytes, or add a shard.
+
+      - alert: CausetStoreFull
+        expr: causet_store_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The store of {{ $labels.instance }} is full, so PUT gets 507. `causet status` says
+            whether keys or tombstones fill it.
 
       - alert: CausetDiskNearlyFull
         expr: >-
@@ -267,5 +304,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.instance }} has reached its limit of tombstones, and may soon forget a member
-            that is down. Start that member, or raise --tombstones-max.
+            The tombstones of {{ $labels.instance }} are over their budget. A majority soon forgets
+            the members that are down, but a minority fills up. Start or forget the members that
+            `causet status` names.
+
+      - alert: CausetDeletesDropped
+        expr: causet_deletes_dropped == 1
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has dropped deletes that it kept for a member that is away, so
+            deleted keys can return with that member. Run `causet status` before it returns.

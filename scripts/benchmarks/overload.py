@@ -113,9 +113,9 @@ class Rig:
 def filled_cluster(plan: Plan, rig: Rig, sheds: bool) -> Iterator[tuple[Cluster, Generator]]:
     """Three replicas, and a generator that spreads its connections over them."""
     cluster = Cluster(plan.causet, sync="interval" if rig.on_disk else None)
-    if not sheds:
+    if sheds:
         for replica in cluster.replicas:
-            replica.environment["CAUSET_QUEUE_MAX_MS"] = "0"
+            replica.environment["CAUSET_QUEUE_MAX_MS"] = "100"
     with contextlib.ExitStack() as stack:
         with confined(rig.node_cores):
             stack.enter_context(cluster)

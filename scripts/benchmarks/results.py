@@ -79,7 +79,7 @@ class Gauge(TypedDict):
 class Overload(TypedDict):
     """An open loop at `factor` times the sustainable rate. Each memory figure is that of the largest node."""
 
-    # False if `--queue-max-ms 0` has turned load shedding off.
+    # True if `--queue-max-ms 100` has turned load shedding on.
     sheds: bool
     on_disk: bool
     seconds: float

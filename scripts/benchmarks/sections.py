@@ -88,7 +88,7 @@ def overload_method(runs: list[Overload]) -> str:
     generator = f"has the other {'core' if others == 1 else f'{others} cores'}" if others else "shares it"
     return paragraph(
         f"Three replicas share one core, and the load generator {generator}. PUTs arrive on {runs[0]['connections']:,} connections, "
-        "spread over the replicas. The sustainable rate is that of a closed loop on as many connections for a minute, with `--queue-max-ms 0`. "
+        "spread over the replicas. The sustainable rate is that of a closed loop on as many connections for a minute. "
         "An open loop then offers a multiple of it, and ignores `Retry-After`. Latency counts from "
         "a request's intended start. A request is never sent if no connection becomes free for it before the end."
     )

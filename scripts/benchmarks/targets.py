@@ -84,7 +84,7 @@ def agreement(overload: Overload) -> str:
 
 def setting(overload: Overload) -> str:
     storage = "on disk" if overload["on_disk"] else "in memory"
-    return storage if overload["sheds"] else f"{storage}, `--queue-max-ms 0`"
+    return f"{storage}, `--queue-max-ms 100`" if overload["sheds"] else storage
 
 
 def of_overload(overload: Overload) -> Iterator[Verdict]:

@@ -21,7 +21,7 @@ use crate::core::replication::session::Announcement;
 use crate::core::wire::Heartbeat;
 use crate::core::wire::link::{ClusterTable, EncodedHeartbeat};
 use crate::messages::causality::RepairFetched;
-use crate::messages::lifecycle::Halt;
+use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, HeartbeatTick, LinkIdle, LinkRole,
@@ -103,6 +103,8 @@ pub struct Broadcaster {
     liveness: Arc<LivenessReport>,
     cadence: Cadence,
     has_left: bool,
+    /// True while the node keeps no links, so that its peers take it for down.
+    is_disk_hung: bool,
     parts: BroadcasterParts,
 }
 
@@ -116,12 +118,13 @@ impl Broadcaster {
             liveness: Arc::default(),
             cadence: Cadence::new(parts.cadence),
             has_left: false,
+            is_disk_hung: false,
             parts,
         }
     }
 
     /// Returns the link to `peer`, and starts it if necessary. Returns `None` before the first
-    /// heartbeat, after the goodbye, and for one guest too many.
+    /// heartbeat, after the goodbye, while the disk hangs, and for one guest too many.
     fn link_to(&mut self, peer: Address) -> Option<&mut RunningLink> {
         if !self.links.contains_key(&peer) {
             let guests = self.links.len().saturating_sub(self.roles.len());
@@ -130,7 +133,7 @@ impl Broadcaster {
                 heartbeat: self
                     .heartbeat
                     .clone()
-                    .filter(|_| has_room && !self.has_left)?,
+                    .filter(|_| has_room && !self.has_left && !self.is_disk_hung)?,
                 liveness: self.liveness.clone(),
                 stride: self.cadence.stride(peer),
             };
@@ -188,6 +191,13 @@ impl Broadcaster {
         }
     }
 
+    fn stop_link(&mut self, peer: Address) {
+        if let Some(link) = self.links.remove(&peer) {
+            link.edges.halt.tell(Halt);
+            self.parts.metrics.drop_peer(&peer.to_string());
+        }
+    }
+
     fn edges(&self, peer: &Address) -> Option<&LinkEdges> {
         self.links.get(peer).map(|link| &link.edges)
     }
@@ -219,12 +229,23 @@ impl Handler<Mail<LinkIdle>> for Broadcaster {
 
     fn handle(&mut self, mail: Mail<LinkIdle>, _: &mut Context<Self>) {
         let peer = mail.open().peer;
-        if !self.roles.contains_key(&peer)
-            && let Some(link) = self.links.remove(&peer)
-        {
-            link.edges.halt.tell(Halt);
-            self.parts.metrics.drop_peer(&peer.to_string());
+        if !self.roles.contains_key(&peer) {
+            self.stop_link(peer);
         }
+    }
+}
+
+impl Handler<Mail<DiskStateChanged>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<DiskStateChanged>, _: &mut Context<Self>) {
+        self.is_disk_hung = mail.open().is_hung;
+        while self.is_disk_hung
+            && let Some((&peer, _)) = self.links.first_key_value()
+        {
+            self.stop_link(peer);
+        }
+        self.assign_roles();
     }
 }
 

@@ -25,6 +25,8 @@ mod repair;
 mod waiting;
 mod wall_time;
 mod watching;
+#[cfg(feature = "sim")]
+pub(crate) mod write_tap;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +49,7 @@ use crate::core::replication::replica::{
 };
 use crate::core::wire::ServingStatus;
 use crate::messages::causality::{AwaitCopies, ClientRefusal, ClientRequest, Drain, PersistTick};
-use crate::messages::lifecycle::Halt;
+use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use crate::messages::store::{
@@ -55,7 +57,7 @@ use crate::messages::store::{
     CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot,
     ReadSummary, ReleaseSlots,
 };
-use crate::messages::view::{BootstrapChanged, ForgetLongestDown, MapReady, ViewChanged};
+use crate::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use crate::metrics::{Metrics, as_gauge};
 use crate::time::{Uptime, WallClock};
 
@@ -131,9 +133,11 @@ pub struct CausalityEdges {
     /// Notifies `View` that a reshard has finished copying data, so the new shard map can become
     /// active.
     pub map_ready: Edge<MapReady>,
-    /// Asks `View` to stop waiting for a member that is down. It is sent when the tombstone limit
-    /// is reached and such a member blocks garbage collection.
-    pub forget_longest_down: Edge<ForgetLongestDown>,
+    /// Asks `View` to stop waiting for the members that are down. It is sent while the tombstones
+    /// are over their budget and such a member blocks garbage collection.
+    pub forget_down_members: Edge<ForgetDownMembers>,
+    /// Notifies `View` and `Broadcaster` when the disk hangs, and when it works again.
+    pub disk_state_changed: [Edge<DiskStateChanged>; 2],
 }
 
 /// The arguments of [`Causality::new`].
@@ -186,13 +190,11 @@ pub struct Causality {
     /// its initial copy of the data.
     reported_bootstrapped: bool,
     store_full: bool,
-    /// True while the store holds `tombstones-max` tombstones or more.
+    /// True while the tombstones are over their budget.
     tombstones_full: bool,
     /// The time at which the store became stuck at its tombstone limit, with a down member blocking
     /// garbage collection. `None` if the store is not stuck.
     tombstones_blocked_since: Option<Millis>,
-    /// The down member that blocks the collection of tombstones, as last reported in the metrics.
-    gc_blocker: Option<Member>,
     /// The members that the metrics currently show as down.
     down_members: BTreeSet<Member>,
     /// The peers to which this node pushes its writes.
@@ -247,7 +249,6 @@ impl Causality {
             store_full: false,
             tombstones_full: false,
             tombstones_blocked_since: None,
-            gc_blocker: None,
             down_members: BTreeSet::new(),
             shard_peers: Arc::default(),
             gc_horizon: Timestamp::ZERO,
@@ -284,12 +285,14 @@ impl Causality {
         self.persist_progress();
         self.start_repair();
         self.update_catch_up();
+        self.update_copy_gauges();
         self.send_heartbeat();
         let period = self.parts.config.heartbeat_ms;
         let period = match self.status() {
             ServingStatus::Starting => period / 2,
             _ => period,
         };
+        self.check_disk(period);
         let period = Duration::from_millis(period.max(1));
         ctx.run_later(period, Self::heartbeat_tick);
     }

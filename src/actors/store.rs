@@ -22,7 +22,9 @@ use self::watching::Watching;
 use crate::core::causality::metadata::read_token;
 use crate::core::causality::write::Version;
 use crate::core::id::timestamp::Timestamp;
-use crate::core::store::{ApplyOutcome, PageLimits, Store as VersionStore};
+use crate::core::store::{
+    ApplyOutcome, Collection, DeleteRetention, PageLimits, Store as VersionStore, StoreLimits,
+};
 use crate::core::watch::{FeedLimits, Feeds};
 use crate::core::wire::{Digest, RepairResponse};
 use crate::disk::Disk;
@@ -51,11 +53,8 @@ pub struct StoreParts {
     pub disk: Option<Rc<dyn Disk>>,
     /// The size limit of one repair page.
     pub page_limits: PageLimits,
-    /// The store reports itself full when it holds this many bytes or more.
-    pub bytes_max: u64,
-    /// The store notifies `Causality` when it holds this many tombstones or more. The cluster may
-    /// then forget (stop waiting for) members that are down.
-    pub tombstones_max: u64,
+    /// The limits on bytes and tombstones.
+    pub limits: StoreLimits,
     /// The limits of the feeds for watches.
     pub feed_limits: FeedLimits,
     /// The IDs of feeds and their readers count up from this. It must be far from the IDs of the
@@ -65,7 +64,7 @@ pub struct StoreParts {
     pub condition_confirmed: Edge<ConditionConfirmed>,
     /// To `Causality`: the store or its disk has become full, or has space again.
     pub store_full: Edge<StoreLimitCrossed>,
-    /// To `Causality`: the tombstone count has reached its limit, or has fallen below it.
+    /// To `Causality`: the tombstones have used up their budget, or are within it again.
     pub tombstones_full: Edge<TombstoneLimitCrossed>,
     /// To `Causality`: a checkpoint has been persisted.
     pub persisted: Edge<Persisted>,
@@ -123,19 +122,57 @@ impl Store {
         ctx.spawn(install);
     }
 
+    fn collect_garbage(&mut self, due: &CollectGarbage) {
+        let (versions, retention) = (&mut self.versions, due.delete_retention);
+        let handoff_keys = versions
+            .snapshot_of(&due.handoff_copies, Timestamp::ZERO)
+            .keys();
+        self.parts.metrics.handoff_keys.set(as_gauge(handoff_keys));
+        versions.set_owned_slots(&due.owned_slots);
+        versions.expire(due.expire_upto);
+        let collection = versions.collect_garbage(due.gc_horizon, retention, self.parts.limits);
+        versions.prune_dependencies(due.gc_horizon, &due.stable_watermark);
+        versions.retain_collected(&due.recent_writers);
+        self.report_collection(collection, retention);
+        // This also reports a disk that has filled up while a batch waits for room.
+        self.report_sizes();
+    }
+
+    fn report_collection(&self, collection: Collection, retention: DeleteRetention) {
+        let metrics = &self.parts.metrics;
+        metrics
+            .tombstones_collected
+            .inc_by(collection.tombstones as u64);
+        if retention == DeleteRetention::Unneeded {
+            metrics.deletes_dropped.set(0);
+        } else if collection.has_dropped_deletes && metrics.deletes_dropped.get() == 0 {
+            metrics.deletes_dropped.set(1);
+            log::warn!(
+                "dropping the oldest deletes for lack of room; keys that were written at a member \
+                 that is away may return with it"
+            );
+        }
+    }
+
     /// Updates the size gauges. Notifies `Causality` if the store has just reached its byte limit
     /// or tombstone limit, or has just fallen below one.
     fn report_sizes(&mut self) {
-        let summary = self.versions.summary();
-        self.parts.metrics.set_store(summary);
+        let (metrics, versions) = (&self.parts.metrics, &self.versions);
+        let store_full = versions.is_full(self.parts.limits);
         let disk_full = self.parts.disk.as_ref().is_some_and(|disk| disk.is_full());
-        self.parts.metrics.disk_full.set(i64::from(disk_full));
-        let full = disk_full || summary.bytes >= self.parts.bytes_max;
+        metrics.set_store(versions.summary());
+        metrics.owned_bytes.set(as_gauge(versions.owned_bytes()));
+        metrics
+            .tombstone_bytes
+            .set(as_gauge(versions.tombstone_bytes()));
+        metrics.store_full.set(i64::from(store_full));
+        metrics.disk_full.set(i64::from(disk_full));
+        let full = disk_full || store_full;
         if full != self.full {
             self.full = full;
             self.parts.store_full.tell(StoreLimitCrossed { full });
         }
-        let tombstones_full = summary.tombstones >= self.parts.tombstones_max;
+        let tombstones_full = versions.is_crowded(self.parts.limits);
         if tombstones_full != self.tombstones_full {
             self.tombstones_full = tombstones_full;
             self.parts.tombstones_full.tell(TombstoneLimitCrossed {
@@ -312,26 +349,7 @@ impl Handler<Mail<CollectGarbage>> for Store {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<CollectGarbage>, _: &mut Context<Self>) {
-        let CollectGarbage {
-            expire_upto,
-            recent_writers,
-            gc_horizon,
-            stable_watermark,
-            handoff_copies,
-        } = mail.open();
-        let handoff_keys = self
-            .versions
-            .snapshot_of(&handoff_copies, Timestamp::ZERO)
-            .keys();
-        self.parts.metrics.handoff_keys.set(as_gauge(handoff_keys));
-        self.versions.expire(expire_upto);
-        let collected = self.versions.collect_tombstones(gc_horizon) as u64;
-        self.versions
-            .prune_dependencies(gc_horizon, &stable_watermark);
-        self.versions.retain_collected(&recent_writers);
-        self.parts.metrics.tombstones_collected.inc_by(collected);
-        // This also reports a disk that has filled up while a batch waits for room.
-        self.report_sizes();
+        self.collect_garbage(&mail.open());
     }
 }
 

@@ -25,13 +25,13 @@ use crate::core::membership::view::{
     Membership, MembershipEffect, MembershipEvent, MembershipSnapshot, SenderState,
 };
 use crate::messages::causality::PeerReported;
-use crate::messages::lifecycle::Halt;
+use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail, Reply};
 use crate::messages::peers::{
     AnnounceLiveness, LinkChanged, LinksChanged, LivenessReported, ProbePeer,
 };
 use crate::messages::view::{
-    AddMember, BootstrapChanged, ChangeMap, ForgetLongestDown, Leave, MapLearned, MapReady,
+    AddMember, BootstrapChanged, ChangeMap, ForgetDownMembers, Leave, MapLearned, MapReady,
     ReadView, ReceiveHeartbeat, RemoveMember, SharedTopology, ViewChanged,
 };
 use crate::metrics::Metrics;
@@ -73,9 +73,9 @@ pub struct ViewParts {
 pub struct View {
     /// The peer list that was last sent to `Broadcaster`.
     sent_links: Option<LinksChanged>,
-    /// True if a round trip has changed since the topology was published. It waits for the next
-    /// tick, because the round trips of a busy machine change many times a second.
-    has_new_round_trips: bool,
+    /// True if a round trip or a zone may have changed since the topology was published. It waits
+    /// for the next tick, because the round trips of a busy machine change many times a second.
+    is_topology_outdated: bool,
     /// The earliest uptime for the next warning that the cluster cannot forget (stop waiting for)
     /// any down member.
     next_blocked_log_at: Millis,
@@ -90,7 +90,7 @@ impl View {
     pub fn new(parts: ViewParts) -> Self {
         Self {
             sent_links: None,
-            has_new_round_trips: false,
+            is_topology_outdated: false,
             next_blocked_log_at: 0,
             timer: None,
             parts,
@@ -109,7 +109,7 @@ impl View {
         effects.extend(self.parts.membership.forget_overdue(now, wall_ms));
         effects.extend(self.parts.membership.check_address_change(now, wall_ms));
         self.perform(effects, ctx);
-        if self.has_new_round_trips {
+        if self.is_topology_outdated {
             self.publish_topology();
         }
     }
@@ -146,7 +146,7 @@ impl View {
 
     /// Publishes the routing information if it has changed.
     fn publish_topology(&mut self) {
-        self.has_new_round_trips = false;
+        self.is_topology_outdated = false;
         let current = self.parts.membership.topology();
         if *self.parts.topology.get() != current {
             self.parts.topology.set(current);
@@ -251,16 +251,16 @@ impl Handler<Mail<ReceiveHeartbeat>> for View {
     }
 }
 
-impl Handler<Mail<ForgetLongestDown>> for View {
+impl Handler<Mail<ForgetDownMembers>> for View {
     type Result = ();
 
-    fn handle(&mut self, mail: Mail<ForgetLongestDown>, ctx: &mut Context<Self>) {
+    fn handle(&mut self, mail: Mail<ForgetDownMembers>, ctx: &mut Context<Self>) {
         let over_limit_ms = mail.open().over_limit_ms;
         let (now, wall_ms) = self.times();
         let effects = self
             .parts
             .membership
-            .forget_longest_down(over_limit_ms, now, wall_ms);
+            .forget_down_members(over_limit_ms, now, wall_ms);
         self.perform(effects, ctx);
     }
 }
@@ -272,6 +272,14 @@ impl Handler<Mail<BootstrapChanged>> for View {
         self.parts
             .membership
             .set_bootstrapped(mail.open().bootstrapped);
+    }
+}
+
+impl Handler<Mail<DiskStateChanged>> for View {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<DiskStateChanged>, _: &mut Context<Self>) {
+        self.parts.membership.set_disk_hung(mail.open().is_hung);
     }
 }
 
@@ -306,7 +314,7 @@ impl Handler<Mail<LinkChanged>> for View {
         let before = self.parts.membership.contact(peer);
         let effects = self.parts.membership.set_link(peer, status, now);
         self.perform(effects, ctx);
-        self.has_new_round_trips = true;
+        self.is_topology_outdated = true;
         if self.parts.membership.contact(peer) != before {
             self.publish_topology();
         }
@@ -319,6 +327,7 @@ impl Handler<Mail<LivenessReported>> for View {
     fn handle(&mut self, mail: Mail<LivenessReported>, _: &mut Context<Self>) {
         let LivenessReported { peer, report } = mail.open();
         self.parts.membership.set_report(peer, report);
+        self.is_topology_outdated = true;
     }
 }
 

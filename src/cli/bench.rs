@@ -8,14 +8,15 @@ use std::process::ExitCode;
 
 pub(super) use self::args::BenchArgs;
 use self::progress::ProgressLine;
-use super::node_args::{warn_of_exposure, with_hint};
-use super::output::{self, Colours, eprint_line};
+use super::node_args::warn_of_exposure;
+use super::output::{self, Colours};
 use super::signals::Signals;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
-use crate::admin_client::{Credentials, DenialKind};
-use crate::bench::{Api, Bench, BenchError, Outcome, Settings};
 use crate::prose::pluralize;
+use crate::terminal::eprint_line;
+use crate::tools::admin::{Credentials, DenialKind, with_hint};
+use crate::tools::bench::{Api, Bench, BenchError, Outcome, Settings};
 
 /// The files that the process needs besides its connections.
 const OTHER_FILES: u64 = 32;

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use causet_client::{Session, TlsConnector, TokenSource};
 
 use super::variables::Variables;
-use crate::admin_client::{Credentials, Endpoint};
 use crate::config::resembles_credential;
+use crate::tools::admin::{Credentials, Endpoint};
 
 const TOKEN_VARIABLE: &str = "CAUSET_TOKEN";
 const TOKEN_FILE_VARIABLE: &str = "CAUSET_TOKEN_FILE";

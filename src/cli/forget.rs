@@ -4,19 +4,20 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
-use super::node_args::{NodeArgs, Target};
-use super::output::eprint_line;
+use super::node_args::NodeArgs;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
-use crate::admin_client::{AdminError, Endpoint, ForgetOutcome};
 use crate::core::id::Address;
+use crate::terminal::eprint_line;
+use crate::tools::admin::{AdminError, ForgetOutcome, Target};
 
 /// Stop the cluster from waiting for a replica that is gone.
 ///
 /// While a replica is only down, the others wait for it: requests that depend on writes that only
 /// it has get 503, and the tombstones of deleted keys are kept for it. Once it is forgotten, no
 /// other replica waits for it. A replica that has been down for ten days is forgotten automatically
-/// if more than half of all members are up (see --forget-after-ms of `causet replica`).
+/// if more than half of all members are up (see --forget-after-ms of `causet replica`). It is then
+/// "away", and counts as down until it returns or you run this command.
 ///
 /// Forgetting destroys no data. Writes that only the forgotten replica has are missing until it
 /// returns; it then keeps its data and merges. To discard its writes, start it empty.
@@ -54,11 +55,10 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
         Ok(target) => target,
         Err(reason) => return fail(USAGE_ERROR, &reason),
     };
-    let up = match block_on(async { target.client().view(&target.node).await }) {
-        Ok(view) => view.contains(&address),
+    match block_on(describe(address, &target)) {
+        Ok(state) => eprint_line(&consequences(&state)),
         Err(reason) => return fail(FAILED, &reason),
-    };
-    eprint_line(&consequences(address, &target.node, up));
+    }
     if !args.yes && !confirm(address, &mut io::stdin().lock()) {
         return fail(FAILED, &"nothing was done");
     }
@@ -68,18 +68,31 @@ pub(super) fn run(args: &ForgetArgs, variables: &Variables) -> ExitCode {
     }
 }
 
-/// Describes the replica's current state, and what happens if the cluster stops waiting for it.
-fn consequences(address: Address, node: &Endpoint, up: bool) -> String {
-    let state = if up {
-        format!("{address} is up, as {node} sees it. It will stop serving clients.")
+/// Describes the replica's current state.
+async fn describe(address: Address, target: &Target) -> Result<String, AdminError> {
+    let (client, node) = (target.client(), &target.node);
+    if client.view(node).await?.contains(&address) {
+        return Ok(format!(
+            "{address} is up, as {node} sees it. It will stop serving clients."
+        ));
+    }
+    let status = client.status(node).await?;
+    let state = if status.member(address).is_some_and(|it| it.away) {
+        "it is away, and may be running beyond a partition"
     } else {
-        format!("{address} is not in the view of {node}: it is down, or was removed.")
+        "it is down, or was removed"
     };
+    Ok(format!("{address} is not in the view of {node}: {state}."))
+}
+
+/// Adds to a replica's `state` what happens if the cluster stops waiting for it.
+fn consequences(state: &str) -> String {
     format!(
         "{state} If you forget it:
 - No member waits for it any more. Its address is not called again until it calls, for example \
 after a restart, or until you run `causet view add` for it.
 - Writes that only it has are missing, and reported as \"lost\", until it returns.
+- A copy or a reshard that waits for it finishes without the keys that only it has.
 - When it returns, it keeps its data and merges. One of its writes can then undo a later delete \
 or expiry of the same key.
 - To discard its writes instead, start it empty."

@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::settings::RawParser;
 use super::variables::Variables;
 use super::{FAILED, block_on, fail, local_replica};
-use crate::admin_client::{AdminClient, AdminError};
 use crate::config::{RawSetting, SettingsError};
+use crate::tools::admin::{AdminClient, AdminError};
 
 /// The port on which the container image's replica listens by default.
 const DEFAULT_PORT: u16 = 8090;

@@ -1,44 +1,12 @@
-//! `causet import`: writes the keys of an export into a running cluster.
-//!
-//! The command reads its input twice. The first pass ([`check`]) refuses an incomplete export or a
-//! foreign format before any key is written, and finds repeated keys. The second pass ([`mod@write`])
-//! sends one PUT for each key. Both passes stream through the same stages:
-//!
-//! | stage | turns | into |
-//! |---|---|---|
-//! | [`input`] | a file or pipe, perhaps gzip or UTF-16 | UTF-8 text |
-//! | [`records`] | lines, arrays and etcd responses | single JSON objects |
-//! | [`entry`] | an object of causet, etcd or Consul | a key and its value, or a refusal |
+//! `causet import`: its arguments and exit codes.
 
-mod check;
-mod completeness;
-mod dry_run;
-mod entry;
-mod foreign;
-mod grants;
-mod input;
-mod limit;
-mod members;
-mod pending;
-mod probe;
-mod records;
-mod repeats;
-mod report;
-mod ticker;
-mod write;
-
-use std::fs::File;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use self::entry::Format;
-use self::input::Input;
-use self::pending::Pending;
-use self::report::Report;
-use super::node_args::{NodeArgs, Target, with_hint};
+use super::node_args::NodeArgs;
 use super::variables::Variables;
 use super::{FAILED, USAGE_ERROR, block_on, fail};
-use crate::admin_client::AdminError;
+use crate::tools::import::{self, Format, ImportOptions};
 
 /// Write an export of causet, etcd or Consul into a running cluster.
 ///
@@ -80,52 +48,17 @@ A token needs the grant write on the keys. Entries outside its prefixes are list
 Exit codes: 0 all lines were written, 1 some or all were not, 2 bad arguments.";
 
 pub(super) fn run(args: &ImportArgs, variables: &Variables) -> ExitCode {
+    let options = ImportOptions {
+        format: args.format,
+        dry_run: args.dry_run,
+        allow_incomplete: args.allow_incomplete,
+    };
     let target = block_on(args.node.choose(variables));
-    match target.and_then(|target| Ok((target, input::open(args.file.as_deref())?))) {
+    match target.and_then(|target| Ok((target, import::open(args.file.as_deref())?))) {
         Err(reason) => fail(USAGE_ERROR, &reason),
-        Ok((target, file)) => match block_on(import(&target, file, args)) {
+        Ok((target, file)) => match block_on(import::import(&target, file, options)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(reason) => fail(FAILED, &reason),
         },
     }
-}
-
-async fn import(target: &Target, file: File, args: &ImportArgs) -> Result<(), String> {
-    let mut report = Report::default();
-    let result = run_passes(target, file, args, &mut report).await;
-    report.print_totals(args.dry_run);
-    result.and_then(|()| report.verdict(args.dry_run))
-}
-
-async fn run_passes(
-    target: &Target,
-    file: File,
-    args: &ImportArgs,
-    report: &mut Report,
-) -> Result<(), String> {
-    // Without this check, a wrong address would only be reported after all retries.
-    let absence = match check_access(target).await {
-        Ok(()) => None,
-        Err(error) if args.dry_run && error.denial().is_none() => Some(error),
-        Err(error) => return Err(with_hint(&error)),
-    };
-    let mut input = Input::new(file)?;
-    let plan = check::check(&mut input, args)?;
-    if plan.is_blank {
-        return Err("the input has no lines".to_owned());
-    }
-    let pending = Pending::new(input.records()?, &plan, args.format);
-    if args.dry_run {
-        dry_run::predict_all(target, absence, pending, report).await?;
-    } else {
-        write::write_all(target, pending, report).await?;
-    }
-    input.check_unchanged()
-}
-
-/// Checks that the node is a replica and knows the token, before a pipe has been consumed.
-async fn check_access(target: &Target) -> Result<(), AdminError> {
-    let (client, node) = (target.client(), &target.node);
-    client.check_is_replica(node).await?;
-    client.check_credentials(node).await
 }

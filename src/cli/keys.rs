@@ -18,11 +18,13 @@ use serde_json::value::RawValue;
 use self::invocation::{Invocation, KeyError};
 use self::session_file::SessionFile;
 use super::credential_args::CredentialArgs;
-use super::node_args::{DEFAULT_NODE, NODE_HINT, NODE_VARIABLE};
-use super::output::{eprint_line, print};
+use super::node_args::{DEFAULT_NODE, NODE_VARIABLE};
+use super::output::print;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
-use crate::admin_client::{Denial, Endpoint, exposure_warning};
+use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
+use crate::terminal::{eprint_line, escape};
+use crate::tools::admin::NODE_HINT;
+use crate::tools::admin::{Denial, Endpoint, exposure_warning};
 
 /// The exit code if the key does not exist.
 const ABSENT: u8 = 3;

@@ -14,8 +14,8 @@ use serde::Serialize;
 use time::UtcDateTime;
 
 pub(super) use self::sink::LogSink;
-use super::escape;
 use crate::config::LogFormat;
+use crate::terminal::escape;
 
 /// The `target` of the events that belong to the process and to none of its modules.
 const PROCESS: &str = "causet";

@@ -9,9 +9,7 @@ mod cluster;
 mod credential_args;
 mod credentials;
 mod default_command;
-mod escape;
 mod export;
-mod export_format;
 mod exposure;
 mod forget;
 mod health;
@@ -23,7 +21,6 @@ mod manual;
 mod memory;
 mod node_args;
 mod output;
-mod progress;
 mod redact;
 mod replica;
 mod reshard;
@@ -47,6 +44,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 
 use self::output::OutputError;
 use self::variables::Variables;
+use crate::terminal::escape;
 
 /// The exit code of a command that failed.
 const FAILED: u8 = 1;

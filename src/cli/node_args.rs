@@ -4,18 +4,14 @@
 use std::time::Duration;
 
 use super::credential_args::CredentialArgs;
-use super::output::eprint_line;
 use super::redact;
 use super::variables::Variables;
-use crate::admin_client::{AdminClient, AdminError, Credentials, Endpoint};
+use crate::terminal::eprint_line;
+use crate::tools::admin::{AdminClient, Credentials, Endpoint, Target};
 
 /// The default URL of the first replica of `causet cluster`.
 pub(super) const DEFAULT_NODE: &str = "http://127.0.0.1:8090";
 pub(super) const NODE_VARIABLE: &str = "CAUSET_NODE";
-
-/// The advice to print after an error if the command cannot use the node that the user selected.
-pub(super) const NODE_HINT: &str =
-    "name a running replica with --node or CAUSET_NODE, or start some with causet cluster";
 
 /// The timeout of the health check that chooses among several nodes. A slower node is skipped. The
 /// check takes a lookup and up to three round trips, each of which may take 600 ms.
@@ -89,20 +85,6 @@ impl Candidates {
     }
 }
 
-/// The node that a command talks to, and the credentials for it.
-#[derive(Debug)]
-pub(super) struct Target {
-    pub(super) node: Endpoint,
-    pub(super) credentials: Credentials,
-}
-
-impl Target {
-    /// Returns a client with the credentials. It must stay within the current runtime.
-    pub(super) fn client(&self) -> AdminClient {
-        AdminClient::with_credentials(&self.credentials)
-    }
-}
-
 /// Parses the comma-separated value of `CAUSET_NODE`. The error names the first invalid entry.
 pub(super) fn parse_node_variable(text: &str) -> Result<Vec<Endpoint>, String> {
     let parts = text.split(',').map(str::trim);
@@ -115,15 +97,6 @@ pub(super) fn parse_node_variable(text: &str) -> Result<Vec<Endpoint>, String> {
             })
         })
         .collect()
-}
-
-/// Returns the message of `error`, followed by advice on how to select another node. A denial has
-/// its own advice.
-pub(super) fn with_hint(error: &AdminError) -> String {
-    match error.denial() {
-        Some(_) => error.to_string(),
-        None => format!("{error}; {NODE_HINT}"),
-    }
 }
 
 /// Prints the warning about a token on plain HTTP, if one is due.

@@ -7,8 +7,8 @@ use std::os::fd::AsFd;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
-use super::escape;
 use super::variables::Variables;
+use crate::terminal::escape;
 
 /// The reason why text did not reach standard output.
 #[derive(Debug, thiserror::Error)]
@@ -30,7 +30,7 @@ impl From<io::Error> for OutputError {
     }
 }
 
-/// Writes `text` to standard output and flushes it. The caller must [`escape`] any part that comes
+/// Writes `text` to standard output and flushes it. The caller must [`escape`](crate::terminal::escape) any part that comes
 /// from a user or a server.
 pub(super) fn print(text: &str) -> Result<(), OutputError> {
     let mut out = io::stdout().lock();
@@ -48,22 +48,6 @@ pub(super) async fn closed() {
         return;
     }
     std::future::pending::<()>().await;
-}
-
-/// Writes `line` and a line break to standard error, and ignores errors. Control characters are
-/// escaped, except line breaks, tabs, and a leading carriage return that overwrites a progress count.
-pub(super) fn eprint_line(line: &str) {
-    let (start, text) = line.split_at(usize::from(line.starts_with('\r')));
-    let _ = writeln!(io::stderr(), "{start}{}", escape::lines(text));
-}
-
-/// Returns standard input. If it is a terminal, first prints a hint that the command awaits input.
-pub(super) fn stdin_with_hint() -> io::Stdin {
-    let input = io::stdin();
-    if input.is_terminal() {
-        eprint_line("reading from the terminal; press Ctrl-D to finish");
-    }
-    input
 }
 
 /// The role of a piece of text, which determines its colour.
@@ -158,24 +142,6 @@ impl Table {
     }
 }
 
-/// Formats a size in binary units, such as `1.5 KiB` or `50 MiB`.
-pub(super) fn format_bytes(bytes: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut unit = 0;
-    let mut rest = bytes;
-    let mut tenths = 0;
-    while rest >= 1_024 && unit + 1 < UNITS.len() {
-        tenths = rest % 1_024 * 10 / 1_024;
-        rest /= 1_024;
-        unit += 1;
-    }
-    if unit == 0 || rest >= 10 {
-        format!("{rest} {}", UNITS[unit])
-    } else {
-        format!("{rest}.{tenths} {}", UNITS[unit])
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,18 +154,5 @@ mod tests {
         table.row(vec![cell("a long one"), cell(""), cell("")]);
         let expected = "NAME        KEYS\na           12\na long one\n";
         assert_eq!(table.text(Colours(false)), expected);
-    }
-
-    #[test]
-    fn sizes_are_formatted_for_people() {
-        for (bytes, expected) in [
-            (0, "0 B"),
-            (1_023, "1023 B"),
-            (1_536, "1.5 KiB"),
-            (50 << 20, "50 MiB"),
-            (5 << 30, "5.0 GiB"),
-        ] {
-            assert_eq!(format_bytes(bytes), expected);
-        }
     }
 }

@@ -6,21 +6,30 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::node_args::{NODE_HINT, NodeArgs, Target, with_hint};
-use super::output::eprint_line;
+use super::node_args::NodeArgs;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, escape, fail, succeed};
-use crate::admin_client::{AdminClient, AdminError, Endpoint};
+use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::core::id::Address;
 use crate::prose::pluralize;
 use crate::status::report::ClusterStatus;
 use crate::status::report::CopyProgress;
+use crate::terminal::{eprint_line, escape};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint};
+use crate::tools::admin::{NODE_HINT, Target, with_hint};
 
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Pairs of an error substring and advice. If a replica's error contains the substring, the command
 /// prints the advice after the error.
-const ADVICE: [(&str, &str); 5] = [
+const ADVICE: [(&str, &str); 7] = [
+    (
+        "A shard has no replica up",
+        "causet status names its replicas; start one, or forget them all to give up its keys",
+    ),
+    (
+        "Data does not fit",
+        "nothing was changed: delete keys, raise --store-max-bytes, or choose more shards",
+    ),
     (
         "Not enough nodes",
         "each shard needs two replicas in the view; see causet view",
@@ -47,7 +56,8 @@ const ADVICE: [(&str, &str); 5] = [
 ///
 /// The cluster keeps serving clients. Every shard needs two replicas in the view. A replica that is
 /// not in the view owns no shard afterwards, so check `causet view` first. The command reports
-/// which replicas are still copying keys, and ends when all have finished.
+/// which replicas it waits for, and ends when all have their keys. It is refused while a shard has
+/// no replica up, and if the data would not fit into fewer shards.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = RESHARD_AFTER_HELP)]
 pub(super) struct ReshardArgs {
@@ -167,7 +177,10 @@ async fn send_with_progress(
             "lost the connection to {node}: {cause}; the change may still complete, so check \
              causet shards; {NODE_HINT}"
         ),
-        AdminError::Unexpected { response, .. } => with_advice(response.summary()),
+        AdminError::Unexpected { response, .. } => with_advice(match response.detail() {
+            Some(detail) => format!("{}: {detail}", response.summary()),
+            None => response.summary(),
+        }),
         AdminError::Denied { .. } => error.to_string(),
     })
 }
@@ -187,7 +200,7 @@ fn with_advice(reason: String) -> String {
     }
 }
 
-/// Prints a line to standard error whenever the set of replicas that are copying keys changes.
+/// Prints a line to standard error whenever the change waits for something else.
 async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
     let mut last_line = String::new();
     loop {
@@ -195,7 +208,12 @@ async fn report_progress(client: &AdminClient, node: &Endpoint) -> Infallible {
         let Ok(status) = client.status(node).await else {
             continue;
         };
-        let line = CopyProgress::of(&status).to_string();
+        // A settled cluster has not begun the change, or has just finished it.
+        let line = if status.settled {
+            "waiting for all replicas in the view to respond".to_owned()
+        } else {
+            CopyProgress::of(&status).to_string()
+        };
         if line != last_line {
             eprint_line(&line);
             last_line = line;

@@ -4,12 +4,14 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
-use super::node_args::{NodeArgs, Target, with_hint};
+use super::node_args::NodeArgs;
 use super::output::{Colours, Table, Tone, print};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
-use crate::admin_client::AdminError;
+use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
 use crate::core::id::Address;
+use crate::terminal::escape;
+use crate::tools::admin::AdminError;
+use crate::tools::admin::{Target, with_hint};
 
 /// Print the shards, with their replicas and key counts
 #[derive(Debug, clap::Args)]

@@ -15,14 +15,16 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use self::render::LinkDetail;
-use super::node_args::{NodeArgs, warn_of_exposure, with_hint};
+use super::node_args::{NodeArgs, warn_of_exposure};
 use super::output::{Colours, print};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
+use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
 use crate::status::diagnosis::Diagnosis;
 use crate::status::json::as_json;
 use crate::status::snapshot::ClusterSnapshot;
+use crate::terminal::escape;
 use crate::time::{SystemClock, WallClock};
+use crate::tools::admin::with_hint;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The ANSI sequence that moves the cursor to the top left and clears the screen.
@@ -51,7 +53,9 @@ with \"warning:\" does not change that result. DELETES counts the tombstones tha
 replicas that may have missed a delete. STORE is the size of the keys and values, and MEMORY is \
 the resident memory of the process. MAX-RTT is the longest round trip from the replica to a peer, \
 and MAX-LAG is the longest time for which a peer has lacked one of the replica's writes. ENCRYPTED \
-counts the replica's links that the cluster secret encrypts.
+counts the replica's links that the cluster secret encrypts. COPIED counts the slots (parts of \
+the key space) of a replica that is still copying. A replica is away if the others have stopped \
+waiting for it by themselves; it counts as down.
 
 A token needs the grant monitor.
 

@@ -10,12 +10,13 @@ use std::process::ExitCode;
 use serde::Serialize;
 use serde_json::json;
 
-use super::output::{Colours, OutputError, Table, Tone, eprint_line};
+use super::output::{Colours, OutputError, Table, Tone};
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, escape, fail, succeed};
+use super::{FAILED, USAGE_ERROR, fail, succeed};
 use crate::config::{RawSetting, SettingSource};
 use crate::security::file::FileSource;
 use crate::security::tokens::{self, Grant, Grants, Token, Tokens};
+use crate::terminal::{eprint_line, escape};
 
 const FILE_FLAG: &str = "tokens-file";
 const FILE_VARIABLE: &str = "CAUSET_TOKENS_FILE";

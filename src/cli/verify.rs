@@ -8,13 +8,14 @@ use tokio::sync::oneshot;
 
 use super::credential_args::CredentialArgs;
 use super::node_args::{NODE_VARIABLE, parse_node_variable, warn_of_exposure};
-use super::output::{eprint_line, print};
+use super::output::print;
 use super::signals::Signals;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, escape, exit_after, fail};
-use crate::admin_client::Endpoint;
+use super::{FAILED, USAGE_ERROR, block_on, exit_after, fail};
 use crate::checker::{History, text};
-use crate::verify::{OPERATIONS_MAX, StartError, Verdict, VerifyPlan, verify};
+use crate::terminal::{eprint_line, escape};
+use crate::tools::admin::Endpoint;
+use crate::tools::verify::{OPERATIONS_MAX, StartError, Verdict, VerifyPlan, verify};
 
 /// Test a running cluster for causal consistency.
 ///

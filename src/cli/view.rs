@@ -2,11 +2,13 @@
 
 use std::process::ExitCode;
 
-use super::node_args::{NodeArgs, Target, with_hint};
+use super::node_args::NodeArgs;
 use super::variables::Variables;
-use super::{FAILED, USAGE_ERROR, block_on, escape, fail, succeed};
-use crate::admin_client::{AdminError, ViewOutcome};
+use super::{FAILED, USAGE_ERROR, block_on, fail, succeed};
 use crate::core::id::Address;
+use crate::terminal::escape;
+use crate::tools::admin::{AdminError, ViewOutcome};
+use crate::tools::admin::{Target, with_hint};
 
 /// Print the replicas that are considered up, or add or remove one
 #[derive(Debug, clap::Args)]

@@ -273,7 +273,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("bodies-max-bytes", "BODIES_MAX_BYTES", Bytes, 1..=1 << 40, Usize limits.bodies_max_bytes, "Most bytes of clients' request bodies held at once, with an equal budget for peers; further requests get 503"),
     number!("client-timeout-ms", "CLIENT_TIMEOUT_MS", Millis, 10..=DAY_MS, U64 limits.client_timeout_ms, "How long a client may take to send a request's head, and again its body"),
     number!("store-max-bytes", "STORE_MAX_BYTES", Bytes, 1..=1_024 * TEBIBYTE, U64 limits.store_max_bytes, "Most bytes of keys, values and their metadata; beyond this PUTs get 507"),
-    number!("tombstones-max", "TOMBSTONES_MAX", Count("deletes"), 1..=1_000 * MILLION, U64 limits.tombstones_max, "Most tombstones kept for members that are down; beyond this the member that has been down longest is forgotten, provided that more than half are up"),
+    number!("tombstones-max", "TOMBSTONES_MAX", Count("deletes"), 1..=1_000 * MILLION, U64 limits.tombstones_max, "Most tombstones kept for members that are down; beyond this, or half of the free store, a majority forgets those members"),
     number!("replicas", "REPLICAS", Count("replicas"), 1..=1_000, Usize limits.replicas, "Replicas that must have a write before the response is sent, unless the request has `Prefer: replicas=`"),
     number!("parked-max", "PARKED_MAX", Count("requests"), 0..=1_000 * MILLION, Usize limits.parked_max, "Most requests that wait for their dependencies; further requests get 503 at once"),
     number!("watchers-max", "WATCHERS_MAX", Count("watches"), 0..=MILLION, Usize limits.watchers_max, "Most open watches, and at most half of `--connections-max`; further watches get 503"),
@@ -282,7 +282,7 @@ pub static SETTINGS: &[Setting] = &[
     number!("wait-default-ms", "WAIT_DEFAULT_MS", Millis, 0..=DAY_MS, OptionalU64 limits.wait_default_ms, "How long a request without `Prefer: wait=` waits for any missing dependency; 0 refuses it at once"),
     number!("max-drift-ms", "MAX_DRIFT_MS", Millis, 1..=DAY_MS, U64 limits.max_drift_ms, "How far a client's timestamp may be ahead of this node's clock before its write gets 503, unless this replica has already reached that timestamp"),
     number!("mailbox-max", "MAILBOX_MAX", Count("messages"), 1..=100 * MILLION, Usize limits.mailbox_max, "Most messages that wait for one actor; beyond this requests get 503"),
-    number!("queue-max-ms", "QUEUE_MAX_MS", Millis, 0..=DAY_MS, U64 limits.queue_max_ms, "Time that a request for a key may wait in a lasting queue before it gets 503, if a quarter of `--connections-max` are waiting; 0 lets all requests wait"),
+    number!("queue-max-ms", "QUEUE_MAX_MS", Millis, 0..=DAY_MS, U64 limits.queue_max_ms, "Time that a request for a key may wait in the node's queues before it gets 503, at a cost in throughput; 0 lets all requests wait"),
 
     obsolete!("join-sessions-max", "JOIN_SESSIONS_MAX", Count("peers"), 1..=10_000),
     obsolete!("join-session-ms", "JOIN_SESSION_MS", Millis, 10..=DAY_MS),

@@ -14,9 +14,15 @@ const RADIUS = 70;
 /** Beyond this many nodes, the steady links between shards would fill the ring. */
 const FULL_MESH_MAX = 12;
 
+/** @param {Replica} replica */
+export function isCopying({ slots, "slots-copied": copied }) {
+  return Number(copied) < Number(slots);
+}
+
 /** @param {Replica} replica @returns {Tone} */
-export function replicaTone({ state, behind }) {
-  if (state === "up") return behind ? "warn" : "good";
+export function replicaTone(replica) {
+  const { state, behind } = replica;
+  if (state === "up") return behind || isCopying(replica) ? "warn" : "good";
   return state === "down" ? "bad" : "warn";
 }
 

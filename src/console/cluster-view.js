@@ -1,6 +1,6 @@
 // The cluster view: the verdict, the traffic, a reshard's progress, and the nodes by shard.
 
-import { linkTone, replicaTone, ring, trafficChart } from "./charts.js";
+import { isCopying, linkTone, replicaTone, ring, trafficChart } from "./charts.js";
 import { h, redraw } from "./dom.js";
 import { age, bytes, count, duration, plural, sentence } from "./format.js";
 import { monitor, shardsOf } from "./monitor.js";
@@ -104,20 +104,33 @@ function linkTable({ "socket-address": address, links }, startsOpen) {
  */
 function trouble(replica) {
   const { reason, behind, clock, "missed-for-seconds": missed } = replica;
+  if (isCopying(replica)) {
+    return `Has copied ${count(replica["slots-copied"])} of its ${count(replica.slots)} slots.`;
+  }
   if (reason) return sentence(reason);
+  if (replica.away) return "Its peers have stopped waiting for it. It merges when it returns.";
   if (!clock && replica.state !== "up") {
     return missed === null ? "No response." : `No response. Its peers lost it ${age(missed)} ago.`;
   }
   return behind && `${age(Number(replica["behind-seconds"]))} behind ${behind.join(", ")}`;
 }
 
+/** @param {Replica} replica */
+function stateName(replica) {
+  const { state, away, behind } = replica;
+  if (state === "down" && away) return "away";
+  if (state === "up" && isCopying(replica)) return "copying";
+  return state === "up" && behind ? "behind" : state.replace("-", " ");
+}
+
 /** @param {Replica} replica @param {Status} status */
 function nodeCard(replica, status) {
-  const { "socket-address": address, zone, state, links } = replica;
+  const { "socket-address": address, zone, version, links } = replica;
   const [tone, problem] = [replicaTone(replica), trouble(replica)];
   const [disk, free] = [replica["disk-bytes"], replica["disk-free-bytes"]];
   const notes = [
     zone,
+    version && `version ${version}`,
     disk !== null && `${bytes(disk)} on disk, ${bytes(free)} free`,
     address === status.asked && "serves this page",
     status.reshard && status.reshard.copying.includes(address) && "copying keys",
@@ -125,7 +138,7 @@ function nodeCard(replica, status) {
   return h("article.card.node", { key: address, class: tone, "data-node": address },
     h("header", {},
       h("h3", {}, nodeName(address)),
-      badge(tone, state === "up" && replica.behind ? "behind" : state.replace("-", " "))),
+      badge(tone, stateName(replica))),
     h("p.hint", {}, notes.filter(Boolean).join(" · ")),
     h("dl.figures", {},
       figure("Keys", count(replica.keys)),
@@ -153,6 +166,6 @@ function shardSection(shard, status) {
 export function clusterView(status) {
   return h("div.view", { key: "cluster" },
     h("div.overview", {}, verdict(status), trafficChart(monitor.traffic), findings(status)),
-    status.reshard && reshardProgress(status.reshard),
+    status.reshard && status.reshard.pending && reshardProgress(status.reshard),
     shardsOf(status).map((shard) => shardSection(shard, status)));
 }

@@ -17,8 +17,10 @@ import { onTabRank, tabRank } from "./tabs.js";
  *   "behind-seconds": number | null, behind: string[] | null, keys: number | null,
  *   "store-bytes": number | null, "memory-bytes": number | null, "disk-bytes": number | null,
  *   "disk-free-bytes": number | null, requests: number | null, links: Link[],
+ *   away: boolean, version: string | null, slots: number | null, "slots-copied": number | null,
  *   clock: Clock | null}} Replica
- * @typedef {{description: string, nodes: number, ready: number, copying: string[]}} Reshard
+ * @typedef {{description: string, nodes: number, ready: number, copying: string[],
+ *   pending: boolean}} Reshard
  * @typedef {{well: boolean, summary: string | null, problems: Finding[], warnings: Finding[],
  *   asked: string, "time-ms": number, "shard-count": number,
  *   "stable-age-seconds": number | null, reshard: Reshard | null, replicas: Replica[]}} Status

@@ -14,6 +14,7 @@ mod changes;
 mod chunked;
 mod expiry;
 mod ledger;
+mod limits;
 mod list;
 mod page;
 mod pruning;
@@ -23,6 +24,7 @@ mod snapshot;
 mod sorted_keys;
 mod stored_deps;
 mod table;
+mod tombstones;
 
 use std::collections::BTreeSet;
 use std::hint::black_box;
@@ -31,7 +33,8 @@ use std::sync::Arc;
 use self::changes::ChangeLog;
 pub use self::changes::compaction::{LogUsage, SegmentUsage};
 pub use self::changes::{MalformedChanges, StoreChanges};
-use self::ledger::{Ledger, gc_order};
+use self::ledger::Ledger;
+pub use self::limits::StoreLimits;
 use self::list::KeyIndex;
 pub use self::list::{ListQuery, ListResult};
 pub use self::page::{PageLimits, PageQuery, RepairPage, RepairPart};
@@ -40,6 +43,7 @@ pub use self::recent_deletes::{CopiedDeletes, RecentDeletes};
 pub use self::snapshot::StoreSnapshot;
 pub use self::sorted_keys::SortedKeys;
 use self::table::{KeyHash, Record, SharedParts, VersionTable};
+pub use self::tombstones::{Collection, DeleteRetention};
 use crate::core::causality::clock::Clock;
 use crate::core::causality::write::{Content, Version, Write, fingerprint, weight};
 use crate::core::id::Key;
@@ -239,12 +243,12 @@ impl Store {
                 previous_until = old.deadline().unwrap_or(Timestamp::MAX);
             }
             let old = data.versions.version(hash, position, &self.shared);
-            self.ledger.untrack(data, &key, &old);
+            self.ledger.untrack((hash.slot(), data), &key, &old);
         } else if let Some(index) = &mut self.index {
             index.add(key.clone());
         }
         data.newest = data.newest.max(version.id.timestamp);
-        self.ledger.track(data, &key, &version);
+        self.ledger.track((hash.slot(), data), &key, &version);
         (data.versions).set((hash, position), key, version, &mut self.shared);
         ApplyOutcome::Stored { previous_until }
     }
@@ -284,23 +288,6 @@ impl Store {
 
     fn table(&self, hash: KeyHash) -> &VersionTable {
         &self.slots[usize::from(hash.slot())].versions
-    }
-
-    /// Removes the tombstones whose timestamp is at most `upto`, and returns how many it removed.
-    /// Keeps the tombstone of an expired value if the value's deadline is after `upto`.
-    pub fn collect_tombstones(&mut self, upto: Timestamp) -> usize {
-        let mut collected = 0;
-        while let Some(((collectable_at, id), key)) = self.ledger.tombstones.first_key_value() {
-            if *collectable_at > upto {
-                break;
-            }
-            self.collected.raise(id.writer, id.timestamp);
-            let (key, absent_from) = (key.clone(), *collectable_at);
-            self.remove(&key);
-            self.recent_deletes.record(key, absent_from);
-            collected += 1;
-        }
-        collected
     }
 
     /// Returns the keys of recently collected tombstones.
@@ -351,15 +338,16 @@ impl Store {
         }
         let mut released = Vec::new();
         for slot in slots.iter() {
-            let data = std::mem::take(&mut self.slots[usize::from(slot)]);
-            self.ledger.summary.subtract(data.summary);
+            let data = self.slots[usize::from(slot)].clone();
+            self.ledger.subtract(slot, data.summary);
             if data.summary.tombstones > 0 {
                 let records = data.versions.records();
                 for record in records.filter(|record| record.value().is_none()) {
-                    let order = gc_order(record.id(), record.deadline());
-                    self.ledger.tombstones.remove(&order);
+                    let tombstone = self.version_of(record);
+                    self.ledger.untrack_tombstone(&record.key, &tombstone);
                 }
             }
+            self.slots[usize::from(slot)] = Arc::default();
             released.push(data);
         }
         ReleasedSlots(released)
@@ -372,9 +360,13 @@ impl Store {
 
     /// Returns the summary of the keys in `slots`.
     pub fn summary_of(&self, slots: &SlotSet) -> StoreSummary {
-        let mut summary = self.ledger.summary;
-        // Subtracting is usually faster, because few slots lie outside the set.
-        for slot in SlotSet::all().difference(slots).iter() {
+        let (mut summary, exempt) = (self.ledger.summary, &self.ledger.exempt);
+        // Most callers ask for the owned slots, which leaves nothing for the loops.
+        summary.subtract(self.ledger.exempt_summary);
+        for slot in slots.intersection(exempt).iter() {
+            summary.add(self.slots[usize::from(slot)].summary);
+        }
+        for slot in SlotSet::all().difference(&slots.union(exempt)).iter() {
             summary.subtract(self.slots[usize::from(slot)].summary);
         }
         summary
@@ -396,7 +388,7 @@ impl Store {
         if let Some((position, _)) = data.versions.find(hash, key) {
             let version = data.versions.version(hash, position, &self.shared);
             data.versions.remove(hash, position);
-            self.ledger.untrack(data, key, &version);
+            self.ledger.untrack((hash.slot(), data), key, &version);
             if let Some(index) = &mut self.index {
                 index.remove(key);
             }

@@ -107,11 +107,15 @@ pub(crate) fn replica(n: u16, others: &[u16]) -> Replica {
     )
 }
 
-/// Returns an empty [`replica`] that serves clients. It has waited 10 ms for a peer to copy data
-/// from, and found none.
+/// Returns an empty [`replica`] that serves clients. It was the first member to start.
 pub(crate) fn bootstrapped(n: u16, others: &[u16]) -> Replica {
-    let mut replica = replica(n, others);
+    let cluster = replica(n, others).cluster().clone();
+    let members: Vec<Member> = cluster.members().collect();
+    let (own, generation) = (member(n), writer(n).generation);
+    let unheard = ClusterState::new(own, generation, &members, ShardMap::unsharded());
+    let mut replica = Replica::new(own, generation, Arc::new(unheard), CONFIG, 0);
     assert_eq!(replica.next_repair(CONFIG.bootstrap_ms), None);
+    replica.set_cluster(cluster, [].into(), CONFIG.bootstrap_ms);
     replica
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use actix_web::HttpRequest;
 use actix_web::http::header::{AUTHORIZATION, HeaderMap};
 
-use super::connection::{Channel, ConnectionState};
+use super::connection_state::{Channel, ConnectionState};
 use super::error::Refusal;
 use super::route::Route;
 use super::target;

@@ -14,7 +14,7 @@ const MAX_AGE: usize = 3_600;
 /// Returns middleware that lets scripts from `origins` use every route and read the
 /// `Causal-Metadata`, `Retry-After` and `WWW-Authenticate` headers. The middleware answers a
 /// preflight itself, so a preflight needs no token.
-pub(super) fn allowing(origins: &[String]) -> Cors {
+pub(crate) fn allowing(origins: &[String]) -> Cors {
     let cors = Cors::default()
         .allowed_methods([Method::GET, Method::HEAD, Method::PUT, Method::DELETE])
         .allowed_headers([

@@ -88,11 +88,15 @@ struct ErrorBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     detail: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    limit_bytes: Option<usize>,
+    limit_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     missing: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ahead_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    needed_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard_id: Option<String>,
 }
 
 impl ApiError {
@@ -139,7 +143,7 @@ impl ApiError {
                 ));
                 header = Some((ACCEPT_ENCODING, HeaderValue::from_static("identity")));
             }
-            Self::BodyTooLarge { limit_bytes } => body.limit_bytes = Some(limit_bytes),
+            Self::BodyTooLarge { limit_bytes } => body.limit_bytes = Some(limit_bytes as u64),
             Self::BodyIncomplete(detail)
             | Self::MalformedQuery(detail)
             | Self::CannotStart(detail)
@@ -222,6 +226,7 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
             "Clock skew: the metadata's stamp is too far ahead of this replica's clock",
         ),
         ServiceError::StoreFull => (StatusCode::INSUFFICIENT_STORAGE, "Store is full"),
+        ServiceError::DiskHung => (UNAVAILABLE, "Disk does not respond; try again later"),
         ServiceError::Overloaded => (UNAVAILABLE, "Overloaded; try again later"),
         ServiceError::TooManyWatchers => (UNAVAILABLE, "Too many watchers; try again later"),
         ServiceError::ActorStopped => (UNAVAILABLE, "Replica is stopping or has failed"),
@@ -235,6 +240,11 @@ fn service_status_and_text(error: &ServiceError) -> (StatusCode, &'static str) {
         ServiceError::TooFewNodes => (
             BAD_REQUEST,
             "Not enough nodes to provide fault tolerance with requested shard count",
+        ),
+        ServiceError::ShardDown(_) => (UNAVAILABLE, "A shard has no replica up"),
+        ServiceError::DataDoesNotFit(_) => (
+            StatusCode::INSUFFICIENT_STORAGE,
+            "Data does not fit into the requested shard count",
         ),
         ServiceError::ReshardSuperseded => (
             UNAVAILABLE,
@@ -276,6 +286,12 @@ impl ErrorBody {
                 self.missing = RawValue::from_string(deps_to_json(&missing)).ok();
             }
             ServiceError::ClockSkew { ahead_ms } => self.ahead_ms = Some(ahead_ms),
+            ServiceError::ShardDown(shard) => self.shard_id = Some(shard.to_string()),
+            ServiceError::DataDoesNotFit(shortfall) => {
+                self.detail = Some(shortfall.to_string());
+                self.needed_bytes = Some(shortfall.needed_bytes);
+                self.limit_bytes = Some(shortfall.limit_bytes);
+            }
             ServiceError::ForwardUnanswered => {
                 let detail = "the key's owner did not respond; the write may have been done";
                 self.detail = Some(detail.to_owned());

@@ -1,56 +1,48 @@
 //! The HTTP interface: parses a request, calls the [`service`](crate::service) layer, and formats
 //! the result as a response.
 //!
-//! This layer makes no protocol decisions and never talks to an actor. It owns the wire format of
-//! the public contract (routes, status codes, headers and JSON) and the limits on connections and
+//! This layer makes no protocol decisions, never talks to an actor, and owns no socket. It has the
+//! wire format of the public contract (routes, status codes, headers and JSON) and the limits on
 //! request bodies.
 //!
 //! | module | job |
 //! |---|---|
-//! | `error`, `fixed_responses` | every error response: its status and its JSON body |
-//! | `budget`, `body` | reading request bodies within limits of size, time and total memory |
-//! | `json` | splitting a JSON body into its fields |
-//! | `target`, `request`, `response` | the path and query; request headers; building responses |
-//! | `access`, `audit` | the rule for access to each route; the log of admin actions |
-//! | `shedding`, `gate` | the requests that an overloaded node refuses; cheap refusals |
-//! | `head` | where a request ends, for `connection` and `gate` |
-//! | `endpoint` | the steps before and after every handler |
+//! | `route`, `dispatch` | the list of routes; finding a request's handler |
 //! | `handlers` | one function for each route and method |
-//! | `route`, `routes`, `series` | the routes; their handlers; the request metrics that start at 0 |
-//! | `acceptor` | telling links, peers' calls and clients apart; their connection slots |
-//! | `inline` | serving some connections on the actors' thread |
-//! | `connection`, `cors`, [`server`] | timeouts on each connection; the listener and its workers |
+//! | `handler_wrapper` | the steps before and after every handler |
+//! | `access`, `audit`, `cors` | who may use each route; the log of admin actions |
+//! | `target`, `request`, `json` | parsing the path and query, the headers, and the body |
+//! | `response`, `error` | building responses; every error's status and JSON body |
+//! | `body`, `budget`, `shedding` | limits of size, time and memory; refusals under overload |
+//! | `state`, `connection_state` | the state of a node, a thread and a connection |
+//! | `series`, `credential_metrics` | the request metrics that start at 0; those of credentials |
 
-mod acceptor;
 mod access;
 mod audit;
 mod body;
 mod budget;
-mod connection;
-mod cors;
+mod connection_state;
+pub(crate) mod cors;
 mod credential_metrics;
-mod endpoint;
+mod dispatch;
 mod error;
-mod fixed_responses;
-mod gate;
+mod handler_wrapper;
 mod handlers;
-mod head;
-mod inline;
 mod json;
 #[cfg(test)]
 mod openapi;
 mod request;
 mod response;
 mod route;
-mod routes;
 mod series;
-pub mod server;
 mod shedding;
 mod state;
 mod target;
 
-pub use self::acceptor::{Acceptor, ConnectionLimits};
+pub(crate) use self::connection_state::{Channel, ConnectionState, Phase};
+pub use self::dispatch::configure;
+pub(crate) use self::dispatch::configure_lazily;
 pub use self::route::Route;
-pub use self::routes::configure;
 pub use self::series::start_request_series;
+pub(crate) use self::state::ConnectionGauges;
 pub use self::state::SharedState;

@@ -26,7 +26,7 @@ pub(super) const RESPONSES: &[(&str, &str, &str)] = &[
     ("/shard/ids", "GET", "200 401 403 503"),
     ("/shard/node-shard-id", "GET", "200 401 403 503"),
     ("/shard/status", "GET", "200 401 403 503"),
-    ("/shard/reshard", "PUT", "200 400 401 403 503"),
+    ("/shard/reshard", "PUT", "200 400 401 403 503 507"),
     ("/shard/members", "GET", "200 401 403 404 503"),
     ("/shard/key-count", "GET", "200 401 403 404 503"),
     ("/shard/add-member", "PUT", "200 400 401 403 404 503"),

@@ -1,19 +1,26 @@
 //! The state that the HTTP workers keep between requests.
 
 use std::cell::{OnceCell, RefCell};
+use std::fmt::Debug;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use super::acceptor::Acceptor;
 use super::budget::BodyBudget;
-use super::route::Route;
-use super::shedding::{LateThreads, QueueLimits, Shedder};
+use super::shedding::{Admission, Shedder};
 use crate::config::Limits;
+use crate::metrics::Metrics;
 use crate::security::Security;
 use crate::service::{LogLimiter, Router, ServiceError, SharedPoll, admin};
 use crate::time::Uptime;
+
+/// The source of the metrics about a server's connections.
+pub(crate) trait ConnectionGauges: Debug + Send + Sync + 'static {
+    /// Brings those metrics up to date.
+    fn report(&self, metrics: &Metrics);
+}
 
 /// Limits and counters that all HTTP workers of one node share. Clones refer to the same counters.
 #[derive(Debug, Clone)]
@@ -25,13 +32,12 @@ pub struct SharedState {
     // Clients and peers have separate budgets, so that neither can starve the other.
     pub(super) client_bodies: BodyBudget,
     pub(super) peer_bodies: BodyBudget,
-    /// The source of the connection metrics. `None` if requests arrive without a server.
-    pub(super) acceptor: Option<Acceptor>,
+    /// `None` if requests arrive without a server.
+    pub(super) connections: Option<Arc<dyn ConnectionGauges>>,
     pub(super) status_poll: SharedPoll,
     pub(super) misspelled_metadata_log: LogLimiter,
     pub(super) malformed_call_log: LogLimiter,
     pub(super) refusal_log: LogLimiter,
-    late_threads: LateThreads,
     uptime: Uptime,
 }
 
@@ -46,12 +52,11 @@ impl SharedState {
             peer_body_max,
             client_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
             peer_bodies: BodyBudget::with_limit(limits.bodies_max_bytes),
-            acceptor: None,
+            connections: None,
             status_poll: SharedPoll::default(),
             misspelled_metadata_log: LogLimiter::new(uptime),
             malformed_call_log: LogLimiter::new(uptime),
             refusal_log: LogLimiter::new(uptime),
-            late_threads: LateThreads::default(),
             uptime,
         }
     }
@@ -62,10 +67,11 @@ impl SharedState {
         Self { security, ..self }
     }
 
-    fn queue_limits(&self) -> QueueLimits {
-        let served = self.acceptor.as_ref().map(Acceptor::limits);
-        let connections = served.map_or(self.limits.connections_max, |it| it.clients / it.workers);
-        QueueLimits::new(self.limits.queue_max_ms, connections)
+    pub(crate) fn with_connection_gauges(self, gauges: impl ConnectionGauges) -> Self {
+        Self {
+            connections: Some(Arc::new(gauges)),
+            ..self
+        }
     }
 }
 
@@ -75,8 +81,6 @@ pub(super) struct Worker {
     new_router: Box<dyn Fn() -> Option<Router>>,
     turn: Mutex<()>,
     shedder: RefCell<Shedder>,
-    /// The `route` label of the requests for a key.
-    key_label: String,
     pub(super) shared: SharedState,
 }
 
@@ -90,8 +94,7 @@ impl Worker {
             router: OnceCell::new(),
             new_router: Box::new(new_router),
             turn: Mutex::new(()),
-            shedder: RefCell::new(Shedder::new(shared.queue_limits(), &shared.late_threads)),
-            key_label: Route::ReadKey.label(),
+            shedder: RefCell::new(Shedder::new(shared.limits.queue_max_ms)),
             shared,
         }
     }
@@ -103,51 +106,30 @@ impl Worker {
         tokio::task::yield_now().await;
     }
 
-    /// Fails if the node is overloaded, and the current request is among the excess.
+    /// Fails if the current request has waited for longer than `queue_max_ms`.
     pub(super) fn shed(self: &Rc<Self>, router: &Router) -> Result<(), ServiceError> {
-        let is_refused = self.shedder.borrow().refuses_next();
-        self.record_request(router, is_refused);
-        if is_refused {
-            return Err(ServiceError::Overloaded);
+        let now = self.shared.uptime.now();
+        let admission = self.shedder.borrow_mut().admit(now);
+        match admission {
+            Admission::Serve => {}
+            Admission::ServeAndProbe => drop(actix_rt::spawn(self.clone().probe())),
+            Admission::Refuse => {
+                router.handle().count_overload();
+                return Err(ServiceError::Overloaded);
+            }
         }
         Ok(())
-    }
-
-    /// Decides on a request for a key before it reaches its handler. Returns true if it is refused.
-    /// Otherwise nothing is recorded, because the handler's turn follows.
-    pub(super) fn shed_early(self: &Rc<Self>, method: &'static str) -> bool {
-        let is_refused = self.shedder.borrow().refuses_next();
-        let Some(router) = self.router.get().filter(|_| is_refused) else {
-            return false;
-        };
-        self.record_request(router, true);
-        let requests = &router.handle().metrics().requests;
-        let labels = [self.key_label.as_str(), method, "503"];
-        requests.with_label_values(&labels).inc();
-        true
-    }
-
-    fn record_request(self: &Rc<Self>, router: &Router, is_refused: bool) {
-        let now = self.shared.uptime.now();
-        if self.shedder.borrow_mut().record_request(now) {
-            actix_rt::spawn(self.clone().probe());
-        }
-        if is_refused {
-            router.handle().count_overload();
-        }
     }
 
     async fn probe(self: Rc<Self>) {
         if let Some(router) = self.router() {
             // Only the time until the response matters.
             let _ = admin::check_ready(router.handle()).await;
-            let delay_ms = self
-                .shedder
-                .borrow_mut()
-                .end_probe(self.shared.uptime.now());
-            let delay = Duration::from_millis(delay_ms).as_secs_f64();
+            let now = self.shared.uptime.now();
+            let delay = Duration::from_millis(self.shedder.borrow_mut().end_probe(now));
             let delays = &router.handle().metrics().queue_delay;
-            delays.with_label_values::<&str>(&[]).observe(delay);
+            let delays = delays.with_label_values::<&str>(&[]);
+            delays.observe(delay.as_secs_f64());
         }
     }
 

@@ -1,7 +1,15 @@
-//! `Halt`, the message that stops an actor. Every actor handles it.
+//! Messages about the state of the whole node, which several actors handle.
 
 /// Node → every actor: stops the actor at once and leaves its requests unanswered, as a crash
 /// would. Actors keep each other alive by holding channels to each other, so they never stop
 /// without this message.
 #[derive(Debug, Clone, Copy)]
 pub struct Halt;
+
+/// `Causality` → `View` and `Broadcaster`: the disk has begun to hang, or works again. While it
+/// hangs, the node has no links and forgets no member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskStateChanged {
+    /// True if the disk hangs.
+    pub is_hung: bool,
+}

@@ -17,7 +17,7 @@ use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::{ShardRange, Writer};
 use crate::core::replication::replica::ReplicaCheckpoint;
 use crate::core::sharding::slots::SlotSet;
-use crate::core::store::{ListQuery, PageQuery, StoreSnapshot};
+use crate::core::store::{DeleteRetention, ListQuery, PageQuery, StoreSnapshot};
 use crate::core::watch::{Cursor, FeedPoll, FeedProgress, PollResponse, WatchQuery};
 use crate::core::wire::{DigestScope, PushResponse, RepairPage, RepairResponse};
 
@@ -192,6 +192,10 @@ pub struct CollectGarbage {
     pub recent_writers: BTreeSet<Writer>,
     /// Tombstones at or below this timestamp are removed.
     pub gc_horizon: Timestamp,
+    /// Whether the tombstones of DELETEs are exempt from `gc_horizon`.
+    pub delete_retention: DeleteRetention,
+    /// The slots of the active shard map. Only they count against the store limit.
+    pub owned_slots: SlotSet,
     /// Stored versions drop their dependencies at or below this watermark.
     pub stable_watermark: Arc<Watermark>,
     /// The slots that this node keeps only until their new owners have copied them. `Store` reports

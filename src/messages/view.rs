@@ -50,12 +50,12 @@ pub struct ReceiveHeartbeat {
     pub heartbeat: Heartbeat,
 }
 
-/// `Causality` → `View`: asks `View` to stop waiting for the member that has been down longest.
+/// `Causality` → `View`: asks `View` to stop waiting for the members that are down.
 /// `Causality` sends this once per heartbeat interval while the store is at its tombstone limit and
 /// a member blocks garbage collection. `View` decides whether and when to act.
 #[derive(Debug, Clone, Copy)]
-pub struct ForgetLongestDown {
-    /// How long the tombstone count has been at or above its limit, in milliseconds.
+pub struct ForgetDownMembers {
+    /// How long the tombstones have been over their budget, in milliseconds.
     pub over_limit_ms: Millis,
 }
 

@@ -124,7 +124,8 @@ impl Graph {
             fetch_repair: self.to_broadcaster(),
             bootstrap_changed: self.to_view(),
             map_ready: self.to_view(),
-            forget_longest_down: self.to_view(),
+            forget_down_members: self.to_view(),
+            disk_state_changed: [self.to_view(), self.to_broadcaster()],
         }
     }
 

@@ -6,8 +6,8 @@
 //! same factor.
 
 use crate::config::Settings;
-use crate::http::ConnectionLimits;
 use crate::metrics;
+use crate::server::ConnectionLimits;
 
 /// The descriptors for the data directory, the accepting thread, lookups and the metrics.
 const FIXED_FILES: usize = 20;

@@ -24,9 +24,10 @@ use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::store::ListResult;
 use crate::disk::{self, DiskError, RecoveredState};
-use crate::http::{self, Acceptor, SharedState};
+use crate::http::{self, SharedState};
 use crate::metrics::Metrics;
 use crate::security::Security;
+use crate::server::{self, Acceptor};
 use crate::service::{NodeHandle, Router};
 use crate::time::{SystemClock, WallClock};
 use crate::transport::call_slots::CallSlots;
@@ -169,7 +170,7 @@ fn start_http(
     let (links, new_links) = mpsc::channel(NEW_LINKS_MAX);
     let request_timeout = Duration::from_millis(settings.limits.client_timeout_ms);
     let acceptor = Acceptor::new(budget.inbound, request_timeout, links, security);
-    let server = http::server::serve(listener, settings, acceptor, shared, new_router)?;
+    let server = server::serve(listener, settings, acceptor, shared, new_router)?;
     Ok((server, new_links))
 }
 

@@ -8,7 +8,7 @@ use super::handle::NodeHandle;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::watermark::Watermark;
 use crate::core::id::writer::{ShardRange, WriteId};
-use crate::core::id::{Address, ShardId};
+use crate::core::id::{Address, ShardId, Zone};
 use crate::core::membership::liveness::Contact;
 use crate::core::replication::replica::MemberProgress;
 use crate::core::sharding::map::{MapId, ShardMap};
@@ -16,6 +16,7 @@ use crate::core::store::StoreSummary;
 use crate::core::wire::ServingStatus;
 use crate::messages::causality::ClusterCondition;
 use crate::messages::view::{AddOutcome, MapChange, MapOutcome, RemoveOutcome};
+use crate::status::slot_clocks::SlotClocks;
 
 /// The maximum number of attempts that [`add_to_shard`] makes. It needs several, because a
 /// concurrent change of the shard map can remove the node from the shard again.
@@ -44,8 +45,9 @@ pub enum ViewRemoval {
 /// Adds a node to the view.
 ///
 /// # Errors
-/// [`ServiceError::ViewFull`] if the member limit is reached.
+/// [`ServiceError::ViewFull`] if the member limit is reached, or [`ServiceError::DiskHung`].
 pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddition, ServiceError> {
+    check_disk(handle).await?;
     match handle.add_member(node).await? {
         AddOutcome::Added => Ok(ViewAddition::Added),
         AddOutcome::AlreadyPresent => Ok(ViewAddition::AlreadyPresent),
@@ -57,12 +59,13 @@ pub async fn add_to_view(handle: &NodeHandle, node: Address) -> Result<ViewAddit
 /// stop waiting for that node to receive or send writes.
 ///
 /// # Errors
-/// [`ServiceError::NotInView`] or [`ServiceError::SelfForgotten`].
+/// [`ServiceError::NotInView`], [`ServiceError::SelfForgotten`] or [`ServiceError::DiskHung`].
 pub async fn remove_from_view(
     handle: &NodeHandle,
     node: Address,
     forget: bool,
 ) -> Result<ViewRemoval, ServiceError> {
+    check_disk(handle).await?;
     match handle.remove_member(node, forget).await? {
         RemoveOutcome::Removed => Ok(ViewRemoval::Removed),
         RemoveOutcome::Forgotten => Ok(ViewRemoval::Forgotten),
@@ -85,6 +88,7 @@ pub async fn add_to_shard(
     node: Address,
     shard: ShardId,
 ) -> Result<(), ServiceError> {
+    check_disk(handle).await?;
     for _ in 0..ADD_ROUNDS_MAX {
         let outcome = handle
             .change_map(MapChange::AddMember { node, shard })
@@ -106,23 +110,45 @@ pub async fn add_to_shard(
 /// takes effect instead.
 ///
 /// # Errors
-/// [`ServiceError::TooFewNodes`], [`ServiceError::ReshardSuperseded`], or
-/// [`ServiceError::Stopping`] if this node shuts down first. In the last case the other nodes
-/// finish a reshard that has begun.
+/// [`ServiceError::TooFewNodes`], [`ServiceError::ShardDown`], [`ServiceError::DiskHung`],
+/// [`ServiceError::ReshardSuperseded`], or [`ServiceError::Stopping`] if this node shuts down
+/// first. In the last case the other nodes finish a reshard that has begun.
 pub async fn reshard(handle: &NodeHandle, shards: usize) -> Result<(), ServiceError> {
+    reshard_after(handle, shards, async { Ok(()) }).await
+}
+
+/// Like [`reshard`], but changes nothing unless `check` succeeds once the view is up to date.
+pub(super) async fn reshard_after(
+    handle: &NodeHandle,
+    shards: usize,
+    check: impl Future<Output = Result<(), ServiceError>>,
+) -> Result<(), ServiceError> {
+    let steps = async {
+        check_disk(handle).await?;
+        // A node that has just died is still in the view, and would be assigned to a shard.
+        handle
+            .await_condition(ClusterCondition::AllHeardFrom)
+            .await?;
+        check.await?;
+        run_reshard(handle, shards).await
+    };
     tokio::select! {
         // Shutdown is checked first: the actors stop soon after, which would give a vaguer error.
         biased;
         () = handle.await_shutdown() => Err(ServiceError::Stopping),
-        result = run_reshard(handle, shards) => result,
+        result = steps => result,
     }
 }
 
+/// Fails while this node's disk hangs. It has no links then, so no peer would learn of a change.
+async fn check_disk(handle: &NodeHandle) -> Result<(), ServiceError> {
+    if handle.node_status().await?.is_disk_hung {
+        return Err(ServiceError::DiskHung);
+    }
+    Ok(())
+}
+
 async fn run_reshard(handle: &NodeHandle, shards: usize) -> Result<(), ServiceError> {
-    // A node that has just died is still in the view, and would be assigned to a shard.
-    handle
-        .await_condition(ClusterCondition::AllHeardFrom)
-        .await?;
     let map = resulting_map(handle.change_map(MapChange::Reshard { shards }).await?)?;
     handle
         .await_condition(ClusterCondition::MapActive(map))
@@ -143,6 +169,7 @@ fn resulting_map(outcome: MapOutcome) -> Result<MapId, ServiceError> {
         MapOutcome::NotInView => Err(ServiceError::NotInView),
         MapOutcome::InAnotherShard => Err(ServiceError::InAnotherShard),
         MapOutcome::TooFewNodes => Err(ServiceError::TooFewNodes),
+        MapOutcome::ShardDown(shard) => Err(ServiceError::ShardDown(shard)),
         MapOutcome::SelfRemoved => Err(ServiceError::Removed),
     }
 }
@@ -154,8 +181,12 @@ pub struct ReshardStatus {
     pub own_address: Address,
     /// The map that is active on the reporting node.
     pub map: ShardMap,
-    /// True if every member that is up uses `map` and has copied all keys that `map` assigns to it.
+    /// True if no map is pending, and every member that is up uses `map` and has copied its keys.
     pub is_settled: bool,
+    /// True if a member that is up knows of a map that it has not activated.
+    pub is_pending: bool,
+    /// The zone that each member last reported.
+    pub zones: BTreeMap<Address, Zone>,
     /// The progress of each member, sorted by address.
     pub members: Vec<MemberProgress>,
     /// The number of keys that the reporting node no longer owns, but keeps until their new owners
@@ -171,11 +202,15 @@ pub async fn reshard_status(handle: &NodeHandle) -> Result<ReshardStatus, Servic
     let members = handle.member_progress().await?;
     let topology = handle.topology();
     let mut up = members.iter().filter(|member| member.up);
-    let is_settled = up.all(|member| member.ready && member.map == Some(topology.map.id()));
+    let is_pending = up.clone().any(|member| member.has_pending_map);
+    let is_settled =
+        !is_pending && up.all(|member| member.ready && member.map == Some(topology.map.id()));
     Ok(ReshardStatus {
         own_address: topology.own_address,
         map: topology.map.clone(),
         is_settled,
+        is_pending,
+        zones: topology.zones.clone(),
         members,
         handoff_keys: handle.metrics().handoff_keys.get(),
     })
@@ -186,7 +221,9 @@ pub async fn reshard_status(handle: &NodeHandle) -> Result<ReshardStatus, Servic
 /// # Errors
 /// The error that a client's request would get now.
 pub async fn check_ready(handle: &NodeHandle) -> Result<(), ServiceError> {
-    match handle.status().await? {
+    let status = handle.node_status().await?;
+    match status.serving {
+        _ if status.is_disk_hung => Err(ServiceError::DiskHung),
         ServingStatus::Serving => Ok(()),
         ServingStatus::Starting => Err(ServiceError::Starting),
         ServingStatus::Removed => Err(ServiceError::Removed),
@@ -223,8 +260,10 @@ pub struct ReplicaDigest {
     /// For each member, its latest write that this node has applied.
     pub latest_writes: Vec<WriteId>,
     /// For each member, a timestamp: this node expects no more writes from that member at or below
-    /// it. The timestamps are merged over all slots that this node owns.
+    /// it. The timestamps are the least over all slots that this node owns.
     pub watermark: Watermark,
+    /// The clock of each slot, including the slots that a reshard is moving.
+    pub(crate) slot_clocks: SlotClocks,
     /// The key counts, total size and hash of the stored data.
     pub summary: StoreSummary,
     /// The ID of the node's data directory. `None` if the node keeps no data on disk.
@@ -238,11 +277,13 @@ pub struct ReplicaDigest {
 /// If the actors are overloaded or have stopped.
 pub async fn replica_digest(handle: &NodeHandle) -> Result<ReplicaDigest, ServiceError> {
     let report = handle.digest().await?;
-    let (mut unstable_writes, mut watermark) = (Clock::default(), Watermark::default());
+    let mut unstable_writes = Clock::default();
     let mut latest_writes = BTreeMap::new();
     let states = report.range_states.iter();
-    for state in states.filter(|state| state.slots.intersects(&report.owned_slots)) {
-        watermark.merge(&state.coverage.watermark);
+    let owned = states.filter(|state| state.slots.intersects(&report.owned_slots));
+    let watermarks = owned.clone().map(|state| state.coverage.watermark.clone());
+    let watermark = watermarks.reduce(|one, other| one.meet(&other));
+    for state in owned {
         for write in state.unstable_writes() {
             unstable_writes.raise(write.writer, write.timestamp);
         }
@@ -257,7 +298,8 @@ pub async fn replica_digest(handle: &NodeHandle) -> Result<ReplicaDigest, Servic
         shard_range: report.writer.map(|writer| writer.range),
         unstable_writes,
         latest_writes: latest_writes.into_values().collect(),
-        watermark,
+        watermark: watermark.unwrap_or_default(),
+        slot_clocks: SlotClocks::new(report.owned_slots, &report.range_states),
         summary: report.summary,
         directory_id: handle.directory_id(),
     })

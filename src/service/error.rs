@@ -1,11 +1,13 @@
 //! The errors of the service layer.
 
 use crate::core::causality::write::Dependencies;
+use crate::core::id::ShardId;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::Rejection;
 use crate::core::wire::forward::{InvalidRequest, OwnerError};
 use crate::messages::causality::ClientRefusal;
 use crate::messages::mailbox::MailboxError;
+use crate::status::capacity::Shortfall;
 
 /// The reason why a client's or operator's request failed.
 ///
@@ -47,6 +49,9 @@ pub enum ServiceError {
     /// The store is over its byte limit and accepts no PUT.
     #[error("the store is full")]
     StoreFull,
+    /// This node's disk does not complete its work, so the node accepts no write.
+    #[error("the disk hangs")]
+    DiskHung,
     /// An actor's mailbox is full, or too many requests are already waiting.
     #[error("overloaded")]
     Overloaded,
@@ -82,6 +87,12 @@ pub enum ServiceError {
     /// Too few nodes are up for the requested number of shards. Each shard needs at least two.
     #[error("too few nodes for the shard count")]
     TooFewNodes,
+    /// No owner of this shard is up, so a reshard could not copy its keys. Nothing was changed.
+    #[error("no owner of {0} is up")]
+    ShardDown(ShardId),
+    /// A reshard to fewer shards would fill a store. Nothing was changed.
+    #[error("the data does not fit: {0}")]
+    DataDoesNotFit(Box<Shortfall>),
     /// A concurrent reshard to a different number of shards took effect instead of this one.
     #[error("another reshard superseded this one")]
     ReshardSuperseded,
@@ -121,6 +132,7 @@ impl From<ClientRefusal> for ServiceError {
             ClientRefusal::Moved => Self::Moved,
             ClientRefusal::ClockSkew { ahead_ms } => Self::ClockSkew { ahead_ms },
             ClientRefusal::StoreFull => Self::StoreFull,
+            ClientRefusal::DiskHung => Self::DiskHung,
             ClientRefusal::Overloaded => Self::Overloaded,
         }
     }

@@ -17,9 +17,14 @@ use crate::transport::{Call, CallError, PeerTransport};
 /// Returns a snapshot of the keys that this node owns, and a report of writes that it includes.
 ///
 /// # Errors
-/// [`ServiceError::Starting`] while the node is not serving or is in the middle of a repair, and
-/// [`ServiceError::Moved`] if its shard map has just changed.
+/// [`ServiceError::Starting`] while the node is not serving, has an incomplete copy or is in the
+/// middle of a repair, and [`ServiceError::Moved`] if its shard map has just changed.
 pub async fn snapshot(handle: &NodeHandle) -> Result<(NodeReport, StoreSnapshot), ServiceError> {
+    let digest = handle.digest().await?;
+    let mut uncopied = digest.range_states.iter().filter(|it| !it.bootstrapped);
+    if uncopied.any(|it| it.slots.intersects(&digest.owned_slots)) {
+        return Err(ServiceError::Starting);
+    }
     // The clocks of a slot only grow, so a report from before the snapshot never claims too much.
     let report = report(handle).await?;
     let snapshot = handle.export().await?;

@@ -8,6 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::error::ServiceError;
 use super::identity::IdentityCheck;
+use super::last_probe::LastProbe;
 use crate::config::Limits;
 use crate::core::causality::metadata::Metadata;
 use crate::core::causality::write::Write;
@@ -23,8 +24,8 @@ use crate::core::wire::forward::{Wait, WriteConcern};
 use crate::core::wire::{RepairRequest, RepairResponse, ServingStatus, WriteRequest};
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
-    DigestReport, ExportSnapshot, Operation, ReadCatchUp, ReadDigest, ReadMemberProgress,
-    ReadRepair, ReadStatus,
+    DigestReport, ExportSnapshot, NodeStatus, Operation, ReadCatchUp, ReadDigest,
+    ReadMemberProgress, ReadRepair, ReadStatus,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
 use crate::messages::peers::ReadLargeWrite;
@@ -100,6 +101,7 @@ pub struct NodeHandle {
     parts: HandleParts,
     is_stopping: SharedValue<bool>,
     identity: IdentityCheck,
+    last_probe: LastProbe,
     pausable_exports: Arc<Semaphore>,
     watchers: Arc<Semaphore>,
 }
@@ -169,6 +171,10 @@ impl NodeHandle {
     }
 
     pub(super) async fn status(&self) -> Result<ServingStatus, ServiceError> {
+        Ok(self.node_status().await?.serving)
+    }
+
+    pub(super) async fn node_status(&self) -> Result<NodeStatus, ServiceError> {
         let message = |reply| ReadStatus { reply };
         self.ask(&self.parts.edges.read_status, message).await
     }
@@ -289,6 +295,7 @@ impl NodeHandle {
         Self {
             is_stopping: SharedValue::new(false),
             identity: IdentityCheck::new(identity, metrics, parts.uptime),
+            last_probe: LastProbe::default(),
             pausable_exports: Arc::new(Semaphore::new(PAUSABLE_EXPORTS_MAX)),
             watchers: Arc::new(Semaphore::new(parts.limits.watchers())),
             parts,
@@ -307,7 +314,7 @@ impl NodeHandle {
     }
 
     /// Waits, without a time limit, until the topology satisfies `condition`.
-    pub(super) async fn await_topology(&self, condition: impl Fn(&Topology) -> bool) {
+    pub(crate) async fn await_topology(&self, condition: impl Fn(&Topology) -> bool) {
         self.parts.topology.wait_for(condition).await;
     }
 
@@ -382,6 +389,7 @@ impl NodeHandle {
         let watchers = self.limits().watchers() - self.watchers.available_permits();
         self.parts.metrics.watchers.set(as_gauge(watchers));
         self.identity.update_gauge();
+        self.last_probe.update_gauge(&self.parts.metrics);
         self.parts.metrics.to_text()
     }
 
@@ -393,6 +401,10 @@ impl NodeHandle {
 
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.parts.metrics
+    }
+
+    pub(super) fn last_probe(&self) -> &LastProbe {
+        &self.last_probe
     }
 
     pub(super) fn identity(&self) -> &IdentityCheck {

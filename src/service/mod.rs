@@ -12,6 +12,7 @@
 //! |---|---|
 //! | `error` | [`ServiceError`] and [`PeerError`] |
 //! | `log_limit`, `identity` | rate-limited warnings; the envelope check on peer messages |
+//! | `last_probe` | the shards that did not answer the last probe |
 //! | `handle` | [`NodeHandle`]: one method for each actor message |
 //! | `local` | get, put, delete, list, count and open a feed on this node |
 //! | `forward` | chooses an owner of a shard, and retries on the others |
@@ -19,12 +20,15 @@
 //! | `scatter` | runs an operation at one owner of every shard |
 //! | `feed_reader`, `watch` | polls the feeds at one node; [`Watch`] merges one feed of each shard |
 //! | [`admin`] | view changes, resharding and their progress |
+//! | `probe` | tests the forwarding to every shard |
 //! | `status` | this node's report on itself; gathers those of all members |
+//! | `capacity` | refuses a reshard that would fill a store |
 //! | `router` | [`Router`]: local or remote execution; merges the pages of a list |
 //! | [`catch_up`] | whether this node has caught up since its start |
 //! | [`peer`] | inbound calls from other nodes |
 
 pub mod admin;
+mod capacity;
 pub mod catch_up;
 mod error;
 pub mod export;
@@ -32,9 +36,11 @@ mod feed_reader;
 mod forward;
 mod handle;
 mod identity;
+mod last_probe;
 mod local;
 mod log_limit;
 pub mod peer;
+mod probe;
 mod router;
 mod scatter;
 mod status;
@@ -49,3 +55,4 @@ pub(crate) use self::log_limit::LogLimiter;
 pub use self::router::Router;
 pub(crate) use self::status::SharedPoll;
 pub use self::watch::{Watch, WatchRequest};
+pub use crate::status::capacity::Shortfall;

@@ -8,7 +8,7 @@ use super::forward::{Deadline, Forwarder, MAP_CHANGES_MAX, into_error};
 use super::handle::NodeHandle;
 use super::status::{PeerSource, SharedPoll};
 use super::watch::{FeedSource, Watch, WatchRequest};
-use super::{export, local, scatter};
+use super::{admin, capacity, export, local, probe, scatter};
 use crate::core::causality::metadata::Metadata;
 use crate::core::id::ShardId;
 use crate::core::replication::survey::Survey;
@@ -71,8 +71,29 @@ impl Router {
         &self,
         poll: &SharedPoll,
     ) -> Result<Arc<ClusterResponses>, ServiceError> {
-        let (handle, transport) = (&self.handle, &*self.transport);
-        poll.join(&PeerSource { handle, transport }).await
+        poll.join(&self.report_source()).await
+    }
+
+    fn report_source(&self) -> PeerSource<'_> {
+        PeerSource {
+            handle: &self.handle,
+            forwarder: &self.forwarder,
+            transport: &*self.transport,
+        }
+    }
+
+    /// Tests the forwarding to every other shard, for this node's next report on itself.
+    pub(crate) async fn probe_shards(&self) {
+        probe::probe_shards(&self.handle, &self.forwarder).await;
+    }
+
+    /// Like [`admin::reshard`], but first checks that the data fits.
+    ///
+    /// # Errors
+    /// Those of [`admin::reshard`], and [`ServiceError::DataDoesNotFit`].
+    pub async fn reshard(&self, shards: usize) -> Result<(), ServiceError> {
+        let source = self.report_source();
+        admin::reshard_after(&self.handle, shards, capacity::check(&source, shards)).await
     }
 
     /// Returns how many replicas a write must reach, and how long to wait for them. The arguments

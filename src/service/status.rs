@@ -9,7 +9,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::admin::{self, ReplicaDigest, ReshardStatus};
 use super::error::ServiceError;
+use super::forward::Forwarder;
 use super::handle::NodeHandle;
+use super::probe::probe_shards;
 use crate::core::id::Address;
 use crate::core::id::writer::WriteId;
 use crate::core::wire::{self, ServingStatus};
@@ -57,6 +59,7 @@ impl SharedPoll {
 /// Reaches the members by this node's calls to its peers.
 pub(super) struct PeerSource<'a> {
     pub(super) handle: &'a NodeHandle,
+    pub(super) forwarder: &'a Forwarder,
     pub(super) transport: &'a dyn PeerTransport,
 }
 
@@ -99,6 +102,7 @@ impl ReportSource for PeerSource<'_> {
 
     async fn report(&self, member: Address, limit: Duration) -> Option<NodeReport> {
         if member == self.handle.topology().own_address {
+            probe_shards(self.handle, self.forwarder).await;
             return own_report(self.handle).await.ok();
         }
         tokio::select! {
@@ -112,9 +116,13 @@ impl ReportSource for PeerSource<'_> {
 /// Returns this node's description of itself.
 pub(super) async fn own_report(handle: &NodeHandle) -> Result<NodeReport, ServiceError> {
     let not_ready = |reason: &str| Readiness::NotReady(format!("503 Replica {reason}"));
+    let node = handle.node_status().await?;
     Ok(NodeReport {
         status: (&admin::reshard_status(handle).await?).into(),
-        readiness: match handle.status().await? {
+        readiness: match node.serving {
+            _ if node.is_disk_hung => {
+                Readiness::NotReady("503 Disk does not respond; try again later".to_owned())
+            }
             ServingStatus::Serving => Readiness::Ready,
             ServingStatus::Starting => not_ready("is starting"),
             ServingStatus::Removed => not_ready("was removed from the view"),
@@ -134,10 +142,14 @@ impl From<&ReshardStatus> for ClusterStatus {
                 up: progress.up,
                 shard_id: status.map.shard_of_node(address).map(|it| it.to_string()),
                 ready: progress.ready,
+                away: progress.is_away,
+                awaited: progress.is_awaited,
+                zone: status.zones.get(&address).map(ToString::to_string),
             }
         });
         Self {
             settled: status.is_settled,
+            pending: status.is_pending,
             shard_count: status.map.shard_count(),
             map: status.map.id().to_string(),
             members: members.collect(),
@@ -162,6 +174,7 @@ impl From<ReplicaDigest> for Digest {
                 .map(|(member, mark)| (member.address(), mark.as_u64()))
                 .collect(),
             hash: format!("{:016x}", digest.summary.hash),
+            slots: digest.slot_clocks,
         }
     }
 }

@@ -40,8 +40,8 @@ use crate::core::wire::forward::{
 };
 use crate::core::wire::{self, ServingStatus};
 use crate::messages::causality::{
-    AwaitCondition, AwaitCopies, ClientOutcome, ClientRequest, ClusterCondition, Operation,
-    ReadStatus,
+    AwaitCondition, AwaitCopies, ClientOutcome, ClientRequest, ClusterCondition, NodeStatus,
+    Operation, ReadStatus,
 };
 use crate::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
 use crate::messages::shared_value::SharedValue;
@@ -134,8 +134,11 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
             }
         }),
         read_status: stub(actors, |actors, ReadStatus { reply }| {
-            if let Some(status) = actors.status {
-                let _ = reply.send(status);
+            if let Some(serving) = actors.status {
+                let _ = reply.send(NodeStatus {
+                    serving,
+                    is_disk_hung: false,
+                });
             }
         }),
         await_condition: stub(actors, |actors, AwaitCondition { condition, reply }| {
@@ -249,6 +252,7 @@ impl Fixture {
             view: (1..=6).map(address).collect(),
             unreachable: Vec::new(),
             round_trips_ms: std::collections::BTreeMap::new(),
+            zones: std::collections::BTreeMap::new(),
         });
         let actors = Rc::new(RefCell::new(Actors {
             topology: topology.clone(),

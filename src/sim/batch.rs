@@ -58,6 +58,17 @@ const DISK_EVENTS: [&str; 1] = ["requests_refused reason=\"store_full\""];
 /// old data or makes a clock wrong.
 const ACCIDENT_EVENTS: [&str; 3] = ["merges", "writes that returned", "begun_anew"];
 
+/// Events that must also occur if the batch has outages.
+const OUTAGE_EVENTS: [&str; 7] = [
+    "status well",
+    "status not well",
+    "new disks caught up",
+    "disks replaced after the checks",
+    "refusals for lack of room",
+    "lists answered",
+    "write concerns answered",
+];
+
 /// Events that must also occur if the batch has watchers.
 const WATCH_EVENTS: [&str; 6] = [
     "watch resumes",
@@ -123,13 +134,14 @@ impl BatchSummary {
         let occurred = |kind: &FaultKind| self.kinds.contains_key(&format!("{kind:?}"));
         let mut kinds = [&FaultKind::BASE[..], &FaultKind::CONNECTION].concat();
         let mut events = BASE_EVENTS.to_vec();
-        let groups: [(&[FaultKind], &[&str]); 6] = [
+        let groups: [(&[FaultKind], &[&str]); 7] = [
             (&FaultKind::DISTANCE, &[]),
             (&FaultKind::LIFECYCLE, &LIFECYCLE_EVENTS),
             (&FaultKind::SHARDING, &SHARD_EVENTS),
             (&[FaultKind::Reshard], &RESHARD_EVENTS),
             (&FaultKind::DISK, &DISK_EVENTS),
             (&FaultKind::ACCIDENTS, &ACCIDENT_EVENTS),
+            (&FaultKind::OUTAGES, &OUTAGE_EVENTS),
         ];
         for (group_kinds, group_events) in groups {
             if group_kinds.iter().any(occurred) {

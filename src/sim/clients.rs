@@ -1,9 +1,13 @@
 //! The simulated clients. They build requests from a plan, record each operation for the checker,
 //! and check the metadata in every response.
 
+mod history;
+mod lists;
+
 use std::collections::BTreeMap;
 
 use super::clock::EPOCH_MS;
+use super::ledger::abbreviated;
 use super::plan::{Action, CLIENTS, MetadataSource, PlannedRequest};
 use super::violation::Violation;
 use crate::checker::{self, Absence, OperationId, Outcome};
@@ -18,12 +22,7 @@ use crate::service::ServiceError;
 /// Returns the time to live for the PUT with this ID, or `None` if its value never expires. One in
 /// eight PUTs has a time to live.
 fn ttl_ms(id: u64, max_ms: u64) -> Option<u64> {
-    expires(OperationId(id)).then_some(100 + (id * 137) % (max_ms - 100))
-}
-
-/// True if the PUT with this ID writes a value that expires.
-pub(super) fn expires(id: OperationId) -> bool {
-    id.0 % 8 == 3
+    (id % 8 == 3).then_some(100 + (id * 137) % (max_ms - 100))
 }
 
 /// True if the write with this ID requires its key to be unchanged since the client's last read.
@@ -45,6 +44,23 @@ struct SessionState {
 }
 
 impl SessionState {
+    /// Adds the client, the node, the time and this session to the record of a request.
+    fn describe(
+        &self,
+        record: checker::Operation,
+        planned: &PlannedRequest,
+        now_ms: u64,
+    ) -> checker::Operation {
+        checker::Operation {
+            client: format!("c{}", planned.client),
+            replica: format!("n{}", planned.node),
+            start_ms: now_ms,
+            parents: self.parents.clone(),
+            metadata: self.metadata.to_json(),
+            ..record
+        }
+    }
+
     fn merged_with(&self, other: &Self) -> Self {
         let mut merged = self.clone();
         merged.metadata.merge(&other.metadata);
@@ -67,15 +83,6 @@ pub struct PendingRequest {
     pub request: KvsRequest,
 }
 
-/// A write whose client received a success response.
-#[derive(Debug, Clone)]
-pub struct AcknowledgedWrite {
-    /// The key that was written or deleted.
-    pub key: Key,
-    /// The write's ID, taken from the metadata in the response.
-    pub id: WriteId,
-}
-
 /// The sessions of all clients, and the history of their operations.
 #[derive(Debug)]
 pub struct Clients {
@@ -84,7 +91,10 @@ pub struct Clients {
     /// The session state after each response so far. Clients use these to send old metadata again.
     issued: Vec<SessionState>,
     operations: Vec<checker::Operation>,
-    acknowledged: BTreeMap<OperationId, AcknowledgedWrite>,
+    /// The request of each write whose client received a success response.
+    acknowledged: BTreeMap<WriteId, OperationId>,
+    /// The timestamp in each request's metadata.
+    sent_timestamps: BTreeMap<OperationId, Timestamp>,
     /// The successful conditional writes. The map's key has two parts: the token of the version
     /// that the write expected, and the writer (one run of a node) that made the write.
     conditional_writes: BTreeMap<(u64, Writer), OperationId>,
@@ -100,6 +110,7 @@ impl Default for Clients {
             issued: Vec::new(),
             operations: Vec::new(),
             acknowledged: BTreeMap::new(),
+            sent_timestamps: BTreeMap::new(),
             conditional_writes: BTreeMap::new(),
             counts: BTreeMap::new(),
             violations: BTreeMap::new(),
@@ -121,18 +132,16 @@ impl Clients {
         let id = self.operations.len();
         let key = Key::new(&key_name(planned.key)).expect("the name is short enough for a key");
         let (operation, action) = operation_for(planned, id, key.clone());
-        let mut record = checker::Operation::new(id as u64, key.as_str(), action, Outcome::Unknown);
-        record.client = format!("c{}", planned.client);
-        record.replica = format!("n{}", planned.node);
-        record.start_ms = now_ms;
-        record.parents = session.parents;
-        record.metadata = session.metadata.to_json();
+        let record = checker::Operation::new(id as u64, key.as_str(), action, Outcome::Unknown);
+        let record = session.describe(record, planned, now_ms);
+        self.sent_timestamps
+            .insert(record.id, session.metadata.timestamp);
         let expiry = has_ttl(&operation).then(|| expiry_of(&record));
         self.operations.push(record);
         self.operations.extend(expiry);
         let mut request = KvsRequest::new(operation, session.metadata.clone());
         request.wait = planned.wait_s.map(|seconds| Wait::Stated(seconds * 1_000));
-        if is_conditional(id) && request.operation.is_write() {
+        if planned.options.is_none() && is_conditional(id) && request.operation.is_write() {
             request.require_unchanged(&session.metadata);
         }
         PendingRequest {
@@ -156,11 +165,6 @@ impl Clients {
                 index.map_or_else(SessionState::default, |index| self.issued[index].clone())
             }
         }
-    }
-
-    /// Records that a request had no effect, because the node that it was sent to was not running.
-    pub fn record_refusal(&mut self, sent: &PendingRequest) {
-        self.operations[sent.id].outcome = Outcome::Refused;
     }
 
     /// Records the result of a request, checks it, and updates the client's session.
@@ -202,28 +206,36 @@ impl Clients {
             self.count("responses that reported lost writes");
         }
         self.check_metadata(sent, response);
-        if let Some(write) = acknowledged_write(sent, response) {
+        if let Some(write) = written_id(response) {
             if sent.request.is_conditional() {
                 self.check_conditional_write(sent, &write);
             }
-            self.acknowledged.insert(id, write);
+            self.acknowledged.insert(write, id);
         }
         let session = SessionState {
             metadata: response.metadata.clone(),
             parents: vec![id],
         };
-        self.newest[sent.client] = session.clone();
+        self.continue_session(sent.client, session);
+    }
+
+    fn continue_session(&mut self, client: usize, session: SessionState) {
+        self.newest[client] = session.clone();
         self.issued.push(session);
     }
 
     fn outcome(&self, sent: &PendingRequest, response: &KvsResponse) -> Outcome {
         if response.outcome.is_write() {
-            let identity = acknowledged_write(sent, response).map(|write| write.id.to_string());
+            let identity = written_id(response).map(|write| write.to_string());
             return Outcome::Acknowledged { identity };
         }
-        match returned_value(response) {
+        self.read_outcome(sent.key.as_str(), returned_value(response))
+    }
+
+    fn read_outcome(&self, key: &str, value: Option<String>) -> Outcome {
+        match value {
             Some(value) => Outcome::Found { value },
-            None => Outcome::Absent(self.absence(sent.key.as_str())),
+            None => Outcome::Absent(self.absence(key)),
         }
     }
 
@@ -269,15 +281,15 @@ impl Clients {
 
     /// Reports a violation if one replica has accepted two conditional writes that both expected
     /// the same version.
-    fn check_conditional_write(&mut self, sent: &PendingRequest, write: &AcknowledgedWrite) {
+    fn check_conditional_write(&mut self, sent: &PendingRequest, write: &WriteId) {
         self.count("conditional writes accepted");
-        let absent = read_token(&write.key, None);
+        let absent = read_token(&sent.key, None);
         // A key can be absent many times, so several creates may succeed.
         let Some(token) = sent.request.expected_token.filter(|token| *token != absent) else {
             return;
         };
         let id = OperationId(sent.id as u64);
-        if let Some(other) = self.conditional_writes.insert((token, write.id.writer), id) {
+        if let Some(other) = self.conditional_writes.insert((token, write.writer), id) {
             let text = format!("{other} and {id} both replaced the same version");
             self.report("two conditional writes succeeded", text);
         }
@@ -297,9 +309,9 @@ impl Clients {
         &self.counts
     }
 
-    /// Returns the writes whose clients received a success response.
-    pub fn acknowledged(&self) -> &BTreeMap<OperationId, AcknowledgedWrite> {
-        &self.acknowledged
+    /// True if the write's client received a success response.
+    pub fn is_acknowledged(&self, write: &WriteId) -> bool {
+        self.acknowledged.contains_key(write)
     }
 
     /// Returns the latest metadata of all clients, merged.
@@ -321,11 +333,6 @@ impl Clients {
         &self.operations
     }
 
-    /// Returns the operation with this ID.
-    pub(super) fn operation(&self, id: OperationId) -> &checker::Operation {
-        &self.operations[usize::try_from(id.0).unwrap_or(usize::MAX)]
-    }
-
     /// Returns the violations that the clients found in responses. Only the first of each kind is
     /// kept.
     pub fn violations(&self) -> impl Iterator<Item = Violation> + '_ {
@@ -338,7 +345,7 @@ impl Clients {
 /// history. Each PUT writes a unique value.
 fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation, checker::Action) {
     match planned.action {
-        Action::Get => (KvsOperation::Get { key }, checker::Action::Get),
+        Action::Get | Action::List => (KvsOperation::Get { key }, checker::Action::Get),
         Action::Delete => (KvsOperation::Delete { key }, checker::Action::Delete),
         Action::Put => {
             let json = format!("\"v{id}{}\"", ".".repeat(planned.padding_bytes));
@@ -346,7 +353,9 @@ fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation
             let put = KvsOperation::Put {
                 key,
                 value,
-                ttl_ms: ttl_ms(id as u64, planned.ttl_max_ms),
+                ttl_ms: planned
+                    .options
+                    .map_or_else(|| ttl_ms(id as u64, planned.ttl_max_ms), |it| it.ttl_ms),
             };
             (
                 put,
@@ -355,16 +364,6 @@ fn operation_for(planned: &PlannedRequest, id: usize, key: Key) -> (KvsOperation
                 },
             )
         }
-    }
-}
-
-/// Replaces the padding of a value by its length, which keeps the history small and readable.
-fn abbreviated(json: &str) -> String {
-    match json.split_once('.') {
-        Some((start, rest)) if rest.trim_start_matches('.') == "\"" => {
-            format!("{start} and {} dots\"", rest.len())
-        }
-        _ => json.to_owned(),
     }
 }
 
@@ -390,17 +389,14 @@ fn expiry_of(put: &checker::Operation) -> checker::Operation {
 
 /// Returns the write that a request made, if any. The write's ID is the latest entry in the
 /// response's metadata, because a write is later than all of its dependencies.
-fn acknowledged_write(sent: &PendingRequest, response: &KvsResponse) -> Option<AcknowledgedWrite> {
+pub(super) fn written_id(response: &KvsResponse) -> Option<WriteId> {
     if !response.outcome.is_write() {
         return None;
     }
     let timestamp = response.metadata.timestamp;
     let mut clock = response.metadata.deps.clock.iter();
     let (writer, _) = clock.find(|(_, last)| *last == timestamp)?;
-    Some(AcknowledgedWrite {
-        key: sent.key.clone(),
-        id: WriteId { timestamp, writer },
-    })
+    Some(WriteId { timestamp, writer })
 }
 
 /// Returns the abbreviated JSON text of the value in a response, if it has one.
@@ -415,7 +411,7 @@ pub(super) fn returned_value(response: &KvsResponse) -> Option<String> {
 
 /// True if the response reports this write as lost. The comparison ignores the writer's shard
 /// range, because the JSON that real clients get does not show it.
-pub(super) fn reports_lost(response: &KvsResponse, id: &WriteId) -> bool {
+fn reports_lost(response: &KvsResponse, id: &WriteId) -> bool {
     response.lost.writes.iter().any(|(writer, (after, upto))| {
         (writer.member, writer.generation) == (id.writer.member, id.writer.generation)
             && *after < id.timestamp

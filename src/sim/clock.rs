@@ -10,6 +10,11 @@ use crate::time::WallClock;
 /// Unix time in milliseconds at the start of every simulation, in January 2027.
 pub(super) const EPOCH_MS: i64 = 1_800_000_000_000;
 
+/// Returns the virtual time since `started`, in milliseconds.
+pub(super) fn elapsed_ms(started: Instant) -> u64 {
+    u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
 /// One node's wall clock. Clones share one offset from virtual time, so the simulator can change
 /// the clock while the node runs.
 #[derive(Debug, Clone)]

@@ -11,12 +11,16 @@ use super::disk::Machine;
 use super::network::{Network, Route};
 use super::plan::{self, ClusterConfig, DiskState};
 use crate::core::causality::range_state::RangeState;
-use crate::core::id::Address;
 use crate::core::id::writer::Member;
+use crate::core::id::{Address, Key};
+use crate::core::sharding::map::ShardMap;
 use crate::messages::causality::DigestReport;
 use crate::node::{Environment, Node};
-use crate::service::NodeHandle;
+use crate::service::{NodeHandle, ServiceError};
 use crate::time::WallClock;
+
+/// How often a digest is requested while a burst of requests fills the node's mailbox.
+const DIGEST_ATTEMPTS: usize = 8;
 
 /// A simulated cluster with its own network.
 #[derive(Debug)]
@@ -142,7 +146,31 @@ impl Cluster {
         self.nodes[index].as_ref().map(|node| node.handle().clone())
     }
 
-    pub(super) fn set_disk(&self, index: usize, state: DiskState) {
+    pub(super) fn index_of(&self, address: Address) -> Option<usize> {
+        self.addresses.iter().position(|it| *it == address)
+    }
+
+    /// Returns the nodes that own `key` according to `map`.
+    pub(super) fn owners(&self, map: &ShardMap, key: &Key) -> impl Iterator<Item = usize> {
+        let (nodes, shard) = (0..self.addresses.len(), map.shard_of(key));
+        nodes.filter(move |at| map.is_owner(Member::new(self.addresses[*at]), shard))
+    }
+
+    pub(super) fn saving_for_ms(&self, index: usize) -> u64 {
+        self.machines[index].saving_for_ms()
+    }
+
+    pub(super) fn end_disk_hangs(&self) {
+        self.machines.iter().for_each(Machine::end_hang);
+    }
+
+    /// Gives a stopped node an empty disk, and discards the old one.
+    pub fn replace_disk(&mut self, index: usize) {
+        self.machines[index] = Machine::new(self.disk_seed(index));
+    }
+
+    /// Sets the condition of a node's disk until the node starts again.
+    pub fn set_disk(&self, index: usize, state: DiskState) {
         self.machines[index].set_disk_state(state);
     }
 
@@ -183,11 +211,12 @@ impl Cluster {
         self.unmounted.keys().copied().collect()
     }
 
-    pub(super) fn on_unmounted_disks(&self) -> Vec<RangeState> {
-        self.unmounted
-            .values()
-            .flat_map(Machine::range_states)
-            .collect()
+    pub(super) fn on_unmounted_disks(&self) -> impl Iterator<Item = Vec<RangeState>> {
+        self.unmounted.values().map(Machine::range_states)
+    }
+
+    pub(super) fn in_snapshots(&self) -> impl Iterator<Item = Vec<RangeState>> {
+        self.snapshots.values().map(Machine::range_states)
     }
 
     /// Returns the replication progress that the node would recover from its disk if it started
@@ -221,6 +250,10 @@ impl Cluster {
         self.generations
     }
 
+    pub(super) fn clock(&self, index: usize) -> SkewedClock {
+        self.clocks[index].clone()
+    }
+
     pub(super) fn clock_ms(&self, index: usize) -> u64 {
         self.clocks[index].now_ms()
     }
@@ -239,14 +272,25 @@ impl Cluster {
     /// Returns a node's digest (a summary of its data and clocks), or `None` if the node is not
     /// running or does not respond.
     pub async fn digest(&self, index: usize) -> Option<DigestReport> {
-        self.handle(index)?.digest().await.ok()
+        let node = self.node(index)?;
+        for _ in 0..DIGEST_ATTEMPTS {
+            match node.handle().digest().await {
+                Err(ServiceError::Overloaded) => tokio::task::yield_now().await,
+                result => return result.ok(),
+            }
+        }
+        None
+    }
+
+    /// Returns the handles of all node processes, including crashed ones.
+    pub(super) fn processes(&self) -> impl Iterator<Item = &NodeHandle> {
+        let running = self.nodes.iter().flatten();
+        running.chain(&self.stopped).map(|node| node.handle())
     }
 
     /// Returns the metrics of every node process, including crashed ones, as Prometheus text.
     pub fn metrics(&self) -> Vec<String> {
-        let running = self.nodes.iter().flatten();
-        let all = running.chain(&self.stopped);
-        all.map(|node| node.handle().metrics_text()).collect()
+        self.processes().map(NodeHandle::metrics_text).collect()
     }
 }
 

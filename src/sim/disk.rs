@@ -1,4 +1,4 @@
-//! Simulated disks. They have latency, can fill up or fail, and lose unsynced data in a power cut.
+//! Simulated disks. They have latency, can fill up, hang or fail, and lose unsynced data.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -8,7 +8,9 @@ use std::time::Duration;
 use futures::future::LocalBoxFuture;
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
+use tokio::time::Instant;
 
+use super::clock::elapsed_ms;
 use super::plan::DiskState;
 use crate::core::causality::clock::Clock;
 use crate::core::causality::range_state::RangeState;
@@ -21,6 +23,9 @@ use crate::disk::{Disk, PersistBatch, PersistOutcome, RecoveredState};
 
 /// The longest time that a save takes, in microseconds.
 pub(super) const SLOW_SAVE_US: u64 = 400_000;
+
+/// How often a save on a hung disk checks whether it can go on.
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The storage of one machine: its disk, and the writes that its operating system has not synced.
 #[derive(Debug)]
@@ -38,6 +43,8 @@ struct DiskImage {
     unsynced: VecDeque<PersistBatch>,
     /// The save that is in progress or has failed.
     in_flight: Option<PersistBatch>,
+    /// The start of the latest save.
+    save_started: Instant,
     state: DiskState,
     /// Increases whenever a process starts or ends on this machine. A save fails if this number has
     /// changed since its process started.
@@ -54,6 +61,9 @@ impl DiskImage {
             ..
         }: PersistBatch,
     ) {
+        if self.state == DiskState::Lying {
+            return;
+        }
         let read = self.store.replay(&changes.bytes, |_| true);
         read.expect("the store can decode its own changes");
         self.collected = changes.collected;
@@ -99,6 +109,7 @@ impl Machine {
             generation: Generation::UNKNOWN,
             unsynced: VecDeque::new(),
             in_flight: None,
+            save_started: Instant::now(),
             state: DiskState::Healthy,
             process_number: 0,
             rng: ChaCha8Rng::seed_from_u64(seed ^ 0xD15C),
@@ -157,6 +168,22 @@ impl Machine {
         snapshot
     }
 
+    /// Returns the age of the save in progress, or 0 if there is none.
+    pub(super) fn saving_for_ms(&self) -> u64 {
+        let image = self.0.borrow();
+        image
+            .in_flight
+            .as_ref()
+            .map_or(0, |_| elapsed_ms(image.save_started))
+    }
+
+    /// Lets a hung disk continue.
+    pub(super) fn end_hang(&self) {
+        if self.0.borrow().state == DiskState::Hung {
+            self.set_disk_state(DiskState::Healthy);
+        }
+    }
+
     pub(super) fn set_disk_state(&self, state: DiskState) {
         self.0.borrow_mut().state = state;
     }
@@ -184,6 +211,7 @@ impl Disk for SimulatedDisk {
         let sync = batch.sync;
         if image.borrow().process_number == process_number {
             image.borrow_mut().in_flight = Some(batch);
+            image.borrow_mut().save_started = Instant::now();
         }
         let latency = {
             let rng = &mut image.borrow_mut().rng;
@@ -197,6 +225,9 @@ impl Disk for SimulatedDisk {
         };
         Box::pin(async move {
             tokio::time::sleep(latency).await;
+            while image.borrow().state == DiskState::Hung {
+                tokio::time::sleep(HANG_CHECK_INTERVAL).await;
+            }
             let mut image = image.borrow_mut();
             if image.process_number != process_number || image.state == DiskState::Failing {
                 return PersistOutcome::Failed;

@@ -10,14 +10,17 @@
 //! its timers keep running, unlike those of a stopped process.
 
 pub mod batch;
+mod census;
 pub mod clients;
 pub mod clock;
 pub mod cluster;
 mod disk;
+mod ledger;
 mod losses;
 pub mod network;
 pub mod plan;
 mod propagation;
+mod reach;
 pub mod run;
 mod samples;
 pub mod shrink;

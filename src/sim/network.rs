@@ -225,6 +225,25 @@ impl Network {
         state.interrupt_next_repair = false;
     }
 
+    /// Separates a group of nodes from all others. [`Network::heal`] does not undo this.
+    pub(super) fn cut_off(&self, group: Vec<Address>) {
+        self.0.borrow_mut().cut_off.insert(group);
+    }
+
+    pub(super) fn reconnect(&self, group: &[Address]) {
+        self.0.borrow_mut().cut_off.remove(group);
+    }
+
+    pub(super) fn reconnect_all(&self) {
+        self.0.borrow_mut().cut_off.clear();
+    }
+
+    /// Delays each repair page as if it were read at this rate, by at most a second. `None` ends
+    /// the delay.
+    pub fn slow_down_copies(&self, bytes_per_s: Option<u64>) {
+        self.0.borrow_mut().copy_bytes_per_s = bytes_per_s;
+    }
+
     /// Holds back all messages to and from `node` for `time`.
     pub fn pause(&self, node: Address, time: Duration) {
         let until = Instant::now() + time;

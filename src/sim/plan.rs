@@ -8,7 +8,9 @@ mod builder;
 mod connections;
 mod disks;
 mod distance;
+mod events;
 mod kind;
+mod outages;
 mod sharded;
 mod watchers;
 
@@ -19,6 +21,7 @@ use serde::Serialize;
 
 use self::connections::with_connection_faults;
 pub use self::distance::Regions;
+pub use self::events::{Action, DiskState, Fault, MetadataSource, PlannedRequest, WriteOptions};
 pub use self::kind::FaultKind;
 pub use self::watchers::{PlannedWatcher, WatchPeriod};
 use super::network::NetworkConditions;
@@ -84,6 +87,8 @@ pub struct ClusterConfig {
     pub regions: Option<Regions>,
     /// True if nodes that share no slots exchange heartbeats at the slow rate of large clusters.
     pub slow_heartbeats: bool,
+    /// The settings for outages.
+    pub outages: OutageConfig,
 }
 
 /// When an acknowledged write becomes safe from a power cut.
@@ -93,17 +98,6 @@ pub enum Durability {
     Always,
     /// The write is safe after the next periodic sync.
     Interval,
-}
-
-/// The condition of a simulated disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub enum DiskState {
-    /// Saves succeed.
-    Healthy,
-    /// Saves succeed, but report that the disk is nearly full.
-    Full,
-    /// Every save fails.
-    Failing,
 }
 
 /// The initial sharding of a cluster.
@@ -155,6 +149,18 @@ pub(super) fn node_address(index: u8) -> Address {
     address.expect("10.10.0.x:8090 is a valid address")
 }
 
+/// The settings that only plans with outages change.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct OutageConfig {
+    /// The limit of each store. `None` keeps the default, which no run reaches.
+    pub store_max_bytes: Option<u64>,
+    /// True if repair pages are small in an unsharded cluster too.
+    pub small_pages: bool,
+    /// The node that the last node replaces. The last node gets the cluster's `SHARD_COUNT`, and a
+    /// `VIEW` that lists it in place of this node.
+    pub replaced_node: Option<usize>,
+}
+
 impl ClusterConfig {
     /// Returns the settings of the node with this index.
     pub(super) fn settings(&self, addresses: &[Address], node: usize) -> Settings {
@@ -164,11 +170,23 @@ impl ClusterConfig {
             settings.view = shards.owners().map(|node| addresses[node]).collect();
             settings.shard_count = Some(usize::from(counts));
         }
+        if let Some((shards, replaced)) = self.shards.as_ref().zip(self.outages.replaced_node)
+            && node + 1 == addresses.len()
+        {
+            let view = shards.owners().filter(|it| *it != replaced).chain([node]);
+            settings.view = view.map(|it| addresses[it]).collect();
+            settings.shard_count = Some(usize::from(shards.count));
+        } else if self.outages.replaced_node.is_some() {
+            settings.view.retain(|it| Some(it) != addresses.last());
+        }
+        if let Some(max) = self.outages.store_max_bytes {
+            settings.limits.store_max_bytes = max;
+        }
         settings.zone = self.regions.as_ref().and_then(|regions| regions.zone(node));
         if self.slow_heartbeats {
             settings.replication.small_cluster_max = 0;
         }
-        if self.shards.is_some() && self.regions.is_none() {
+        if (self.shards.is_some() || self.outages.small_pages) && self.round_trip_max().is_zero() {
             // Small batches make a repair take several responses even with few keys.
             settings.replication.batch_max_bytes = 2_000;
         }
@@ -213,130 +231,50 @@ impl ClusterConfig {
     }
 }
 
-/// A fault, or the end of one. Nodes are identified by their index.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub enum Fault {
-    /// Blocks the route from the first node to the second.
-    BlockLink(usize, usize),
-    /// Lets messages from the first node to the second pass again.
-    UnblockLink(usize, usize),
-    /// Splits the nodes into groups that cannot reach each other. The vector holds each node's
-    /// group number.
-    Partition(Vec<u8>),
-    /// Unblocks all links and ends all slowdowns.
-    Heal,
-    /// Silently discards all further packets of the open connections between two nodes.
-    BlackHole(usize, usize),
-    /// Resets the open connections between two nodes.
-    ResetConnection(usize, usize),
-    /// Kills the node's process, which loses its memory.
-    Crash(usize),
-    /// Kills the node's process. Its disk may lose data that was not yet synced.
-    PowerCut(usize),
-    /// Sets the condition of the node's disk until the node starts again.
-    Disk(usize, DiskState),
-    /// Crashes the node and replaces its disk with an empty one.
-    Unmount(usize),
-    /// Crashes the node and gives it its original disk back.
-    Remount(usize),
-    /// Takes a snapshot of the node's disk.
-    Snapshot(usize),
-    /// Crashes the node and replaces its disk with the snapshot.
-    Restore(usize),
-    /// Starts the node unless it is running.
-    Start(usize),
-    /// Stops the node gracefully.
-    Stop(usize),
-    /// Holds back the node's messages and requests for this many milliseconds.
-    Pause(usize, u64),
-    /// Delays all messages from and to the node by this many milliseconds.
-    SlowDown(usize, u64),
-    /// Moves the node's wall clock by this many milliseconds.
-    ClockJump(usize, i64),
-    /// Asks the first node to remove the second from the view.
-    Remove(usize, usize),
-    /// Asks the first node to add the second to the view.
-    Add(usize, usize),
-    /// Asks the first node to forget the second, that is, to stop waiting for its writes.
-    Forget(usize, usize),
-    /// Makes the next repair fail midway, by blocking its link in both directions.
-    InterruptNextRepair,
-    /// Asks the first node to add the second node to a shard. The third field is the shard's
-    /// number.
-    AddMember(usize, usize, usize),
-    /// Asks the node to reshard the cluster to this many shards.
-    Reshard(usize, usize),
-}
-
-/// One request of a simulated client.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct PlannedRequest {
-    /// The index of the client, below [`CLIENTS`].
-    pub client: usize,
-    /// The index of the node that receives the request.
-    pub node: usize,
-    /// The number of the key.
-    pub key: u32,
-    /// The operation on the key.
-    pub action: Action,
-    /// The causal metadata that the request carries.
-    pub metadata: MetadataSource,
-    /// The value of `Prefer: wait`, in seconds; `None` if the request has no such header.
-    pub wait_s: Option<u64>,
-    /// If set, raises the timestamp in the client's metadata to this many milliseconds ahead of
-    /// virtual time. This imitates a read from another shard whose clock is fast.
-    pub foreign_read_ahead_ms: Option<u64>,
-    /// The number of bytes that are added to the value of a PUT.
-    pub padding_bytes: usize,
-    /// An upper bound on the time to live, if the request is a PUT that gets one. More than 100.
-    pub ttl_max_ms: u64,
-}
-
-/// The operation of a planned request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub enum Action {
-    /// Writes a value that is unique within the run.
-    Put,
-    /// Reads the key.
-    Get,
-    /// Deletes the key.
-    Delete,
-}
-
-/// Selects the causal metadata that a request carries.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub enum MetadataSource {
-    /// The client's own latest metadata.
-    Own,
-    /// No metadata, as from a new client.
-    Fresh,
-    /// The latest metadata of the client with this index.
-    Borrowed(usize),
-    /// The client's own latest metadata, merged with that of the client with this index.
-    Merged(usize),
-    /// The metadata of an earlier response in the run. The number is the response's index, modulo
-    /// the number of responses so far.
-    Replayed(usize),
-}
-
 impl Plan {
     /// True if a node may forget (stop waiting for) a member in this plan.
     pub fn may_forget(&self) -> bool {
         let automatic = self.cluster.forget_after_ms.or(self.cluster.tombstones_max);
+        let automatic = automatic.or(self.cluster.outages.store_max_bytes);
         let mut faults = self.faults.iter();
         automatic.is_some() || faults.any(|it| matches!(it.event, Fault::Forget(..)))
     }
 
     /// Returns an upper bound on the time to live of the plan's values.
     pub fn ttl_max_ms(&self) -> u64 {
-        let bounds = self.operations.iter().map(|it| it.event.ttl_max_ms);
+        let bounds = self.operations.iter().map(|it| {
+            let stated = it.event.options.and_then(|options| options.ttl_ms);
+            stated.unwrap_or(it.event.ttl_max_ms)
+        });
         bounds.fold(TTL_MAX_MS, u64::max)
     }
 
-    /// True if the plan discards a disk, and with it any data that has no other copy.
-    pub fn discards_disks(&self) -> bool {
+    /// True if an operator asks for another shard map in this plan.
+    pub(super) fn changes_map(&self) -> bool {
         let mut faults = self.faults.iter();
-        faults.any(|it| matches!(it.event, Fault::Unmount(_) | Fault::Restore(_)))
+        faults.any(|it| matches!(it.event, Fault::Reshard(..) | Fault::AddMember(..)))
+    }
+
+    /// Returns each offset from virtual time that the clock of `node` has during the plan.
+    fn offsets_ms(&self, node: usize) -> impl Iterator<Item = i64> {
+        let jumps = self
+            .faults
+            .iter()
+            .filter_map(move |fault| match fault.event {
+                Fault::ClockJump(at, by_ms) if at == node => Some(by_ms),
+                _ => None,
+            });
+        let steps = std::iter::once(self.cluster.skews_ms[node]).chain(jumps);
+        steps.scan(0, |offset, by_ms| {
+            *offset += by_ms;
+            Some(*offset)
+        })
+    }
+
+    /// Returns the lowest offset from virtual time that any clock has during the plan.
+    pub(super) fn lowest_offset_ms(&self) -> i64 {
+        let nodes = 0..self.cluster.skews_ms.len();
+        nodes.flat_map(|it| self.offsets_ms(it)).min().unwrap_or(0)
     }
 
     /// Returns the most by which the time that `node` uses can be ahead of virtual time, in
@@ -346,18 +284,7 @@ impl Plan {
     /// The result is the node's highest clock offset in the plan, but at most the median of all
     /// nodes' highest offsets. A node does not trust its own clock if most clocks disagree with it.
     pub fn closed_offset_ms(&self, node: usize) -> i64 {
-        let highest_offset = |node: usize| {
-            let jumps = self.faults.iter().filter_map(|fault| match fault.event {
-                Fault::ClockJump(at, by_ms) if at == node => Some(by_ms),
-                _ => None,
-            });
-            let skew = self.cluster.skews_ms[node];
-            let offsets = jumps.scan(skew, |offset, by_ms| {
-                *offset += by_ms;
-                Some(*offset)
-            });
-            offsets.fold(skew, i64::max)
-        };
+        let highest_offset = |node: usize| self.offsets_ms(node).max().unwrap_or(0);
         let mut all: Vec<i64> = (0..self.cluster.skews_ms.len())
             .map(highest_offset)
             .collect();
@@ -406,6 +333,13 @@ impl Plan {
     #[must_use]
     pub fn with_accidents(self) -> Self {
         accidents::with_accidents(self.on_disks())
+    }
+
+    /// Adds long faults, faults during slow copies, store limits, and an operator who trusts the
+    /// cluster's checks. Call it after the methods that add disks and regions.
+    #[must_use]
+    pub fn with_outages(self) -> Self {
+        outages::with_outages(self)
     }
 
     /// Adds watching clients, some deletes, and in some plans longer times to live. The watchers'

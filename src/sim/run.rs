@@ -4,10 +4,15 @@
 //! ends all faults and waits for the cluster to converge. Finally it checks the watchers' copies,
 //! the clients' history and the nodes' state.
 
+mod claims;
 mod clock_history;
 mod convergence;
+mod faults;
 mod judge;
 mod merge_anomalies;
+mod operator;
+mod requests;
+mod room_history;
 mod watching;
 
 use std::cell::RefCell;
@@ -15,19 +20,28 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use actix_rt::task::{JoinError, JoinHandle};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use serde::Serialize;
 use tokio::time::Instant;
 
 use self::clock_history::ClockHistory;
+use self::room_history::RoomHistory;
+use super::census::{Census, Forgetting};
 use super::clients::Clients;
+use super::clock::elapsed_ms;
 use super::cluster::Cluster;
-use super::losses::{CopyCensus, LossTracker};
+use super::ledger::Ledger;
+use super::losses::LossTracker;
 use super::network::{Network, NetworkStats};
-use super::plan::{Fault, Plan, PlannedRequest, Timed};
+use super::plan::{DiskState, Fault, Plan, PlannedRequest, Timed};
+use super::reach::ReachTracker;
 use super::violation::Violation;
 use super::watcher::Watcher;
-use crate::core::id::{Address, ShardId};
-use crate::service::admin;
+use crate::core::id::writer::WriteId;
+use crate::core::id::{Address, Key};
+use crate::core::sharding::map::ShardMap;
 
 /// How often a run checks whether some node has dropped a member from its member list.
 const MEMBER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -66,12 +80,55 @@ struct Run {
     clients: Rc<RefCell<Clients>>,
     watchers: Vec<Rc<Watcher>>,
     losses: LossTracker,
+    ledger: Ledger,
+    reach: ReachTracker,
+    /// Each change in the condition of a node's disk.
+    disk_states: Vec<Timed<(usize, DiskState)>>,
+    /// False while a [`Fault::Unexcused`] is being injected.
+    grants_excuses: bool,
+    /// The clients' requests that have no result yet.
+    requests: FuturesUnordered<JoinHandle<Option<Claim>>>,
+    /// The operator's commands that have no result yet. A run does not wait for them.
+    commands: FuturesUnordered<JoinHandle<Option<Claim>>>,
     clocks: ClockHistory,
+    room: RoomHistory,
     /// When the nodes' member lists were last checked for changes.
     members_checked: Instant,
-    /// The number of completed shard map changes, by counter name.
-    map_changes: Rc<RefCell<BTreeMap<&'static str, u64>>>,
+    /// The number of events that only the run itself sees, by name.
+    events: BTreeMap<String, u64>,
     violations: Vec<Violation>,
+}
+
+/// An answer in which the cluster says something about its own state. `before` is the true state at
+/// the time of the request, and `next_disk` the node whose disk the operator is waiting to replace.
+enum Claim {
+    Replicated {
+        write: WriteId,
+        replicas: usize,
+    },
+    StoreFull {
+        key: Key,
+        map: ShardMap,
+        sent_ms: u64,
+    },
+    MemberAdded,
+    Resharded {
+        before: Census,
+        old: ShardMap,
+        new: ShardMap,
+    },
+    CaughtUp {
+        before: Census,
+        node: usize,
+    },
+    Well {
+        before: Census,
+        members: Vec<Address>,
+        next_disk: Option<usize>,
+    },
+    NotWell {
+        next_disk: Option<usize>,
+    },
 }
 
 enum Step {
@@ -88,6 +145,12 @@ impl Run {
         let started = Instant::now();
         let watcher = |planned| Rc::new(Watcher::new(planned, &cluster, started));
         let watchers = plan.watchers.iter().map(watcher).collect();
+        let mut reach = ReachTracker::default();
+        if let Some(layout) = &plan.cluster.shards {
+            let nodes = 0..cluster.addresses.len();
+            let unlisted = nodes.filter(|node| layout.configured_counts[*node].is_none());
+            unlisted.for_each(|node| reach.allow_forgetting(node));
+        }
         Self {
             plan,
             started,
@@ -97,14 +160,25 @@ impl Run {
             watchers,
             losses: LossTracker::default(),
             clocks: ClockHistory::default(),
+            room: RoomHistory::default(),
             members_checked: Instant::now(),
-            map_changes: Rc::default(),
+            ledger: Ledger::open(started),
+            reach,
+            disk_states: Vec::new(),
+            grants_excuses: true,
+            requests: FuturesUnordered::new(),
+            commands: FuturesUnordered::new(),
+            events: BTreeMap::new(),
             violations: Vec::new(),
         }
     }
 
     fn now_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+        elapsed_ms(self.started)
+    }
+
+    fn count(&mut self, event: &str) {
+        *self.events.entry(event.to_owned()).or_default() += 1;
     }
 
     fn violation(&mut self, name: &str, text: String) {
@@ -125,24 +199,22 @@ impl Run {
     }
 
     async fn finish(mut self) -> RunReport {
-        let (watchers, mut requests) = (self.start_watchers(), Vec::new());
+        let watchers = self.start_watchers();
         for (at_ms, step) in self.steps() {
             self.wait_until(self.started + Duration::from_millis(at_ms))
                 .await;
             match step {
                 Step::Start(node) => self.cluster.start(node),
                 Step::Fault(fault) => self.inject(fault).await,
-                Step::Request(request) => requests.push(self.request(request)),
+                Step::Request(request) => self.request(request),
             }
         }
         let faults_end = self.started + Duration::from_millis(self.plan.faults_end_ms);
         self.wait_until(faults_end).await;
         self.end_all_faults().await;
         self.wait_for_convergence(faults_end).await;
-        for request in requests {
-            if request.await.is_err() {
-                self.violation("panic", "a client's request panicked".to_owned());
-            }
+        while let Some(result) = self.requests.next().await {
+            self.conclude(result).await;
         }
         self.judge_watchers(watchers).await;
         self.judge().await
@@ -162,200 +234,58 @@ impl Run {
         self.sleep_until(time).await;
     }
 
-    /// Sleeps until `time`, and checks the stranded writes whose time comes first.
+    /// Sleeps until `time`. Meanwhile judges the answers that arrive, and checks the stranded writes
+    /// whose time has come.
     async fn sleep_until(&mut self, time: Instant) {
-        while let Some(due_ms) = self.losses.stranded_until_ms()
-            && let due = self.started + Duration::from_millis(due_ms)
-            && due <= time
-        {
-            tokio::time::sleep_until(due).await;
-            let copies = CopyCensus::take(&self.cluster).await;
-            (self.losses).check_stranded(&copies, self.clients.borrow().acknowledged());
+        loop {
+            let due_ms = self.losses.stranded_until_ms();
+            let due = due_ms.map(|ms| self.started + Duration::from_millis(ms));
+            let due = due.filter(|due| *due <= time);
+            let result = tokio::select! {
+                biased;
+                Some(result) = self.requests.next() => Some(result),
+                Some(result) = self.commands.next() => Some(result),
+                () = tokio::time::sleep_until(due.unwrap_or(time)) => None,
+            };
+            match (result, due) {
+                (Some(result), _) => self.conclude(result).await,
+                (None, Some(_)) => {
+                    let census = self.census().await;
+                    self.losses.check_stranded(&census);
+                }
+                (None, None) => return,
+            }
         }
-        tokio::time::sleep_until(time).await;
+    }
+
+    async fn conclude(&mut self, result: Result<Option<Claim>, JoinError>) {
+        match result {
+            Ok(Some(claim)) => Box::pin(self.judge_claim(claim)).await,
+            Ok(None) => {}
+            Err(_) => self.violation("panic", "a request panicked".to_owned()),
+        }
     }
 
     async fn check_forgotten_members(&mut self) {
         self.members_checked = Instant::now();
-        let acknowledged = self.clients.borrow().acknowledged().len();
-        if self.losses.is_check_due(&self.cluster, acknowledged).await {
+        let forgetting = Forgetting::read(&self.cluster).await;
+        self.clocks.observe(&self.cluster, &forgetting);
+        self.room.observe(&self.cluster, self.now_ms());
+        let write_count = self.ledger.writes().len();
+        if self.reach.is_check_due(forgetting, write_count) {
             self.check_copies().await;
         }
-        self.losses.record_dropped(&self.cluster, self.now_ms());
+        self.reach.record_clocks(&self.cluster, self.now_ms());
+    }
+
+    async fn census(&self) -> Census {
+        let write_count = self.ledger.writes().len();
+        Census::take(&self.cluster, self.now_ms(), write_count).await
     }
 
     async fn check_copies(&mut self) {
-        let acknowledged = self.clients.borrow().acknowledged().clone();
-        self.losses
-            .check(&CopyCensus::take(&self.cluster).await, &acknowledged);
-    }
-
-    fn request(&self, request: PlannedRequest) -> actix_rt::task::JoinHandle<()> {
-        let (network, clients, started) =
-            (self.network.clone(), self.clients.clone(), self.started);
-        let address = self.cluster.addresses[request.node];
-        let now_ms = move || u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        actix_rt::spawn(async move {
-            let sent = clients.borrow_mut().send(&request, now_ms());
-            network.until_resumed(address).await;
-            let nodes = network.node(address).zip(network.router(address));
-            let Some((node, router)) = nodes else {
-                return clients.borrow_mut().record_refusal(&sent);
-            };
-            let response = tokio::select! {
-                biased;
-                response = router.kvs(sent.request.clone()) => response,
-                () = network.until_ended(address, &node) => return,
-            };
-            network.until_resumed(address).await;
-            clients
-                .borrow_mut()
-                .record_response(&sent, &response, now_ms());
-        })
-    }
-
-    async fn inject(&mut self, fault: Fault) {
-        let address = |node: usize| self.cluster.addresses[node];
-        match fault {
-            Fault::BlockLink(from, to) => self.network.block(address(from), address(to)),
-            Fault::UnblockLink(from, to) => self.network.unblock(address(from), address(to)),
-            Fault::Partition(group_of) => self.partition(&group_of),
-            Fault::Heal => self.network.heal(),
-            Fault::BlackHole(one, other) => {
-                self.network
-                    .black_hole_connections(address(one), address(other));
-            }
-            Fault::ResetConnection(one, other) => {
-                self.network.reset_connections(address(one), address(other));
-            }
-            Fault::Crash(node) => self.crash(node, false).await,
-            Fault::PowerCut(node) => self.crash(node, true).await,
-            Fault::Disk(node, state) => self.cluster.set_disk(node, state),
-            Fault::Unmount(node) => self.change_disk(node, Cluster::unmount).await,
-            Fault::Remount(node) => self.change_disk(node, Cluster::remount).await,
-            Fault::Restore(node) => self.change_disk(node, Cluster::restore).await,
-            Fault::Snapshot(node) => self.cluster.snapshot(node),
-            Fault::Start(node) => self.cluster.start(node),
-            Fault::Stop(node) => self.stop(node).await,
-            Fault::Pause(node, ms) => {
-                self.network.pause(address(node), Duration::from_millis(ms));
-            }
-            Fault::SlowDown(node, ms) => {
-                let by = Duration::from_millis(ms);
-                self.network.slow_down(address(node), by);
-            }
-            Fault::ClockJump(node, by_ms) => self.clocks.jump(&self.cluster, node, by_ms),
-            Fault::Remove(via, target) => self.change_view(via, target, false).await,
-            Fault::Add(via, target) => self.change_view(via, target, true).await,
-            Fault::Forget(via, target) => self.forget(via, target).await,
-            Fault::InterruptNextRepair => self.network.interrupt_next_repair(),
-            Fault::AddMember(via, node, shard) => self.add_member(via, node, shard),
-            Fault::Reshard(via, shards) => self.reshard(via, shards),
-        }
-    }
-
-    fn partition(&self, group_of: &[u8]) {
-        let nodes = || self.cluster.addresses.iter().zip(group_of);
-        for (one, one_group) in nodes() {
-            for (other, other_group) in nodes() {
-                if one_group != other_group {
-                    self.network.block(*one, *other);
-                }
-            }
-        }
-    }
-
-    async fn change_view(&self, via: usize, target: usize, add: bool) {
-        let target = self.cluster.addresses[target];
-        let Some(handle) = self.cluster.handle(via) else {
-            return;
-        };
-        // Errors are ignored: the node may be stopping, and `end_all_faults` restores the view
-        // later.
-        if add {
-            let _ = handle.add_member(target).await;
-        } else {
-            let _ = handle.remove_member(target, false).await;
-        }
-    }
-
-    async fn forget(&mut self, via: usize, target: usize) {
-        if let Some(handle) = self.cluster.handle(via) {
-            let _ = handle
-                .remove_member(self.cluster.addresses[target], true)
-                .await;
-            self.check_forgotten_members().await;
-        }
-    }
-
-    /// Asks node `via` to add `node` to `shard`. The request runs in the background, because the
-    /// response comes only when all nodes have the new shard map.
-    fn add_member(&self, via: usize, node: usize, shard: usize) {
-        let shard = ShardId(u32::try_from(shard).unwrap_or(u32::MAX));
-        let node: Address = self.cluster.addresses[node];
-        let changes = self.map_changes.clone();
-        if let Some(handle) = self.cluster.handle(via) {
-            actix_rt::spawn(async move {
-                if admin::add_to_shard(&handle, node, shard).await.is_ok() {
-                    *changes.borrow_mut().entry("members added").or_default() += 1;
-                }
-            });
-        }
-    }
-
-    fn reshard(&self, via: usize, shards: usize) {
-        let changes = self.map_changes.clone();
-        if let Some(handle) = self.cluster.handle(via) {
-            actix_rt::spawn(async move {
-                if admin::reshard(&handle, shards).await.is_ok() {
-                    *changes
-                        .borrow_mut()
-                        .entry("reshards completed")
-                        .or_default() += 1;
-                }
-            });
-        }
-    }
-
-    async fn crash(&mut self, node: usize, power_cut: bool) {
-        if self.cluster.node(node).is_some() {
-            let digest = self.cluster.digest(node).await;
-            if let Some(writer) = digest.and_then(|digest| digest.writer) {
-                self.losses.record_writer_end(writer);
-            }
-            let before = CopyCensus::take(&self.cluster).await;
-            self.cluster.crash(node, power_cut);
-            // Let the node's last responses reach their clients.
-            tokio::time::sleep(Duration::from_millis(1)).await;
-            self.note_destruction(&before).await;
-        }
-    }
-
-    async fn change_disk(&mut self, node: usize, change: fn(&mut Cluster, usize)) {
-        self.crash(node, false).await;
-        let before = CopyCensus::take(&self.cluster).await;
-        change(&mut self.cluster, node);
-        self.note_destruction(&before).await;
-    }
-
-    async fn note_destruction(&mut self, before: &CopyCensus) {
-        let (acknowledged, at_ms) = (self.clients.borrow().acknowledged().clone(), self.now_ms());
-        let after = CopyCensus::take(&self.cluster).await;
-        self.losses
-            .record_destruction((before, after), at_ms, &acknowledged);
-    }
-
-    async fn stop(&mut self, node: usize) {
-        if let Some(running) = self.cluster.node(node) {
-            let is_slow = tokio::select! {
-                biased;
-                () = running.stop() => false,
-                () = self.wait_until(Instant::now() + Duration::from_secs(5)) => true,
-            };
-            if is_slow {
-                self.violation("slow stop", format!("n{node} did not stop within 5 s"));
-            }
-            self.crash(node, false).await;
-        }
+        let census = self.census().await;
+        self.losses.check(&census, &self.ledger.writes());
+        self.reach.check(&census, &self.ledger.writes());
     }
 }

@@ -17,7 +17,7 @@ pub use self::measurement::{Measurement, grown};
 use self::worker::{Worker, Workload};
 use super::cluster::Cluster;
 use super::network::NetworkConditions;
-use super::plan::ClusterConfig;
+use super::plan::{ClusterConfig, OutageConfig};
 use super::samples::{counter_name, parse_samples};
 use super::violation::Violation;
 
@@ -107,6 +107,7 @@ impl Run {
             disks: None,
             regions: None,
             slow_heartbeats: false,
+            outages: OutageConfig::default(),
         };
         let cluster = Cluster::new(&config, plan.seed);
         cluster.network.set_conditions(NetworkConditions {

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::finding::Finding;
-use super::links::{allowance, longest_round_trip};
 use super::refusals::refusals;
-use super::security;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
+use super::{evidence, outages, security};
 use crate::core::id::Address;
 use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
@@ -15,9 +14,6 @@ use crate::prose::{and_list, format_duration, short_list};
 
 /// A replica that lacks the metric `causet_disk_full` refuses PUTs below this much free space.
 const FREE_BYTES_MIN: u64 = 64 << 20;
-/// The maximum age, in seconds, of the stable watermark in a healthy cluster on a fast network. All
-/// replicas have all writes up to that watermark, so an older one means that some replica is behind.
-const STABLE_AGE_MAX_S: u64 = 10;
 /// A replica whose vector clock has more entries than this gets a warning.
 const CLOCK_ENTRIES_WARNED: u64 = 100_000;
 
@@ -40,19 +36,23 @@ impl Diagnosis {
         problems.extend(misdirected_messages(replicas));
         problems.extend(incompatible_peers(replicas));
         problems.extend(security::problems(cluster));
-        problems.extend(down_replicas(replicas));
+        problems.extend(outages::problems(cluster));
         problems.extend(replicas.iter().filter_map(silent_replica));
+        let lost = outages::lost_members(cluster);
+        problems.extend(evidence::problems(cluster, &lost));
         for replica in replicas {
-            problems.extend(replica_problems(replica, cluster.now_ms));
+            problems.extend(replica_problems(replica, &lost));
         }
         problems.extend(under_replicated_shards(cluster));
         problems.extend(diverging_pairs(replicas));
         problems.extend(uncompared_replicas(replicas));
-        problems.extend(pending_merge(replicas));
+        problems.extend(pending_merge(cluster));
         if problems.is_empty() {
-            problems.extend(lag_of_unreachable_replicas(cluster));
+            problems.extend(evidence::standstill(cluster));
         }
         let mut warnings = security::warnings(cluster);
+        warnings.extend(outages::dropped_deletes(cluster));
+        warnings.extend(unassigned_nodes(cluster));
         warnings.extend(confined_shards(cluster));
         warnings.extend(replicas.iter().filter_map(large_clock));
         Self { problems, warnings }
@@ -67,10 +67,11 @@ impl Diagnosis {
 /// Reports each shard for which no owner is up.
 fn unserved_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
     let is_up = |owner: &&ReplicaSnapshot| {
-        matches!(
-            owner.state,
-            ReplicaState::Up | ReplicaState::UpButUnreachable
-        )
+        !owner.is_away
+            && matches!(
+                owner.state,
+                ReplicaState::Up | ReplicaState::UpButUnreachable
+            )
     };
     let unserved = shards(cluster).filter(|(_, owners)| !owners.iter().any(is_up));
     let findings = unserved.map(|(shard, owners)| {
@@ -180,30 +181,6 @@ fn incompatible_peers(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings
 }
 
-/// Returns one finding that lists all members that are down, or `None` if no member is down.
-fn down_replicas(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
-    let down = replicas.iter().filter(|it| it.state == ReplicaState::Down);
-    let down: Vec<_> = down.collect();
-    let first = down.first()?.address;
-    let names = and_list(down.iter().map(|replica| match replica.missing_for_s {
-        Some(seconds) => format!(
-            "{}, missing for {}",
-            replica.address,
-            format_duration(seconds)
-        ),
-        None => replica.address.to_string(),
-    }));
-    let verb = if down.len() == 1 { "is" } else { "are" };
-    Some(Finding::new(
-        format!(
-            "{} of {} replicas {verb} down: {names}",
-            down.len(),
-            replicas.len()
-        ),
-        format!("start it again, or if it is gone for good: causet forget {first}"),
-    ))
-}
-
 fn silent_replica(replica: &ReplicaSnapshot) -> Option<Finding> {
     (replica.state == ReplicaState::Silent).then(|| {
         Finding::new(
@@ -213,12 +190,18 @@ fn silent_replica(replica: &ReplicaSnapshot) -> Option<Finding> {
     })
 }
 
-/// Returns the problems that one replica reports about itself.
-fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
+/// Returns the problems that one replica reports about itself. The members in `lost` already
+/// have a finding.
+fn replica_problems(replica: &ReplicaSnapshot, lost: &[Address]) -> Vec<Finding> {
     let (address, metrics) = (replica.address, &replica.metrics);
     let mut problems = Vec::new();
     let mut add = |what: String, next: &str| problems.push(Finding::new(what, next));
-    if let ReplicaState::NotReady(reason) = &replica.state {
+    let is_copying =
+        |reason: &str| reason.contains("starting") && metrics.unfinished_copy().is_some();
+    if let ReplicaState::NotReady(reason) = &replica.state
+        && !replica.is_disk_hung()
+        && !is_copying(reason)
+    {
         let next = if reason.contains("removed") {
             &format!(
                 "causet view add {address} takes it back; it keeps its data, which then merges"
@@ -228,17 +211,16 @@ fn replica_problems(replica: &ReplicaSnapshot, now_ms: u64) -> Vec<Finding> {
         };
         add(format!("{address} serves no clients ({reason})"), next);
     }
-    if !replica.unseen_peers.is_empty() {
+    let unseen = and_list(
+        replica
+            .unseen_peers
+            .iter()
+            .filter(|peer| !lost.contains(peer)),
+    );
+    if !unseen.is_empty() && !lost.contains(&address) {
         add(
-            format!("{address} does not see {}", and_list(&replica.unseen_peers)),
+            format!("{address} does not see {unseen}"),
             "if this persists, check that they can connect to each other's TCP port",
-        );
-    }
-    if let Some(lag) = &replica.lag {
-        let (writers, duration) = (and_list(&lag.writers), format_duration(lag.seconds(now_ms)));
-        add(
-            format!("{address} is {duration} behind {writers}"),
-            "it catches up by itself within seconds after a partition heals: check again",
         );
     }
     let overruled = metrics.signed_value("causet_clock_overruled_seconds");
@@ -305,9 +287,8 @@ fn uncompared_replicas(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     findings.collect()
 }
 
-fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
-    let is_merging = |it: &&ReplicaSnapshot| it.metrics.value("causet_merge_pending") == Some(1);
-    let merging = replicas.iter().filter(is_merging);
+fn pending_merge(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let merging = cluster.flagged("causet_merge_pending");
     let merging: Vec<Address> = merging.map(|replica| replica.address).collect();
     (!merging.is_empty()).then(|| {
         Finding::new(
@@ -317,25 +298,31 @@ fn pending_merge(replicas: &[ReplicaSnapshot]) -> Option<Finding> {
     })
 }
 
-/// Reports that some replica is behind, if the replicas' digests cannot be compared. The evidence
-/// is the selected node's stable watermark, the time up to which all replicas have all writes. An
-/// old watermark means that some replica is missing writes.
-fn lag_of_unreachable_replicas(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let replicas = cluster.replicas.iter();
-    let round_trip = replicas
-        .filter_map(|it| longest_round_trip(&it.links))
-        .max();
-    let age_max = STABLE_AGE_MAX_S + allowance(round_trip.unwrap_or_default()).as_secs();
-    let age = cluster.stable_age_s.filter(|age| *age > age_max)?;
-    cluster.relies_on_watermark().then(|| {
-        Finding::new(
-            format!(
-                "some replica is missing writes from the last {}",
-                format_duration(age)
-            ),
-            "check each replica with causet status --node …",
-        )
-    })
+/// Suggests a shard for each node that owns none: the one that has the fewest owners that are not
+/// down, counting the earlier suggestions. A pending map may already assign the node.
+fn unassigned_nodes(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    if cluster
+        .copy_progress
+        .as_ref()
+        .is_some_and(|it| it.is_pending)
+    {
+        return Vec::new();
+    }
+    let mut sizes: Vec<_> = shards(cluster)
+        .map(|(shard, owners)| (shard, owners.iter().filter(|it| !it.is_down()).count()))
+        .collect();
+    let unassigned = cluster
+        .serving()
+        .filter(|it| it.shard.is_none() && !it.is_away);
+    let findings = unassigned.filter_map(|ReplicaSnapshot { address, .. }| {
+        let (shard, size) = sizes.iter_mut().min_by_key(|(_, size)| *size)?;
+        *size += 1;
+        Some(Finding::new(
+            format!("{address} is in no shard, so it only forwards requests"),
+            format!("to make it a replica, run causet add-member {shard} {address}"),
+        ))
+    });
+    findings.collect()
 }
 
 fn large_clock(replica: &ReplicaSnapshot) -> Option<Finding> {

@@ -1,10 +1,11 @@
 //! Compares replicas by their digests (summaries of their data), to find those that lag or have
 //! diverged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::slot_clocks::SlotClocks;
 use crate::core::id::Address;
 
 /// The response to `GET /internal/v1/digest`: a summary of the writes and values of one replica.
@@ -26,6 +27,9 @@ pub(crate) struct Digest {
     pub(crate) watermarks: BTreeMap<Address, u64>,
     /// A hash of all the replica's values.
     pub(crate) hash: String,
+    /// The clock of each slot. `clock` and `latest` hold the greatest entries of any slot.
+    #[serde(default)]
+    pub(crate) slots: SlotClocks,
 }
 
 /// Returns the wall-clock part of a timestamp, in milliseconds since the Unix epoch.
@@ -59,30 +63,38 @@ impl Digest {
             && other.lag_behind(self).is_none()
     }
 
-    /// Returns how far this replica is behind `other`. Returns `None` if this replica has every
-    /// write that `other` has, or if the two own different shards.
+    /// True if the watermark has risen since the `earlier` digest of the same replica.
+    pub(super) fn has_advanced_since(&self, earlier: &Self) -> bool {
+        self.watermarks.values().max() > earlier.watermarks.values().max()
+    }
+
+    /// Returns how far this replica is behind `other`. Returns `None` if each slot that it serves
+    /// has every write that `other` has there.
     pub(crate) fn lag_behind(&self, other: &Self) -> Option<Lag> {
-        if self.domain != other.domain {
-            return None;
-        }
-        let mut lag: Option<Lag> = None;
-        for (writer, timestamp) in &other.clock {
-            let caught_up_to = self.caught_up_to(writer);
-            if *timestamp <= caught_up_to {
-                continue;
-            }
-            let since_ms = wall_ms(caught_up_to);
-            let lag = lag.get_or_insert_with(|| Lag {
-                since_ms,
-                writers: Vec::new(),
-            });
-            lag.since_ms = lag.since_ms.min(since_ms);
-            let address = address_of(writer).to_owned();
-            if !lag.writers.contains(&address) {
-                lag.writers.push(address);
+        let mut gaps = Vec::new();
+        // The merged clocks are all that a node before version 0.2 reports.
+        for (writer, timestamp) in other.clock.iter().filter(|_| self.domain == other.domain) {
+            let applied = self.caught_up_to(writer);
+            if applied < *timestamp {
+                gaps.push((address_of(writer).to_owned(), applied, *timestamp));
             }
         }
-        lag
+        for (write, applied) in self.slots.missing_from(&other.slots) {
+            let (address, timestamp) = (write.writer.member.address(), write.timestamp.as_u64());
+            let watermark = self.watermarks.get(&address).filter(|it| **it < timestamp);
+            let applied = applied.as_u64().max(watermark.copied().unwrap_or_default());
+            gaps.push((address.to_string(), applied, timestamp));
+        }
+        // A replica that has nothing is at least as far behind as the missing write is old.
+        let starts = gaps
+            .iter()
+            .map(|&(_, from, to)| if from == 0 { to } else { from });
+        let since_ms = wall_ms(starts.min()?);
+        let writers: BTreeSet<String> = gaps.into_iter().map(|(writer, ..)| writer).collect();
+        Some(Lag {
+            since_ms,
+            writers: writers.into_iter().collect(),
+        })
     }
 }
 

@@ -46,6 +46,7 @@ pub(crate) fn as_json(cluster: &ClusterSnapshot, diagnosis: &Diagnosis) -> Value
 
 fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
     let state = match replica.state {
+        _ if replica.is_down() => "down",
         ReplicaState::Up | ReplicaState::UpButUnreachable => "up",
         ReplicaState::NotReady(_) => "not-ready",
         ReplicaState::Silent => "silent",
@@ -55,11 +56,16 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         ReplicaState::NotReady(reason) => Some(reason),
         _ => None,
     };
+    let (slots_copied, slots) = replica.metrics.slots().unzip();
     let lag = replica.lag.as_ref();
     let mut value = json!({
         "socket-address": replica.address.to_string(),
         "state": state,
         "reason": reason,
+        "away": replica.is_away,
+        "version": replica.metrics.version(),
+        "slots": slots,
+        "slots-copied": slots_copied,
         "requests": replica.metrics.key_requests(),
         "clock": replica.digest.as_ref().map(clock_json),
         "shard-id": replica.shard,
@@ -91,6 +97,8 @@ fn reshard_json(progress: &CopyProgress) -> Value {
         "nodes": progress.nodes,
         "ready": progress.ready(),
         "copying": progress.copying,
+        "awaited": progress.awaited,
+        "pending": progress.is_pending,
     })
 }
 

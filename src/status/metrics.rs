@@ -46,11 +46,15 @@ impl Metrics {
 
     /// Returns the values of the metric `family` by the address in their `peer` label.
     pub(crate) fn by_peer<T: FromStr>(&self, family: &str) -> BTreeMap<Address, T> {
+        self.by_address(family, "peer")
+    }
+
+    fn by_address<T: FromStr>(&self, family: &str, label: &str) -> BTreeMap<Address, T> {
         let samples = self.0.lines().filter_map(|line| {
             let series = line.strip_prefix(family)?.strip_prefix('{')?;
             let (labels, value) = series.rsplit_once("} ")?;
-            let peer = parse_labels(labels)?.get("peer")?.parse().ok()?;
-            Some((peer, value.parse().ok()?))
+            let address = parse_labels(labels)?.get(label)?.parse().ok()?;
+            Some((address, value.parse().ok()?))
         });
         samples.collect()
     }
@@ -75,6 +79,19 @@ impl Metrics {
             let labels = line.strip_prefix(family)?.strip_prefix('{')?;
             parse_labels(labels.strip_suffix("} 1")?)
         })
+    }
+
+    /// Returns a label of a metric that has one series, with the value 1.
+    pub(super) fn info(&self, family: &str, label: &str) -> Option<String> {
+        self.series_equal_to_one(family).next()?.remove(label)
+    }
+
+    /// Returns the addresses in the `member` label of the series that are not 0, sorted.
+    pub(super) fn members(&self, family: &str) -> Vec<Address> {
+        let series = self.by_address::<u64>(family, "member").into_iter();
+        series
+            .filter_map(|(member, value)| (value > 0).then_some(member))
+            .collect()
     }
 
     fn sample<T: FromStr>(&self, family: &str) -> Option<T> {

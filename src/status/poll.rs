@@ -25,6 +25,12 @@ const FAILURE_DETECTION_TIME: Duration = Duration::from_secs(1);
 /// The number of extra queries while replicas disagree. They give writes in flight time to arrive.
 const RECHECKS: u32 = 4;
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a cluster that has just started or changed may take to complete its evidence.
+const EVIDENCE_TIME: Duration = Duration::from_secs(2);
+/// A stable watermark up to this age proves that the watermarks of all members advance.
+const STABLE_AGE_MAX: Duration = Duration::from_secs(10);
+/// The successive reports that it takes to raise the stable watermark.
+const REPORTS_PER_ADVANCE: u32 = 4;
 
 /// A way to reach the members of a cluster. One of them, the *selected node*, lists the others.
 pub(crate) trait ReportSource {
@@ -59,6 +65,9 @@ pub(crate) struct PolledMember {
     /// True if the replica's values have not changed since the first query. Values are compared
     /// only between such replicas, because an expiring key makes replicas differ briefly.
     pub(super) is_unchanged: bool,
+    /// True if the replica's watermark has risen since the first query.
+    #[serde(default)]
+    has_advanced: bool,
 }
 
 /// Asks the selected node for the list of members, and then each member for its report. Fails only
@@ -105,14 +114,17 @@ impl PolledMember {
             report,
             lag: None,
             is_unchanged: true,
+            has_advanced: false,
         }
     }
 
-    /// Takes the digest and the metrics from a later report, if it has them.
+    /// Takes over a later report, but keeps the digest and the metrics if it has none.
     fn refresh(&mut self, later: NodeReport) {
+        (self.report.status, self.report.readiness) = (later.status, later.readiness);
         if let Some(digest) = later.digest {
             let previous = self.report.digest.as_ref();
             self.is_unchanged &= previous.is_some_and(|old| !old.values_differ(&digest));
+            self.has_advanced |= previous.is_some_and(|old| digest.has_advanced_since(old));
             self.report.digest = Some(digest);
         }
         if !later.metrics.is_empty() {
@@ -159,7 +171,8 @@ impl ClusterResponses {
 
     /// Sets the `lag` of each member. A replica lags if it misses a write that another replica had
     /// at the first query. While any replica lags or holds different values, this method queries
-    /// all replicas again: [`RECHECKS`] times, and for the allowance for `round_trip`.
+    /// all replicas again: [`RECHECKS`] times, and for the allowance for `round_trip`. It also
+    /// does so while only evidence is missing that comes by itself.
     async fn measure_lag(
         &mut self,
         source: &impl ReportSource,
@@ -167,6 +180,7 @@ impl ClusterResponses {
         round_trip: Duration,
     ) {
         let deadline = Instant::now() + RECHECK_INTERVAL * RECHECKS + allowance(round_trip);
+        let evidence_deadline = Instant::now() + EVIDENCE_TIME + allowance(round_trip);
         let initial: Vec<Digest> = self.digests().cloned().collect();
         for recheck in 0.. {
             for member in self.members.values_mut() {
@@ -174,7 +188,10 @@ impl ClusterResponses {
                 let lags = initial.iter().filter_map(|other| digest?.lag_behind(other));
                 member.lag = lags.min_by_key(|lag| lag.since_ms);
             }
-            if self.all_agree() || (recheck >= RECHECKS && Instant::now() >= deadline) {
+            let is_over = |deadline| recheck >= RECHECKS && Instant::now() >= deadline;
+            if (self.all_agree() || is_over(deadline))
+                && (!self.expects_evidence() || is_over(evidence_deadline))
+            {
                 return;
             }
             sleep(RECHECK_INTERVAL).await;
@@ -184,7 +201,47 @@ impl ClusterResponses {
                 }
             });
             join_all(refreshes).await;
+            if let Some(selected) = self.report(self.status.own_address()) {
+                self.status = selected.status.clone();
+            }
         }
+    }
+
+    /// True if all members serve, but some have yet to show that they are settled.
+    fn expects_evidence(&self) -> bool {
+        let is_unsettled = |report: &NodeReport| {
+            let metrics = &report.metrics;
+            report.status.pending
+                || metrics.unfinished_copy().is_some()
+                || metrics.unreachable_shards().next().is_some()
+        };
+        let mut members = self.status.members.iter();
+        members.all(|it| it.up && self.report(it.address).is_some_and(NodeReport::is_serving))
+            && (!self.status.settled
+                || self.reports().any(is_unsettled)
+                || !self.stalled_members().is_empty())
+    }
+
+    /// Returns the owners whose watermark is neither recent nor has risen during the poll. Age
+    /// alone would not do, because a watermark follows the slowest wall clock.
+    pub(super) fn stalled_members(&self) -> Vec<Address> {
+        let metrics = || self.reports().map(|report| &report.metrics);
+        let round_trip = metrics()
+            .filter_map(|it| longest_round_trip(&links(it)))
+            .max();
+        let interval = metrics().map(Metrics::report_interval).max();
+        let advance_time = interval.unwrap_or_default() * REPORTS_PER_ADVANCE;
+        let age_max = STABLE_AGE_MAX + advance_time + allowance(round_trip.unwrap_or_default());
+        let is_stale = |report: &NodeReport| {
+            let digest = report.digest.as_ref().filter(|it| it.domain != "none")?;
+            let age_s = report.metrics.value("causet_stable_age_seconds")?;
+            // The age is 0 until the first advance, which a poll can only await if it comes soon.
+            let is_overdue = digest.watermarks.is_empty() && advance_time <= EVIDENCE_TIME;
+            Some(is_overdue || age_s > age_max.as_secs())
+        };
+        let members = self.members.iter().filter(|(_, it)| !it.has_advanced);
+        let stalled = members.filter(|(_, it)| is_stale(&it.report) == Some(true));
+        stalled.map(|(address, _)| *address).collect()
     }
 
     /// True if every replica that serves clients has sent its digest, no replica misses a write, and

@@ -3,6 +3,7 @@
 //! The types have the JSON form of the public routes that also return them. Nodes exchange them
 //! as JSON too, so a release can add a field without a new peer protocol.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -53,12 +54,15 @@ pub(crate) struct CredentialFailure {
 pub(crate) struct ClusterStatus {
     /// True if all members that are up use the newest shard map, so no reshard is in progress.
     pub(crate) settled: bool,
+    /// True if a member that is up knows of a shard map that is not active yet.
+    #[serde(default)]
+    pub(crate) pending: bool,
     pub(crate) shard_count: u32,
     /// An opaque identifier of the shard map that the node uses.
     #[serde(default)]
     pub(crate) map: String,
-    /// All members, up or down, sorted by address. Nodes that the cluster has forgotten (stopped
-    /// waiting for) are not listed.
+    /// All members, up, down or away, sorted by address. Nodes that an operator has forgotten are
+    /// not listed.
     #[serde(rename = "nodes")]
     pub(crate) members: Vec<MemberStatus>,
     pub(crate) this_node: RespondingNode,
@@ -70,6 +74,27 @@ impl ClusterStatus {
         self.this_node.socket_address
     }
 
+    /// True if both use the same shard map. The first map, of epoch 1, changes its ID once.
+    pub(crate) fn has_same_map(&self, other: &Self) -> bool {
+        let is_first = |it: &Self| it.map.starts_with("1.");
+        self.map == other.map
+            || (is_first(self) && is_first(other) && self.owners().eq(other.owners()))
+    }
+
+    fn owners(&self) -> impl Iterator<Item = (Address, &String)> {
+        self.members
+            .iter()
+            .filter_map(|it| Some((it.address, it.shard_id.as_ref()?)))
+    }
+
+    /// Returns the silent members that the node's copy or pending map waits for.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = Address> {
+        self.members
+            .iter()
+            .filter(|it| it.awaited)
+            .map(|it| it.address)
+    }
+
     /// Returns the entry of the member at `address`.
     pub(crate) fn member(&self, address: Address) -> Option<&MemberStatus> {
         self.members.iter().find(|member| member.address == address)
@@ -79,6 +104,7 @@ impl ClusterStatus {
 /// One member, as the responding node knows it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct MemberStatus {
     #[serde(rename = "socket-address")]
     pub(crate) address: Address,
@@ -88,6 +114,14 @@ pub(crate) struct MemberStatus {
     pub(crate) shard_id: Option<String>,
     /// True once the member has copied all keys that the newest shard map assigns to it.
     pub(crate) ready: bool,
+    /// True if the member was forgotten automatically and has not returned.
+    #[serde(default)]
+    pub(crate) away: bool,
+    /// True if the member is silent, and the responding node's copy or pending map waits for it.
+    #[serde(default)]
+    pub(crate) awaited: bool,
+    /// The zone that the member last reported.
+    pub(crate) zone: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -113,12 +147,18 @@ pub(crate) struct CopyProgress {
     pub(super) nodes: usize,
     /// Those of them that are still copying their new keys.
     pub(super) copying: Vec<Address>,
+    /// The silent members without which the copies cannot finish.
+    pub(super) awaited: BTreeSet<Address>,
+    /// False if the copies belong to the active shard map, or the node's release does not tell.
+    pub(super) is_pending: bool,
 }
 
 impl CopyProgress {
     pub(crate) fn of(status: &ClusterStatus) -> Self {
         let up = || status.members.iter().filter(|member| member.up);
         Self {
+            awaited: status.awaited().collect(),
+            is_pending: status.pending,
             nodes: up().count(),
             copying: up().filter(|it| !it.ready).map(|it| it.address).collect(),
         }
@@ -133,6 +173,10 @@ impl CopyProgress {
 impl fmt::Display for CopyProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (all, ready) = (self.nodes, self.ready());
+        if !self.awaited.is_empty() {
+            let awaited = and_list(&self.awaited);
+            return write!(f, "waiting for {awaited}, which cannot be reached");
+        }
         if self.copying.is_empty() {
             return write!(
                 f,

@@ -1,5 +1,7 @@
 //! Combines the responses of all members into one description of the cluster.
 
+use std::collections::BTreeMap;
+
 use super::digest::Digest;
 use super::digest::Lag;
 use super::links::{Link, LinkState, links};
@@ -9,7 +11,7 @@ use super::report::MemberStatus;
 use super::report::Readiness;
 use super::report::{CopyProgress, CredentialFailure, NodeReport};
 use crate::core::id::Address;
-use crate::prose::{format_duration, pluralize};
+use crate::prose::pluralize;
 
 /// The state of a cluster at one moment.
 #[derive(Debug)]
@@ -35,6 +37,10 @@ pub(crate) struct ClusterSnapshot {
 pub(crate) struct ReplicaSnapshot {
     pub(crate) address: Address,
     pub(crate) state: ReplicaState,
+    /// True if the member was forgotten automatically and has not returned.
+    pub(crate) is_away: bool,
+    /// True if nothing shows that the member's watermark advances.
+    pub(crate) is_stalled: bool,
     /// The shard that the member owns, or `None` if it owns none.
     pub(crate) shard: Option<String>,
     /// How many seconds ago a peer first lost contact with this member. `None` if no peer has lost
@@ -42,7 +48,7 @@ pub(crate) struct ReplicaSnapshot {
     pub(crate) missing_for_s: Option<u64>,
     /// The member's own metrics. Empty if it did not respond.
     pub(crate) metrics: Metrics,
-    /// The member's zone. `None` if it has none, or did not respond.
+    /// The member's zone. `None` if it has none, or if neither it nor a peer has reported one.
     pub(crate) zone: Option<String>,
     /// The member's own links, sorted by peer. Empty if it did not respond.
     pub(crate) links: Vec<Link>,
@@ -81,41 +87,50 @@ pub(crate) enum ReplicaState {
 impl ReplicaSnapshot {
     /// Stores the member's metrics, and the zone and the links that they describe.
     pub(crate) fn set_metrics(&mut self, metrics: Metrics) {
-        let zone = metrics.series_equal_to_one("causet_zone").next();
-        self.zone = zone.and_then(|mut labels| labels.remove("zone"));
+        self.zone = metrics.info("causet_zone", "zone");
         self.links = links(&metrics);
         self.metrics = metrics;
     }
 
     /// True if the member has reported its zone, or that it has none.
     pub(crate) fn is_zone_known(&self) -> bool {
-        !self.metrics.is_empty()
+        self.zone.is_some() || !self.metrics.is_empty()
+    }
+
+    pub(super) fn is_disk_hung(&self) -> bool {
+        self.metrics.value("causet_disk_hung") == Some(1)
+    }
+
+    /// True if the member is down, or is away and has not reported its disk as the cause.
+    pub(crate) fn is_down(&self) -> bool {
+        self.state == ReplicaState::Down || (self.is_away && !self.is_disk_hung())
     }
 }
 
 impl ClusterSnapshot {
-    /// True if only the stable watermark tells whether the replicas agree, because the digest of a
-    /// replica that is up is missing.
-    pub(super) fn relies_on_watermark(&self) -> bool {
-        let mut replicas = self.replicas.iter();
-        replicas.any(|it| it.state == ReplicaState::UpButUnreachable)
+    /// Returns the members that have reported that they serve clients.
+    pub(super) fn serving(&self) -> impl Iterator<Item = &ReplicaSnapshot> {
+        self.replicas
+            .iter()
+            .filter(|it| it.state == ReplicaState::Up)
+    }
+
+    /// Returns the members at which `gauge` is 1.
+    pub(super) fn flagged(&self, gauge: &'static str) -> impl Iterator<Item = &ReplicaSnapshot> {
+        self.replicas
+            .iter()
+            .filter(move |it| it.metrics.value(gauge) == Some(1))
     }
 
     /// Returns the description of a cluster that is well.
     pub(crate) fn summary(&self) -> String {
         let all = self.replicas.len();
-        let verb = if all == 1 { "is" } else { "are" };
-        let up = format!("{all} of {} {verb} up", pluralize(all as u64, "replica"));
-        if let Some(copy_progress) = &self.copy_progress {
-            return format!("{up}, and keys are being moved: {copy_progress}");
-        }
-        match self.stable_age_s {
-            _ if all == 1 => up,
-            Some(age) if self.relies_on_watermark() => {
-                format!("{up}, and agreed {} ago", format_duration(age))
-            }
-            _ => format!("{up} and agree"),
-        }
+        let state = if all == 1 {
+            "is up"
+        } else {
+            "are up and agree"
+        };
+        format!("{all} of {} {state}", pluralize(all as u64, "replica"))
     }
 
     /// True if the cluster has several shards, or if some member owns no shard.
@@ -129,10 +144,14 @@ impl ClusterSnapshot {
         let selected = status.own_address();
         let selected_links = responses.report(selected).map(|it| links(&it.metrics));
         let selected_links = selected_links.unwrap_or_default();
-        let members = status.members.iter();
-        let replicas: Vec<_> = members
+        let members = listed_members(responses).into_values();
+        let mut replicas: Vec<_> = members
             .map(|member| describe(responses, member, &selected_links, now_ms))
             .collect();
+        let stalled = responses.stalled_members();
+        for replica in &mut replicas {
+            replica.is_stalled = stalled.contains(&replica.address);
+        }
         let stable_age_s = responses
             .report(selected)
             .and_then(|report| report.metrics.value("causet_stable_age_seconds"));
@@ -143,7 +162,7 @@ impl ClusterSnapshot {
         Self {
             selected,
             shard_count: status.shard_count,
-            copy_progress: (!status.settled).then(|| CopyProgress::of(status)),
+            copy_progress: copy_progress(responses),
             only_selected_is_reachable: replicas.iter().any(is_unreachable)
                 && !others.any(responds),
             stable_age_s,
@@ -151,6 +170,30 @@ impl ClusterSnapshot {
             replicas,
         }
     }
+}
+
+/// Returns the selected node's members, and those that are away for another node. A node before
+/// version 0.2 does not list the latter.
+fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStatus> {
+    let selected = responses.report(responses.status.own_address());
+    let lists_away = selected.is_some_and(|it| it.metrics.slots().is_some());
+    let known = responses.reports().flat_map(|it| &it.status.members);
+    let away = known.filter(|it| it.away && !lists_away);
+    away.chain(&responses.status.members)
+        .map(|it| (it.address, it))
+        .collect()
+}
+
+/// Returns the progress as the selected node sees it, with the members that the nodes in its view
+/// wait for.
+fn copy_progress(responses: &ClusterResponses) -> Option<CopyProgress> {
+    let mut progress = CopyProgress::of(&responses.status);
+    let up = responses.status.members.iter().filter(|it| it.up);
+    for report in up.filter_map(|it| responses.report(it.address)) {
+        progress.awaited.extend(report.status.awaited());
+        progress.is_pending |= report.status.pending;
+    }
+    (progress.is_pending || !responses.status.settled).then_some(progress)
 }
 
 /// Returns the snapshot of one member.
@@ -169,6 +212,8 @@ fn describe(
     let mut replica = ReplicaSnapshot {
         address,
         state: state(responses, member, selected_links),
+        is_away: member.away,
+        is_stalled: false,
         shard: member.shard_id.clone(),
         missing_for_s: missing_since_s.map(|since| (now_ms / 1_000).saturating_sub(since)),
         metrics: Metrics::default(),
@@ -187,6 +232,10 @@ fn describe(
         denial: responses.denials.get(&address).cloned(),
     };
     replica.set_metrics(report.map(|it| it.metrics.clone()).unwrap_or_default());
+    if report.is_none() {
+        let mut reports = responses.reports();
+        replica.zone = reports.find_map(|it| it.status.member(address)?.zone.clone());
+    }
     replica
 }
 

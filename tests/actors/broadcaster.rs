@@ -14,7 +14,7 @@ use causet::core::replication::session::Announcement;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::{Heartbeat, WriteRequest};
 use causet::messages::causality::RepairFetched;
-use causet::messages::lifecycle::Halt;
+use causet::messages::lifecycle::{DiskStateChanged, Halt};
 use causet::messages::peers::{
     AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, HeartbeatTick, LinkIdle, LinkRole,
     LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye, SendHeartbeat, SetRole,
@@ -372,5 +372,23 @@ fn halt_stops_the_actor_and_its_links() {
         pass(1).await;
         assert!(!broadcaster.actor.is_running());
         assert!(matches!(broadcaster.take(2)[..], [ToLink::Halt(_)]));
+    });
+}
+
+#[test]
+fn no_link_runs_while_the_disk_hangs() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2]).await;
+        broadcaster.actor.tell(DiskStateChanged { is_hung: true });
+        broadcaster.actor.tell(ProbePeer { peer: address(4) });
+        broadcaster.set_links(&[2, 3], &[]).await;
+        assert!(matches!(broadcaster.take(2)[..], [ToLink::Halt(_)]));
+        assert_eq!(broadcaster.started(), 1);
+
+        broadcaster.actor.tell(DiskStateChanged { is_hung: false });
+        pass(1).await;
+        for peer in [2, 3] {
+            assert_eq!(broadcaster.take_roles(peer), [LinkRole::Member]);
+        }
     });
 }

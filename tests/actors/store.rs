@@ -18,7 +18,9 @@ use causet::core::id::writer::ShardRange;
 use causet::core::replication::replica::Admission;
 use causet::core::sharding::placement::slot_of;
 use causet::core::sharding::slots::SlotSet;
-use causet::core::store::{ListQuery, PageLimits, Store as VersionStore};
+use causet::core::store::{
+    DeleteRetention, ListQuery, PageLimits, Store as VersionStore, StoreLimits,
+};
 use causet::core::watch::FeedLimits;
 use causet::disk::Disk;
 use causet::messages::causality::{
@@ -85,8 +87,10 @@ impl Fixture {
             page_limits: PageLimits {
                 bytes: setup.page_bytes,
             },
-            bytes_max: setup.bytes_max,
-            tombstones_max: setup.tombstones_max,
+            limits: StoreLimits {
+                bytes: setup.bytes_max,
+                tombstones: setup.tombstones_max,
+            },
             feed_limits: FeedLimits {
                 feeds: 4,
                 due_keys: 8,
@@ -231,6 +235,8 @@ fn collect_upto(gc_horizon_ms: u64) -> CollectGarbage {
         expire_upto: at(0),
         recent_writers: [writer(1)].into(),
         gc_horizon: at(gc_horizon_ms),
+        delete_retention: DeleteRetention::Unneeded,
+        owned_slots: SlotSet::all(),
         handoff_copies: SlotSet::empty(),
     }
 }

@@ -16,6 +16,7 @@ mod help;
 mod import;
 mod keys;
 mod logging;
+mod outages;
 mod output;
 mod packages;
 mod redirect;

@@ -61,7 +61,9 @@ fn a_replica_that_is_missing_writes_is_reported_as_behind_their_writer() {
     let expected = format!(" behind {writer}; it catches up by itself");
     let output = await_output(&cluster[0], &["status"], 1, &expected);
     assert!(
-        output.stdout.contains(&format!(" {behind} is ")),
+        output
+            .stdout
+            .contains(&format!(" {behind} (0 of 1 keys) is ")),
         "{output:?}"
     );
 }
@@ -183,9 +185,11 @@ fn unreachable_peers_of_an_older_release_are_shown_as_it_sees_them() {
     // The thread runs until the test process exits.
     thread::spawn(move || serve_mock_replica(&listener, peers));
     let output = run(causet(&["status", "--node", &node.to_string()]));
-    assert_eq!(output.code, Some(0), "{output:?}");
-    let well = "well: 3 of 3 replicas are up, and agreed 3 s ago\n";
-    assert!(output.stdout.starts_with(well), "{output:?}");
+    assert_eq!(output.code, Some(1), "{output:?}");
+    assert!(
+        output.stdout.starts_with("not well: no report from "),
+        "{output:?}"
+    );
     let expected = format!("Only {node} is reachable from here");
     assert!(output.stdout.contains(&expected), "{output:?}");
 }

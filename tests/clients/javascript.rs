@@ -50,6 +50,16 @@ fn assert_survives_failures(mut node: Command, scheme: &str, settings: &[(&str, 
 }
 
 #[test]
+fn the_single_file_is_current_with_its_modules() {
+    let Some(mut node) = node_js() else {
+        return;
+    };
+    node.args(["generate.js", "--check"]);
+    let output = Process::spawn(node).finish_within(RUN_TIMEOUT);
+    output.expect_code(0);
+}
+
+#[test]
 fn the_unit_tests_pass() {
     if let Some(node) = node_js() {
         let files = ["session.js", "failover.js", "transport.js", "watch.js"];

@@ -144,3 +144,15 @@ pub(crate) async fn expect_reads(
         }
     }
 }
+
+/// Tells node `at` to forget these nodes, as an operator does.
+pub(crate) async fn forget(cluster: &Cluster, at: usize, nodes: &[usize]) {
+    for &target in nodes {
+        let handle = cluster.nodes[at].handle();
+        handle
+            .remove_member(cluster.addresses[target], true)
+            .await
+            .unwrap();
+    }
+    settle().await;
+}

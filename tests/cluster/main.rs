@@ -4,12 +4,15 @@
 
 mod conditional;
 mod distance;
+mod excuses;
 mod fabricated_metadata;
 mod identity;
 mod keys;
 mod links;
 mod node_failures;
 mod partitions;
+mod scenarios;
+mod script;
 mod seeds;
 mod several_faults;
 mod simulation;

@@ -10,7 +10,7 @@ use causet::core::wire::forward::KvsMethod;
 use causet::service::admin;
 use tokio::time::{Instant, sleep};
 
-use crate::keys::{KEYS, reshard_at, restart, with_keys, with_keys_on};
+use crate::keys::{KEYS, forget, reshard_at, restart, with_keys, with_keys_on};
 use crate::simulation::{Cluster, run, until};
 
 /// The node that receives the tests' requests.
@@ -178,7 +178,7 @@ fn keys_stay_readable_through_reshards_and_rolling_restarts_while_one_node_is_do
 }
 
 #[test]
-fn keys_stay_writable_when_their_old_owners_are_down_and_all_others_restart_in_turn() {
+fn keys_stay_writable_when_their_old_owners_are_forgotten_and_all_others_restart_in_turn() {
     run(async {
         let (mut cluster, _) = with_keys(3).await;
         let map = cluster.nodes[ENTRY].handle().topology().map.clone();
@@ -193,6 +193,7 @@ fn keys_stay_writable_when_their_old_owners_are_down_and_all_others_restart_in_t
             cluster.crash(*at);
         }
         sleep(Duration::from_secs(5)).await;
+        forget(&cluster, up[0], &down).await;
         for count in [2, 1] {
             reshard_at(&cluster, up[0], count).await;
             sleep(Duration::from_secs(5)).await;

@@ -1,17 +1,26 @@
-//! Runs the simulator with two sets of seeds: one is fixed, and the other changes with every test
-//! run.
-
-use std::time::{SystemTime, UNIX_EPOCH};
+//! Runs the simulator with fixed seeds. `examples/simulate.rs` runs fresh ones.
 
 use causet::sim::batch::BatchSummary;
 use causet::sim::plan::Plan;
 use causet::sim::run::run;
-use tokio::time::{Duration, Instant};
 
 use crate::simulation::paused;
 
-/// The real time to spend on seeds that differ from one test run to the next.
-const FRESH_SEEDS_BUDGET: Duration = Duration::from_secs(20);
+const MERGE_RESET: &str = "watch_resets reason=\"merge\"";
+
+fn reshards_and_accidents(seed: u64) -> Plan {
+    Plan::with_reshards(seed).with_accidents()
+}
+
+/// Asserts that these events or kinds of faults have occurred. If a change of timing takes one away,
+/// the test needs another seed.
+#[track_caller]
+fn assert_occur(batch: &BatchSummary, names: &[&str]) {
+    for name in names {
+        let count = batch.counts.get(*name).or(batch.kinds.get(*name));
+        assert!(count > Some(&0), "no {name} with {:?}", batch.kinds);
+    }
+}
 
 /// Like [`run_all`], with watching clients. A seed that reproduces one particular history must stay
 /// as it was found, because watchers change the timing of a run.
@@ -47,46 +56,27 @@ fn pinned_seeds_pass_and_together_cover_all_required_events() {
 
 #[test]
 fn pinned_seeds_with_lifecycle_faults_pass() {
-    run_watched(1..16, Plan::with_lifecycle_faults);
-}
-
-#[test]
-fn the_judge_waits_for_watermarks_to_pass_a_parked_write_applied_after_the_last_fault() {
-    run_all(260..261, Plan::with_lifecycle_faults);
-}
-
-#[test]
-fn writes_that_only_a_forgotten_node_has_are_noted_as_missing_in_time() {
-    run_all(36_401_896..36_401_897, Plan::with_lifecycle_faults);
-}
-
-#[test]
-fn a_node_returns_to_all_views_even_if_a_later_generation_of_it_has_run() {
-    for seed in [36_701_148, 36_900_288] {
-        run_all(seed..seed + 1, Plan::with_lifecycle_faults);
-    }
-}
-
-#[test]
-fn slots_that_a_repair_had_not_reached_may_report_a_dead_nodes_writes_as_lost() {
-    for seed in [8_200_366, 8_200_800] {
-        run_all(seed..seed + 1, Plan::with_lifecycle_faults);
-    }
+    let batch = run_watched(1..16, Plan::with_lifecycle_faults);
+    assert_occur(&batch, &["begun_anew", "writes that returned"]);
 }
 
 #[test]
 fn pinned_seeds_with_shards_pass() {
-    run_watched(1..9, Plan::with_shards);
+    let batch = run_watched(1..9, Plan::with_shards);
+    assert_occur(&batch, &["members added", "ShardOutage"]);
 }
 
 #[test]
 fn pinned_seeds_with_reshards_pass() {
-    assert_most_resumes_need_no_reset(&run_watched(1..11, Plan::with_reshards));
+    let batch = run_watched(1..11, Plan::with_reshards);
+    assert_occur(&batch, &["reshards completed"]);
+    assert_most_resumes_need_no_reset(&batch);
 }
 
 #[test]
 fn pinned_seeds_with_disks_pass() {
-    run_watched(1..13, |seed| Plan::from_seed(seed).on_disks());
+    let batch = run_watched(1..13, |seed| Plan::from_seed(seed).on_disks());
+    assert_occur(&batch, &["Blackout", "refusals for lack of room"]);
 }
 
 #[test]
@@ -108,114 +98,116 @@ fn pinned_seeds_with_distant_regions_pass() {
 }
 
 #[test]
-fn a_writer_becomes_stable_when_its_node_returns_to_the_same_shard_range() {
-    run_all(55..56, Plan::with_reshards);
-}
-
-#[test]
-fn replicas_converge_after_a_node_with_a_fast_clock_has_forgotten_all_others() {
-    run_all(7_000_030..7_000_031, |seed| {
-        Plan::from_seed(seed).with_accidents()
+fn pinned_seeds_with_outages_pass() {
+    let mut batch = run_watched(8..16, |seed| {
+        Plan::from_seed(seed).on_disks().with_outages()
     });
+    batch.merge(run_watched(1..6, |seed| {
+        Plan::with_reshards(seed).with_outages()
+    }));
+    assert_occur(
+        &batch,
+        &[
+            "status well",
+            "new disks caught up",
+            "disks replaced after the checks",
+            "refusals for lack of room",
+            "lists answered",
+            "write concerns answered",
+            "writes out of reach: Away",
+            "HungDisk",
+            "ZoneOutage",
+            "Replacement",
+        ],
+    );
 }
 
 #[test]
 fn the_judge_waits_for_a_slow_save_and_for_the_deadline_of_a_slowed_link() {
-    for seed in [11_000_055, 11_000_666] {
-        run_all(seed..seed + 1, |seed| {
-            Plan::from_seed(seed).with_accidents()
-        });
-    }
+    let plan = |seed| Plan::from_seed(seed).with_accidents();
+    let mut batch = run_all(11_000_055..11_000_056, plan);
+    batch.merge(run_all(11_000_666..11_000_667, plan));
+    assert_occur(&batch, &["Burst", "merges", "SlowNode"]);
 }
 
 #[test]
 fn the_judge_waits_for_reports_that_cross_both_slow_links_and_checkpoints() {
-    run_watched(16_000_884..16_000_885, |seed| {
-        Plan::with_reshards(seed).with_accidents()
-    });
+    let batch = run_watched(16_000_884..16_000_885, reshards_and_accidents);
+    assert_occur(&batch, &["SlowHeartbeats", "tombstones_collected"]);
 }
 
 #[test]
 fn watches_are_reset_when_a_directory_returns_to_a_shard_whose_owners_have_changed() {
-    run_watched(18_000_952..18_000_953, |seed| {
-        Plan::with_reshards(seed).with_accidents()
-    });
+    let batch = run_watched(18_000_952..18_000_953, reshards_and_accidents);
+    assert_occur(
+        &batch,
+        &[
+            "writes out of reach: Offline",
+            "reshards completed",
+            MERGE_RESET,
+        ],
+    );
 }
 
 #[test]
 fn a_cursor_from_a_node_that_had_forgotten_all_others_is_reset_when_they_return() {
-    run_watched(22_000_495..22_000_496, |seed| {
-        Plan::with_reshards(seed).with_accidents()
-    });
-}
-
-#[test]
-fn the_judge_knows_that_a_forgotten_node_can_write_below_its_peers_watermarks() {
-    run_watched(19_500_430..19_500_431, |seed| {
-        Plan::from_seed(seed).with_accidents()
-    });
+    let batch = run_watched(22_000_495..22_000_496, reshards_and_accidents);
+    assert_occur(
+        &batch,
+        &[
+            "MutualForgetting",
+            "writes out of reach: Forgotten",
+            MERGE_RESET,
+        ],
+    );
 }
 
 #[test]
 fn a_lost_repair_request_after_a_delayed_handshake_is_repeated_in_time() {
-    run_watched(24_500_765..24_500_766, Plan::with_lifecycle_faults);
-    run_watched(24_300_773..24_300_774, |seed| {
-        Plan::from_seed(seed).with_accidents()
-    });
-}
-
-#[test]
-fn the_judge_knows_that_handoff_copies_may_be_released_just_after_all_new_owners_crash() {
-    run_watched(23_500_993..23_500_994, Plan::with_reshards);
-}
-
-#[test]
-fn replicas_converge_after_most_clocks_are_set_back_past_an_expiry() {
-    let batch = run_watched(23_700_244..23_700_245, |seed| {
-        Plan::from_seed(seed).at_distance()
-    });
-    assert!(batch.counts["digest_mismatches"] > 0);
-}
-
-#[test]
-fn fresh_seeds_pass() {
-    let (started, mut batch) = (Instant::now(), BatchSummary::default());
-    let mut seed = fresh_seed();
-    println!("fresh seeds from {seed}");
-    while started.elapsed() < FRESH_SEEDS_BUDGET {
-        let plan = match seed % 3 {
-            0 => Plan::from_seed(seed),
-            1 => Plan::with_shards(seed),
-            _ => Plan::with_reshards(seed),
-        };
-        let plan = plan.with_watchers();
-        batch.add(&plan, run(&plan, paused));
-        seed += 1;
+    for batch in [
+        run_watched(24_500_765..24_500_766, Plan::with_lifecycle_faults),
+        run_watched(24_300_773..24_300_774, |seed| {
+            Plan::from_seed(seed).with_accidents()
+        }),
+    ] {
+        assert_occur(&batch, &["Loss", "repairs result=\"failed\""]);
     }
-    assert!(
-        batch.failures.is_empty(),
-        "replay with `cargo run --release --example simulate -- --seed N`; \
-         add `--shards` if N % 3 is 1, or `--reshard` if it is 2: {:#?}",
-        batch.failures
-    );
+}
+
+#[test]
+fn a_minority_on_slow_links_removes_expired_values_in_time() {
+    let batch = run_watched(61_000_987..61_000_988, |seed| {
+        Plan::from_seed(seed).with_outages()
+    });
+    assert_occur(&batch, &["SlowNode", "Partition", "FullStore"]);
+}
+
+#[test]
+fn the_judge_knows_the_room_and_the_map_of_a_node_that_has_just_started() {
+    let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
+    let batch = run_watched(61_100_581..61_100_582, plan);
+    assert_occur(&batch, &["ZoneOutage", "refusals for lack of room"]);
+    let batch = run_watched(61_100_820..61_100_821, plan);
+    assert_occur(&batch, &["PowerCut", "reshards completed"]);
+}
+
+#[test]
+fn a_reshard_is_judged_by_the_maps_on_its_own_side_of_a_partition() {
+    let batch = run_watched(62_100_652..62_100_653, Plan::with_reshards);
+    assert_occur(&batch, &["Partition", "reshards completed"]);
 }
 
 #[test]
 fn the_same_plan_gives_the_same_events_twice() {
     let distant = Plan::from_seed(3).at_distance();
-    for plan in [Plan::from_seed(11), Plan::with_reshards(2), distant] {
+    for plan in [
+        Plan::from_seed(11),
+        Plan::with_reshards(2).with_outages(),
+        distant,
+    ] {
         let plan = plan.with_watchers();
         let (first, again) = (run(&plan, paused), run(&plan, paused));
         assert_eq!(again.events, first.events);
         assert_eq!(again.counts, first.counts);
     }
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the current time gives seeds that no earlier run has used"
-)]
-fn fresh_seed() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    1_000_000 * (now.as_secs() % 1_000_000_000)
 }

@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
+use causet::core::id::ShardId;
 use causet::core::wire::forward::KvsMethod;
-use causet::service::admin;
+use causet::service::{ServiceError, admin};
 use tokio::time::sleep;
 
 use crate::keys::{
-    ReadResult, all_keys, expect_reads, keys_of, metadata_forms, overwrite, read_key, reshard_at,
-    restart, settle, with_keys,
+    ReadResult, all_keys, expect_reads, forget, keys_of, metadata_forms, overwrite, read_key,
+    reshard_at, restart, settle, with_keys,
 };
 use crate::simulation::{Cluster, run};
 
@@ -39,17 +40,6 @@ async fn restart_together(cluster: &mut Cluster, nodes: &[usize]) {
     for &at in nodes {
         cluster.crash(at);
         cluster.restart(at);
-    }
-    settle().await;
-}
-
-async fn forget(cluster: &Cluster, at: usize, nodes: &[usize]) {
-    for &target in nodes {
-        let handle = cluster.nodes[at].handle();
-        handle
-            .remove_member(cluster.addresses[target], true)
-            .await
-            .unwrap();
     }
     settle().await;
 }
@@ -166,19 +156,20 @@ fn after_all_nodes_lose_the_shard_map_clients_get_a_loss_report_and_can_continue
 }
 
 #[test]
-fn keys_resharded_without_their_old_owners_are_refused_until_one_owner_returns() {
+fn a_reshard_without_the_owners_of_a_shard_is_refused_until_one_owner_returns() {
     run(async {
         let (mut cluster, clients) = two_shards().await;
         let keys = keys_of(&cluster, 1);
         cluster.partition(&[1, 3, 5]);
         settle().await;
-        reshard_at(&cluster, 0, 1).await;
-        settle().await;
+        let outcome = admin::reshard(cluster.nodes[0].handle(), 1).await;
+        assert_eq!(outcome, Err(ServiceError::ShardDown(ShardId(1))));
         expect_reads(&cluster, &[0, 2, 4], &keys, &clients, ReadResult::Refused).await;
         cluster.crash(3);
         cluster.crash(5);
         cluster.network.heal();
         settle().await;
+        reshard_at(&cluster, 0, 1).await;
         expect_reads(
             &cluster,
             &[0, 1, 2, 4],
@@ -261,24 +252,18 @@ fn no_key_reads_as_absent_while_a_map_from_partitioned_restarted_nodes_takes_ove
 }
 
 #[test]
-fn a_node_that_missed_two_reshards_hands_off_the_keys_that_only_it_has() {
+fn a_node_that_missed_two_reshards_hands_off_the_writes_that_only_it_has() {
     run(async {
-        let (mut cluster, clients) = resharded().await;
-        cluster.crash(5);
+        let (cluster, _) = resharded().await;
+        let keys = keys_of(&cluster, 4);
         cluster.isolate(4);
+        let writer = [overwrite(&cluster, 4, &keys).await];
         settle().await;
         reshard_at(&cluster, 0, 1).await;
         reshard_at(&cluster, 0, 2).await;
         cluster.network.heal();
         settle().await;
-        expect_reads(
-            &cluster,
-            &ALL[..5],
-            &all_keys(),
-            &clients,
-            ReadResult::Value(1),
-        )
-        .await;
+        expect_reads(&cluster, ALL, &keys, &writer, ReadResult::Value(2)).await;
     });
 }
 

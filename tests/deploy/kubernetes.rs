@@ -102,7 +102,7 @@ fn a_rolling_restart_of_the_secure_overlay_fails_no_call() {
     restart_under_load(&mut set);
     let status = set.run(&guide::command("Securing", "kubectl exec"));
     assert!(status.starts_with("well: 3 of 3"), "{status}");
-    let encrypted = status.lines().filter(|line| line.ends_with(" 2/2"));
+    let encrypted = status.lines().filter(|line| line.contains(" 2/2 "));
     assert_eq!(encrypted.count(), 3, "{status}");
     let anonymous = set.endpoint(0).without_token();
     anonymous.fetch("/kvs").expect_status(401);

@@ -6,7 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::source::{ItemPath, SOURCES, Source, sources_in};
+use crate::paths::ItemPath;
+use crate::source::{SOURCES, Source, sources_in};
 
 /// Maps each module to the siblings that it depends on. Each dependency comes with the path of one
 /// file that causes it.

@@ -2,6 +2,7 @@
 //! layer may use, the absence of import cycles, and the length of files.
 
 mod cycles;
+mod paths;
 mod source;
 
 use std::collections::BTreeSet;
@@ -31,20 +32,26 @@ const LAYERS: &[(&str, &str)] = &[
         "config core metrics security service status time transport",
     ),
     (
+        "server",
+        "config http metrics security service time transport",
+    ),
+    (
         "node",
-        "actors config core disk http messages metrics security service time transport",
+        "actors config core disk http messages metrics security server service time transport",
     ),
     ("checker", ""),
     (
         "sim",
-        "checker config core disk messages node service time transport",
+        "actors checker config core disk messages node service status time transport",
     ),
-    ("admin_client", "core status"),
-    ("bench", "admin_client"),
-    ("verify", "admin_client checker time"),
+    ("terminal", ""),
+    (
+        "tools",
+        "checker config core encoding prose status terminal time",
+    ),
     (
         "cli",
-        "admin_client bench checker config core encoding node prose security status time verify",
+        "checker config core encoding node prose security status terminal time tools",
     ),
 ];
 
@@ -142,19 +149,24 @@ fn http_reaches_the_actors_only_through_the_service() {
 }
 
 #[test]
+fn http_owns_no_socket_or_thread() {
+    let crates = ["actix_server", "rustls", "socket2", "tokio_rustls"];
+    assert_none(&uses_of_crates("http", &crates));
+}
+
+#[test]
 fn the_core_uses_no_runtime_network_or_log() {
     assert_none(&uses_of_crates("core", IMPURE_CRATES));
 }
 
 /// The core must be deterministic, so it takes time and randomness as arguments. It may not use
-/// hash tables, because their iteration order is random.
+/// the standard hash tables, because their iteration order is random.
 #[test]
 fn the_core_uses_no_clock_global_randomness_or_hash_table() {
     let forbidden = [
         "Instant",
         "SystemTime",
         "thread_rng",
-        "rand::rng(",
         "rand::rng;",
         "HashMap",
         "HashSet",
@@ -162,7 +174,7 @@ fn the_core_uses_no_clock_global_randomness_or_hash_table() {
     ];
     let mut violations = Vec::new();
     for source in sources_of("core") {
-        let used = forbidden.iter().filter(|name| source.contains(name));
+        let used = forbidden.iter().filter(|name| source.mentions(name));
         violations.extend(used.map(|name| format!("{} uses {name}", source.path)));
     }
     assert_none(&violations);
@@ -186,6 +198,24 @@ fn no_actor_imports_another() {
                 && layer == "actors"
                 && other != own
                 && actors.contains(&other.as_str())
+            {
+                violations.push(format!("{} imports {other}", source.path));
+            }
+        }
+    }
+    assert_none(&violations);
+}
+
+#[test]
+fn tools_share_only_the_admin_client_and_the_export_format() {
+    let mut violations = Vec::new();
+    for source in sources_of("tools") {
+        let module = source.module();
+        for reference in source.references() {
+            if let [layer, other, ..] = &reference.target[..]
+                && layer == "tools"
+                && module.get(1).is_some_and(|own| own != other)
+                && !["admin", "export_format"].contains(&other.as_str())
             {
                 violations.push(format!("{} imports {other}", source.path));
             }

@@ -124,9 +124,15 @@ impl World {
         let holds = |at: &usize| {
             let node = self.nodes[*at].as_ref();
             side.is_none_or(|side| side == self.sides[*at])
-                && node
-                    .and_then(|it| it.replica.range_states().get(slot_of(&key)))
-                    .is_some_and(|it| it.bootstrapped)
+                && node.is_some_and(|node| {
+                    let (replica, slot) = (&node.replica, slot_of(&key));
+                    let serves = replica.is_bootstrapped() && replica.owned_slots().contains(slot);
+                    serves
+                        || replica
+                            .range_states()
+                            .get(slot)
+                            .is_some_and(|it| it.bootstrapped)
+                })
         };
         let at = order.into_iter().find(holds);
         let Some(at) = at else {

@@ -11,7 +11,7 @@ use causet::core::membership::cluster::{ClusterState, NodeIdentity};
 use causet::core::membership::liveness::LinkStatus;
 use causet::core::replication::replica::{RepairOutcome, RepairPlan, Replica, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
-use causet::core::store::{PageLimits, Store};
+use causet::core::store::{PageLimits, Store, StoreLimits};
 use causet::core::wire::{Heartbeat, RepairRequest, RepairResponse, ServingStatus, WriteBatch};
 
 /// A message between nodes.
@@ -124,7 +124,11 @@ impl Node {
         self.sync_cluster(now);
         let wall = self.replica.wall_time(wall_ms, now);
         let due = self.replica.tick(now, wall);
-        self.store.collect_tombstones(due.collect_upto);
+        let limits = StoreLimits {
+            bytes: 1 << 30,
+            tombstones: 8,
+        };
+        (self.store).collect_garbage(due.collect_upto, due.delete_retention, limits);
         self.store
             .prune_dependencies(due.collect_upto, self.replica.stable());
         self.store.retain_collected(&due.recent_writers);

@@ -248,7 +248,9 @@ fn writes_of_a_partitioned_and_forgotten_replica_merge_and_deleted_keys_stay_del
         return;
     }
     slots::HEAVY.take_slot();
-    let (cluster, proxy) = Cluster::with_proxy_and_settings(3, &[("forget-after-ms", "2000")]);
+    // This budget keeps no delete for the absent replica, so the merge must do without tombstones.
+    let settings = [("forget-after-ms", "2000"), ("tombstones-max", "1")];
+    let (cluster, proxy) = Cluster::with_proxy_and_settings(3, &settings);
     let mut majority = Session::new();
     majority.create_all(&cluster[0], "shared", 0..20);
     majority.create_all(&cluster[2], "shared", 20..40);

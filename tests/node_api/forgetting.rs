@@ -170,10 +170,11 @@ fn delete_six(replica: &Replica) -> Metadata {
 fn a_down_replica_is_forgotten_when_tombstones_exceed_the_limit() {
     let mut cluster = with_last_replica_down(&[FEW_TOMBSTONES]);
     let metadata = delete_six(&cluster[0]);
-    until(TIMEOUT, "the tombstones are collected", || {
-        let left = [0, 1].map(|i| cluster[i].gauge("causet_tombstones"));
-        left.iter().all(|left| *left < 0.5)
-    });
+    for i in [0, 1] {
+        // The newest deletes keep half of the budget while the member is away.
+        cluster[i].await_gauge("causet_deletes_dropped", 1);
+        cluster[i].await_gauge("causet_tombstones", 2);
+    }
     let for_room = |i: usize| cluster[i].metrics().sum(&["members_forgotten", "room"]);
     let decided = for_room(0) + for_room(1);
     assert!(
@@ -185,6 +186,7 @@ fn a_down_replica_is_forgotten_when_tombstones_exceed_the_limit() {
     for replica in cluster.iter() {
         replica.get_waiting("f", &metadata).expect_status(404);
         replica.await_gauge("causet_tombstones_crowded", 0);
+        replica.await_gauge("causet_tombstones", 0);
     }
 }
 

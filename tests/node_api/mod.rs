@@ -35,11 +35,15 @@ mod long_keys;
 mod lost_writes;
 mod membership;
 mod metadata;
+mod mixed_versions;
 mod monitoring;
 mod open_files;
+#[cfg(target_os = "linux")]
+mod outages;
 mod overload;
 mod parked_requests;
 mod partitions;
+mod peer_reports;
 mod reformatted_metadata;
 mod removal;
 mod reshard_data;

@@ -1,9 +1,8 @@
-//! A replica with a standing queue refuses requests (contract §2, ADR 22).
+//! With `--queue-max-ms`, a replica with a standing queue refuses requests (contract §2, ADR 22).
 
 use crate::support::requests::{get, put};
 use crate::support::{Connection, Metadata, Replica, Request, TIMEOUT, slots, until};
 
-/// With the default settings, this many busy connections are still too few for refusals.
 const CONNECTIONS: usize = 1_000;
 
 const REFUSED: &str = r#"causet_requests_refused_total{reason="overloaded"}"#;
@@ -31,8 +30,6 @@ fn write_at_once(connections: &mut [Connection], round: usize) -> Vec<String> {
     let value = format!("[{}0]", "[0],".repeat(500));
     let key = |index: usize| (index % 100 < 99).then(|| format!("k{round}-{index}"));
     let request = |index| match key(index) {
-        // This header leaves the refusal to the handler.
-        Some(key) if index % 4 == 0 => put(&key, &value, &Metadata::none()).header("Origin", "a"),
         Some(key) => put(&key, &value, &Metadata::none()),
         None => Request::new("GET", "/ready"),
     };

@@ -1,11 +1,11 @@
-//! `PUT /shard/reshard`: validation, concurrent requests and shutdown (contract §4).
+//! `PUT /shard/reshard`: validation, room, concurrent requests and shutdown (contract §4).
 
 use std::thread;
 
 use serde_json::json;
 
 use super::shards::{shard_of_node, sharded};
-use crate::support::{Cluster, Replica, Request, Response, TIMEOUT, eventually};
+use crate::support::{Cluster, Metadata, Replica, Request, Response, TIMEOUT, eventually, until};
 
 const TOO_FEW: &str = "Not enough nodes to provide fault tolerance with requested shard count";
 
@@ -118,4 +118,66 @@ fn a_pending_reshard_request_is_answered_before_a_stop() {
     let response = client.read_response().unwrap();
     response.expect_error(503, "Replica is shutting down");
     assert_eq!(cluster[0].await_exit(TIMEOUT).code(), Some(0));
+}
+
+/// Starts two shards, and fills their stores to about four fifths. Returns the keys' value too.
+fn nearly_full(nodes: usize) -> (Cluster, String) {
+    let settings = [
+        ("shard-count", "2"),
+        ("store-max-bytes", "921600"),
+        ("body-max-bytes", "10000"),
+    ];
+    let cluster = Cluster::with_settings(nodes, &settings);
+    let value = format!("\"{}\"", "v".repeat(7_500));
+    for number in 0..200 {
+        cluster[0].create(&format!("key{number}"), &value);
+    }
+    cluster.await_convergence(TIMEOUT);
+    (cluster, value)
+}
+
+#[test]
+fn a_reshard_to_fewer_shards_is_refused_with_the_sizes_until_the_data_fits() {
+    let (cluster, _) = nearly_full(4);
+    let refused = reshard(&cluster[0], r#"{"shard-count":1}"#);
+    let body = refused
+        .expect_error(507, "Data does not fit into the requested shard count")
+        .json();
+    assert_eq!(body["limit-bytes"], 921_600);
+    assert!(
+        (1_500_000..1_600_000).contains(&body["needed-bytes"].as_u64().unwrap()),
+        "{body}"
+    );
+    let output = cluster[1].cli(&["reshard", "1"]).expect_code(1);
+    let sizes = "would hold about 1.4 MiB, and its store-max-bytes is 900 KiB";
+    assert!(output.stderr.contains(sizes), "{output:?}");
+
+    for number in 0..100 {
+        cluster[0]
+            .delete(&format!("key{number}"), &Metadata::none())
+            .expect_status(200);
+    }
+    eventually(TIMEOUT, "the data fits", || {
+        reshard(&cluster[0], r#"{"shard-count":1}"#).check_status(200)
+    });
+    cluster[0].create("next", "1");
+}
+
+#[test]
+fn a_reshard_to_more_shards_refuses_no_overwrite() {
+    let (cluster, value) = nearly_full(6);
+    let has_handed_off = |replica: &Replica| replica.gauge("causet_keys_left_over") < 0.5;
+    thread::scope(|scope| {
+        let request = scope.spawn(|| reshard(&cluster[0], r#"{"shard-count":3}"#));
+        let mut keys = (0..200).cycle().map(|number| format!("key{number}"));
+        until(TIMEOUT, "the keys have moved", || {
+            for (replica, key) in cluster.iter().zip(&mut keys) {
+                replica
+                    .put(&key, &value, &Metadata::none())
+                    .expect_status(200);
+            }
+            request.is_finished() && cluster.iter().all(has_handed_off)
+        });
+        request.join().unwrap().expect_result(200, "resharded");
+    });
 }

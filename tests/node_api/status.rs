@@ -1,5 +1,7 @@
 //! `GET /status`, and the files that a node serves to browsers (contract §5).
 
+mod evidence;
+
 use std::thread;
 
 use serde_json::{Value, json};
@@ -44,6 +46,7 @@ fn one_node_reports_the_keys_requests_and_links_of_all_shards() {
             if index == 3 { 20 } else { 0 },
             "{status}"
         );
+        assert_eq!(entry["version"], env!("CARGO_PKG_VERSION"));
         assert_eq!(entry["links"].as_array().unwrap().len(), 3, "{status}");
     }
 }

@@ -63,7 +63,7 @@ fn every_command_works_in_a_secured_sharded_cluster_with_the_grants_that_it_docu
     assert_eq!(succeed(&admin, &["export"]).lines().count(), keys.len());
 
     let status = await_status(&monitor, &cluster[0], 0, "are up and agree\n\n");
-    assert_eq!(status.stdout.matches(" 3/3\n").count(), 4, "{status:?}");
+    assert_eq!(status.stdout.matches(" 3/3 ").count(), 4, "{status:?}");
     let json = succeed(&monitor, &["status", "--json"]);
     assert_eq!(json.matches(r#""encrypted":true"#).count(), 12, "{json}");
     assert_eq!(succeed(&monitor, &["view"]).lines().count(), 4);

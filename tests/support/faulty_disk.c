@@ -66,6 +66,7 @@ ssize_t pwrite64(int fd, const void *bytes, size_t count, off64_t offset) {
 static int sync_segment(int fd, int (*real)(int)) {
     char path[PATH_MAX];
     if (!is_segment(fd, path)) return real(fd);
+    while (is_on("SyncHangs")) usleep(10000);
     int is_new = lseek(fd, 0, SEEK_END) < 32;
     int fails = is_on("SyncFails") || (is_new && is_on("SyncOfNewSegmentFails"));
     record(fails ? "failed-sync" : "sync", 0, 0, path);

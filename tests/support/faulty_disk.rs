@@ -1,4 +1,4 @@
-//! A disk whose writes and syncs a test can make fail.
+//! A disk whose writes and syncs a test can make fail or hang.
 //!
 //! `faulty_disk.c` replaces those calls in a child process through `LD_PRELOAD`. The files stay on
 //! the real disk, which plays the part of the page cache: it still returns the bytes whose sync has
@@ -18,6 +18,8 @@ const SOURCE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/faulty_
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fault {
     SyncFails,
+    /// A sync returns only when the fault ends.
+    SyncHangs,
     /// Only the first sync of a segment fails.
     SyncOfNewSegmentFails,
     /// Writes fail, although the file system reports free space.

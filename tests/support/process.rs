@@ -1,5 +1,6 @@
 //! Runs child processes, captures their output, and kills them when their test ends.
 
+use std::ffi::OsStr;
 use std::io::{self, PipeReader, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Once;
@@ -20,7 +21,13 @@ pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// variable `CAUSET_TEST_BINARY` replaces the program with another build.
 pub(crate) fn causet(arguments: &[&str]) -> Command {
     let built = || env!("CARGO_BIN_EXE_causet").into();
-    let mut command = Command::new(env::var_os("CAUSET_TEST_BINARY").unwrap_or_else(built));
+    let program = env::var_os("CAUSET_TEST_BINARY").unwrap_or_else(built);
+    causet_at(&program, arguments)
+}
+
+/// Like [`causet`], for the build at the path `program`.
+pub(crate) fn causet_at(program: &OsStr, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null());
     command.env_clear().env("RUST_BACKTRACE", "1");
     command

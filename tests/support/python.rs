@@ -36,10 +36,18 @@ impl RoamingClients {
         Self(Process::spawn(python))
     }
 
-    /// Waits until every client has finished more than `rounds` further rounds.
+    /// Waits until every client has finished more than `rounds` further rounds. `timeout` applies
+    /// to each round, because the clients' speed depends on the machine.
     #[track_caller]
     pub(crate) fn await_rounds(&mut self, rounds: u32, timeout: Duration) {
         let before = self.rounds_by_client();
+        for finished in 0..=rounds {
+            self.await_more_than(finished, &before, timeout);
+        }
+    }
+
+    #[track_caller]
+    fn await_more_than(&mut self, rounds: u32, before: &BTreeMap<String, u32>, timeout: Duration) {
         eventually(timeout, "every client makes progress", || {
             assert!(self.0.exit_status().is_none(), "a client's call failed");
             let now = self.rounds_by_client();

@@ -1,6 +1,6 @@
 //! Starts, queries and stops replica processes.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -14,7 +14,7 @@ use super::endpoint::Endpoint;
 use super::http::{self, Connection, Request, Response};
 use super::metadata::Metadata;
 use super::metrics::Metrics;
-use super::process::{Finished, Process, Signal, causet, launched_by, run};
+use super::process::{Finished, Process, Signal, causet, causet_at, launched_by, run};
 use super::secured_mode::Secured;
 use super::waiting::{TIMEOUT, eventually};
 use super::{ports, requests};
@@ -32,6 +32,7 @@ pub(crate) struct ReplicaBuilder {
     flags: Vec<String>,
     variables: Vec<(String, String)>,
     launcher: Vec<String>,
+    program: OsString,
     /// Keeps the files that `flags` name in [secured mode](super::secured_mode).
     _secured: Option<Secured>,
 }
@@ -48,6 +49,7 @@ impl ReplicaBuilder {
             flags: settings.iter().map(flag).collect(),
             variables: Vec::new(),
             launcher: Vec::new(),
+            program: causet(&[]).get_program().to_owned(),
             _secured: secured,
         }
     }
@@ -86,6 +88,12 @@ impl ReplicaBuilder {
         self
     }
 
+    /// Runs another build of causet.
+    pub(crate) fn program(mut self, program: &OsStr) -> Self {
+        self.program = program.into();
+        self
+    }
+
     /// Returns the replica's `SOCKET_ADDRESS`.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
@@ -109,7 +117,7 @@ impl ReplicaBuilder {
     }
 
     fn command(&self) -> Command {
-        let mut command = causet(&["replica"]);
+        let mut command = causet_at(&self.program, &["replica"]);
         command.env("SOCKET_ADDRESS", self.address.to_string());
         if let Some(view) = &self.view {
             command.env("VIEW", view);
@@ -229,6 +237,12 @@ impl Replica {
             self.builder.flags.retain(|old| !old.starts_with(&prefix));
             self.builder.flags.push(flag(setting));
         }
+        self.restart();
+    }
+
+    /// Restarts the replica with another build of causet.
+    pub(crate) fn restart_as(&mut self, program: &OsStr) {
+        self.builder.program = program.into();
         self.restart();
     }
 

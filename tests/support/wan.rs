@@ -100,11 +100,17 @@ impl Wan {
 
     /// Silently drops all packets between `region` and the other regions, until [`Wan::heal`].
     pub(crate) fn partition(&self, region: usize) {
-        self.relay.isolate(Some(ip(region)));
+        self.partition_group(&[region]);
+    }
+
+    /// Like [`Wan::partition`], for several regions that still reach each other.
+    pub(crate) fn partition_group(&self, regions: &[usize]) {
+        self.relay
+            .isolate(regions.iter().copied().map(ip).collect());
     }
 
     pub(crate) fn heal(&self) {
-        self.relay.isolate(None);
+        self.partition_group(&[]);
     }
 }
 

@@ -84,6 +84,15 @@ fn a_node_that_never_catches_up_is_distinguished_from_a_lost_write() {
     assert!(output.number_before("refused") > 0, "{}", output.stdout);
 }
 
+/// A node refuses a request at once while it is overloaded or cannot reach an owner.
+#[test]
+fn a_node_that_refuses_only_at_times_has_caught_up() {
+    let [one, other] = start_all([Fault::LosesDataAt(u64::MAX), Fault::RefusesAtTimes]);
+    let output = run_at(&format!("{one},{other}"), &[]).expect_code(0);
+    assert_eq!(verdict(&output, "every node caught up"), "held");
+    assert!(output.number_before("refused") > 0, "{}", output.stdout);
+}
+
 #[test]
 fn a_server_that_only_returns_500_is_rejected_before_the_run() {
     let output = run(Fault::AlwaysFails, &[]).expect_code(1);

@@ -18,6 +18,8 @@ pub(crate) enum Fault {
     AlwaysFails,
     /// Every request that carries metadata gets status 503.
     RefusesMetadata,
+    /// Every second request gets status 503 if it carries metadata.
+    RefusesAtTimes,
 }
 
 #[derive(Debug)]
@@ -102,7 +104,9 @@ impl State {
         }
         let metadata = [&body["causal-metadata"], header];
         let is_refused = |generation: &&Value| {
-            fault == Fault::RefusesMetadata || **generation != self.generation
+            fault == Fault::RefusesMetadata
+                || fault == Fault::RefusesAtTimes && self.requests.is_multiple_of(2)
+                || **generation != self.generation
         };
         if metadata
             .iter()
@@ -117,7 +121,9 @@ impl State {
         let versions = self.values.entry(key.to_owned()).or_default();
         let current = match fault {
             Fault::StaleReads => versions.first(),
-            Fault::LosesDataAt(_) | Fault::RefusesMetadata => versions.last(),
+            Fault::LosesDataAt(_) | Fault::RefusesMetadata | Fault::RefusesAtTimes => {
+                versions.last()
+            }
             Fault::AlwaysFails => return (500, json!({})),
         };
         let current = current.filter(|value| !value.is_null()).cloned();

@@ -13,8 +13,8 @@ use crate::core::id::writer::ShardRange;
 use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
 use crate::core::wire::forward::Wait;
 use crate::messages::causality::{
-    ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientWrite, Operation, ReadStatus,
-    StoreLimitCrossed,
+    ClientOutcome, ClientRefusal, ClientReply, ClientRequest, ClientWrite, NodeStatus, Operation,
+    ReadStatus, StoreLimitCrossed,
 };
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::PushWrite;
@@ -26,10 +26,12 @@ impl Causality {
     /// Performs a request, refuses it, or holds it until its dependencies arrive. The actor calls
     /// this function again when it retries a held request.
     pub(super) fn handle_request(&mut self, request: ClientRequest) {
-        if let Some(refusal) = self.status_refusal().or_else(|| self.overload_refusal()) {
+        let is_write = matches!(request.operation, Operation::Write(_));
+        let disk_refusal = (is_write && self.is_disk_hung()).then_some(ClientRefusal::DiskHung);
+        let refusal = self.status_refusal().or(disk_refusal);
+        if let Some(refusal) = refusal.or_else(|| self.overload_refusal()) {
             return self.refuse(request.reply, refusal);
         }
-        let is_write = matches!(request.operation, Operation::Write(_));
         // A request that is forwarded or was parked always has a wait. Without one, the client's
         // patience is unknown.
         let has_expired = |wait: Wait| self.pauses.was_paused(wait.limit_ms(), self.now());
@@ -154,6 +156,8 @@ impl Causality {
             return self.refuse(reply, ClientRefusal::Moved);
         };
         self.parts.metrics.writes_accepted.inc();
+        #[cfg(feature = "sim")]
+        super::write_tap::report(&write, metadata);
         let pushed = PushedWrite {
             write: write.clone(),
             previous_timestamp,
@@ -207,6 +211,7 @@ impl Causality {
             ClientRefusal::Moved => "moved",
             ClientRefusal::ClockSkew { .. } => "clock_skew",
             ClientRefusal::StoreFull => "store_full",
+            ClientRefusal::DiskHung => "disk_hung",
             ClientRefusal::Overloaded => "overloaded",
         };
         let refused = &self.parts.metrics.refused;
@@ -245,7 +250,10 @@ impl Handler<Mail<ReadStatus>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<ReadStatus>, _: &mut Context<Self>) {
-        let _ = mail.open().reply.send(self.status());
+        let _ = mail.open().reply.send(NodeStatus {
+            serving: self.status(),
+            is_disk_hung: self.is_disk_hung(),
+        });
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actix::{Context, Handler};
+use prometheus::IntGaugeVec;
 
 use super::Causality;
 use crate::core::id::timestamp::Timestamp;
@@ -13,7 +14,7 @@ use crate::core::replication::replica::Maintenance;
 use crate::messages::causality::TombstoneLimitCrossed;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::{CollectGarbage, ComputeDigest, ReleaseSlots};
-use crate::messages::view::{ForgetLongestDown, MapReady};
+use crate::messages::view::{ForgetDownMembers, MapReady};
 use crate::metrics::as_gauge;
 
 impl Causality {
@@ -31,6 +32,7 @@ impl Causality {
             digest,
             has_merged,
             collect_upto,
+            delete_retention,
             released_slots,
             handoff_copies,
             activate_map,
@@ -42,6 +44,8 @@ impl Causality {
             expire_upto,
             recent_writers,
             gc_horizon: self.gc_horizon,
+            delete_retention,
+            owned_slots: self.replica.owned_slots(),
             stable_watermark: self.replica.stable().clone(),
             handoff_copies,
         });
@@ -75,16 +79,12 @@ impl Causality {
             let age_ms = wall_ms.saturating_sub(self.gc_horizon.ms());
             metrics.stable_age.set(as_gauge(age_ms / 1_000));
         }
-        let (blocker, gauge) = (self.replica.held_back_by(), &metrics.held_back_by);
-        if blocker != self.gc_blocker {
-            if let Some(previous) = self.gc_blocker {
-                let _ = gauge.remove_label_values(&[&previous.to_string()]);
-            }
-            if let Some(blocker) = blocker {
-                gauge.with_label_values(&[&blocker.to_string()]).set(1);
-            }
-            self.gc_blocker = blocker;
-        }
+        let blocker = self.replica.held_back_by().into_iter().collect();
+        set_members(
+            &metrics.held_back_by,
+            &mut self.reported.gc_blocker,
+            blocker,
+        );
     }
 
     /// Updates the replication lag of the peers that get this node's writes, and drops the series
@@ -110,7 +110,7 @@ impl Causality {
     /// its tombstone limit, and a down member blocks the collection of tombstones.
     fn check_tombstone_limit(&mut self) {
         let now = self.now();
-        let is_blocked = self.tombstones_full && self.gc_blocker.is_some();
+        let is_blocked = self.tombstones_full && self.replica.held_back_by().is_some();
         let (metrics, edges) = (&self.parts.metrics, &self.parts.edges);
         metrics.tombstones_at_limit.set(i64::from(is_blocked));
         self.tombstones_blocked_since =
@@ -118,16 +118,16 @@ impl Causality {
         if let Some(since) = self.tombstones_blocked_since {
             let over_limit_ms = now - since;
             edges
-                .forget_longest_down
-                .tell(ForgetLongestDown { over_limit_ms });
+                .forget_down_members
+                .tell(ForgetDownMembers { over_limit_ms });
         }
     }
 
-    /// Updates the gauge that shows since when each down member has been down.
+    /// Updates the gauges that show since when each member has been down, and which are away.
     pub(super) fn update_down_gauges(&mut self) {
         let own = self.parts.own;
         let members = self.replica.member_progress().into_iter();
-        let down = members.filter(|node| !node.up && node.member != own);
+        let down = members.filter(|node| !node.up && !node.is_away && node.member != own);
         let down: BTreeSet<Member> = down.map(|node| node.member).collect();
         let gauge = &self.parts.metrics.missed_since;
         for no_longer_down in self.down_members.difference(&down) {
@@ -138,6 +138,31 @@ impl Causality {
             gauge.with_label_values(&[&newly_down.to_string()]).set(now);
         }
         self.down_members = down;
+        let away = self.replica.cluster().away_members().collect();
+        set_members(
+            &self.parts.metrics.away_member,
+            &mut self.reported.away,
+            away,
+        );
+    }
+
+    /// Updates the gauges that show how far this node is with its copy, and logs each silent member
+    /// for which the copy or a pending shard map begins to wait.
+    pub(super) fn update_copy_gauges(&mut self) {
+        let (metrics, replica) = (&self.parts.metrics, &self.replica);
+        metrics
+            .slots_assigned
+            .set(as_gauge(replica.range_states().slots().len()));
+        metrics
+            .slots_uncopied
+            .set(as_gauge(replica.unbootstrapped_slots().len()));
+        let awaited = replica.awaited_members();
+        for member in awaited.difference(&self.reported.awaited) {
+            log::warn!(
+                "a copy of keys waits for {member}, which is silent; start it, or forget it"
+            );
+        }
+        set_members(&metrics.awaited_member, &mut self.reported.awaited, awaited);
     }
 
     /// Updates the gauges for the active shard map's number, its shard count, and this node's
@@ -154,15 +179,26 @@ impl Causality {
     }
 }
 
+/// Gives `gauge` one series for each of `members`. `shown` holds the members that have one.
+fn set_members(gauge: &IntGaugeVec, shown: &mut BTreeSet<Member>, members: BTreeSet<Member>) {
+    for former in shown.difference(&members) {
+        let _ = gauge.remove_label_values(&[&former.to_string()]);
+    }
+    for new in members.difference(shown) {
+        gauge.with_label_values(&[&new.to_string()]).set(1);
+    }
+    *shown = members;
+}
+
 impl Handler<Mail<TombstoneLimitCrossed>> for Causality {
     type Result = ();
 
     fn handle(&mut self, mail: Mail<TombstoneLimitCrossed>, _: &mut Context<Self>) {
         self.tombstones_full = mail.open().full;
         if self.tombstones_full {
-            log::warn!("the number of tombstones has reached tombstones-max");
+            log::warn!("the tombstones have reached tombstones-max or their share of the store");
         } else {
-            log::info!("the number of tombstones is below tombstones-max again");
+            log::info!("the tombstones are within their budget again");
         }
     }
 }

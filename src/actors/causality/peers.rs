@@ -23,6 +23,11 @@ pub(super) struct Reported {
     pub(super) lag_series: BTreeSet<Member>,
     /// The incompatible members that keep this node from starting.
     pub(super) bootstrap_blockers: BTreeSet<Member>,
+    /// The down member that blocks the collection of tombstones, if any.
+    pub(super) gc_blocker: BTreeSet<Member>,
+    /// The silent members for which a copy or a pending shard map waits.
+    pub(super) awaited: BTreeSet<Member>,
+    pub(super) away: BTreeSet<Member>,
 }
 
 impl Causality {

@@ -1,15 +1,19 @@
-//! Decides when `Store` writes a checkpoint, and whether the disk has room for new values. Without
-//! a data directory nothing here has any effect.
+//! Decides when `Store` writes a checkpoint, whether the disk has room for new values, and whether
+//! it hangs. Without a data directory nothing here has any effect.
 
 use std::time::Duration;
 
 use actix::{AsyncContext, Context, Handler};
 
 use super::Causality;
+use crate::core::Millis;
 use crate::core::causality::write::Value;
 use crate::core::causality::write::Write;
-use crate::core::replication::persistence::{PersistSchedule, SyncPolicy, ValueSource};
+use crate::core::replication::persistence::{
+    DISK_HUNG_AFTER_MS, PersistSchedule, SyncPolicy, ValueSource,
+};
 use crate::messages::causality::{ClientWrite, PersistTick, Persisted};
+use crate::messages::lifecycle::DiskStateChanged;
 use crate::messages::mailbox::Mail;
 use crate::messages::store::Persist;
 
@@ -74,12 +78,49 @@ impl Causality {
         schedule.claim_room_beside_deletes(values.map(Value::size), deletes)
     }
 
+    pub(super) fn is_disk_hung(&self) -> bool {
+        self.persistence
+            .as_ref()
+            .is_some_and(PersistSchedule::is_hung)
+    }
+
+    /// Takes the node down if its disk has begun to hang. Call it every `period_ms`.
+    pub(super) fn check_disk(&mut self, period_ms: Millis) {
+        let (was_hung, now) = (self.is_disk_hung(), self.now());
+        if let Some(schedule) = &mut self.persistence {
+            schedule.tick(period_ms, now);
+        }
+        self.report_disk_state(was_hung);
+    }
+
+    fn report_disk_state(&self, was_hung: bool) {
+        let is_hung = self.is_disk_hung();
+        if is_hung == was_hung {
+            return;
+        }
+        if is_hung {
+            log::error!(
+                "the disk of the data directory hangs: a write or sync has taken {} s; this node \
+                 closes its links and refuses writes until the disk responds",
+                DISK_HUNG_AFTER_MS / 1_000
+            );
+        } else {
+            log::info!("the disk of the data directory responds again");
+        }
+        self.parts.metrics.disk_hung.set(i64::from(is_hung));
+        for edge in &self.parts.edges.disk_state_changed {
+            edge.tell(DiskStateChanged { is_hung });
+        }
+    }
+
     fn finish_persist(&mut self, persisted: Persisted) {
         let Some(schedule) = &mut self.persistence else {
             return;
         };
+        let was_hung = schedule.is_hung();
         schedule.set_room(persisted.room);
         let (is_durable, is_dirty) = schedule.finish();
+        self.report_disk_state(was_hung);
         if is_durable {
             self.replica.mark_persisted(persisted.report);
         }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::builder::RangedU64ValueParser;
 
-use crate::admin_client::Credentials;
-use crate::bench::{Api, Distribution, Settings, fresh_prefix};
 use crate::cli::node_args::NodeArgs;
 use crate::cli::variables::Variables;
+use crate::tools::admin::Credentials;
+use crate::tools::bench::{Api, Distribution, Settings, fresh_prefix};
 
 const SECONDS_MAX: f64 = 1_000_000.0;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-use crate::bench::{Phase, Settings};
 use crate::prose::pluralize;
+use crate::tools::bench::{Phase, Settings};
 
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 

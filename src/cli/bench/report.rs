@@ -4,11 +4,11 @@ use std::fmt::Write;
 
 use serde_json::{Map, Value, json};
 
-use crate::admin_client::Endpoint;
-use crate::bench::{Distribution, Latencies, Settings, Statistics};
-use crate::cli::escape;
 use crate::cli::output::{Colours, Table, Tone};
 use crate::prose::pluralize;
+use crate::terminal::escape;
+use crate::tools::admin::Endpoint;
+use crate::tools::bench::{Distribution, Latencies, Settings, Statistics};
 
 /// The name in JSON and the share of each quantile.
 const QUANTILES: [(&str, f64); 5] = [

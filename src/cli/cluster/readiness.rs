@@ -2,9 +2,9 @@
 
 use super::ClusterError;
 use super::plan::ClusterPlan;
-use crate::admin_client::{AdminClient, AdminError, Endpoint};
 use crate::core::id::Address;
 use crate::status::report::{ClusterStatus, Readiness};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint};
 
 /// A client for some replicas. Its requests have no time limit.
 pub(super) struct Prober {

@@ -6,12 +6,12 @@ use std::path::{self, Path};
 use causet_client::{TlsConnector, TokenSource};
 use tempfile::TempDir;
 
-use crate::admin_client;
 use crate::cli::variables::Variables;
 use crate::config::SettingSource;
 use crate::security::directory::{CredentialsDirectory, DirectoryError};
 use crate::security::file::FileSource;
 use crate::time::{SystemClock, WallClock};
+use crate::tools::admin;
 
 /// The subdirectory of `--data-dir` that keeps the credentials between runs.
 pub(super) const DIRECTORY_NAME: &str = "credentials";
@@ -90,11 +90,11 @@ impl Credentials {
     }
 
     /// Returns the credentials with which this command reaches the replicas.
-    pub(super) fn of_admin(&self) -> Result<admin_client::Credentials, String> {
+    pub(super) fn of_admin(&self) -> Result<admin::Credentials, String> {
         let (token_file, ca_file) = (self.files.admin_token.path(), self.files.authority.path());
         let token = TokenSource::file(token_file).map_err(|error| error.to_string())?;
         let trust = TlsConnector::new(Some(ca_file)).map_err(|error| error.to_string())?;
-        let credentials = admin_client::Credentials::default().with_trust(trust);
+        let credentials = admin::Credentials::default().with_trust(trust);
         Ok(credentials.with_token(token, &token_file.to_string_lossy()))
     }
 

@@ -12,7 +12,8 @@ use causet_client::Session;
 use futures::future::{Either, select};
 
 use super::session_file::SessionFile;
-use crate::cli::output::{self, OutputError, eprint_line};
+use crate::cli::output::{self, OutputError};
+use crate::terminal::eprint_line;
 
 /// After this time, a command that has printed nothing tells the user so on the terminal.
 const SLOW_NOTICE_AFTER: Duration = Duration::from_secs(1);

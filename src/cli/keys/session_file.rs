@@ -14,9 +14,8 @@ use std::path::{Path, PathBuf};
 use causet_client::Session;
 use serde_json::value::RawValue;
 
-use crate::cli::escape;
-use crate::cli::output::eprint_line;
 use crate::cli::variables::Variables;
+use crate::terminal::{eprint_line, escape};
 
 /// A session file that was loaded and can be saved again.
 #[derive(Debug)]

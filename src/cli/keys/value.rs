@@ -8,8 +8,8 @@ use std::io::{self, Read};
 
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::cli::output::{eprint_line, stdin_with_hint};
 use crate::encoding;
+use crate::terminal::{eprint_line, stdin_with_hint};
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 const COMMENT_MARKS: [&str; 3] = ["//", "/*", "#"];

@@ -16,10 +16,11 @@ use tokio::time::timeout;
 
 use super::invocation::{Invocation, KeyError};
 use super::{CommonArgs, JsonLine, version_json};
-use crate::cli::output::{self, OutputError, eprint_line};
+use crate::cli::output::{self, OutputError};
 use crate::cli::variables::Variables;
-use crate::cli::{FAILED, escape, fail, redact, signals};
+use crate::cli::{FAILED, fail, redact, signals};
 use crate::prose::pluralize;
+use crate::terminal::{eprint_line, escape};
 
 /// After this time without an event, the command reports that it is reconnecting, if it is.
 const RECONNECT_NOTICE_AFTER: Duration = Duration::from_secs(5);

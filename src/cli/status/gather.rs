@@ -11,12 +11,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::admin_client::{AdminClient, AdminError, Endpoint};
 use crate::core::id::Address;
 use crate::status::links::allowance;
 use crate::status::metrics::Metrics;
 use crate::status::poll::{ClusterResponses, MEMBER_TIMEOUT, ReportSource, poll};
 use crate::status::report::{ClusterStatus, CredentialFailure, NodeReport};
+use crate::tools::admin::{AdminClient, AdminError, Endpoint};
 
 /// The longest wait for the selected node's reports. A distant cluster with a silent member and a
 /// lagging one needs most of it.
@@ -119,7 +119,7 @@ impl ReportSource for DirectSource<'_> {
             status: status.ok()?,
             readiness: readiness.ok()?,
             digest: digest.ok(),
-            metrics: metrics.unwrap_or_default(),
+            metrics: metrics.ok()?,
         })
     }
 }

@@ -4,14 +4,14 @@ mod links;
 
 use std::fmt::Write;
 
-use crate::cli::escape;
-use crate::cli::output::{Colours, Table, Tone, format_bytes};
-use crate::prose::format_duration;
+use crate::cli::output::{Colours, Table, Tone};
+use crate::prose::{format_bytes, format_duration};
 use crate::status::diagnosis::Diagnosis;
 use crate::status::finding::Finding;
 use crate::status::json::FIGURES;
 use crate::status::security::has_encrypted_link;
 use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::terminal::escape;
 
 /// The links that the text output lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,10 +73,10 @@ fn sentence(finding: &Finding) -> String {
 }
 
 fn table(cluster: &ClusterSnapshot) -> Table {
-    let mut names = vec!["REPLICA", "STATE", "SHARD", "BEHIND"];
+    let mut names = vec!["REPLICA", "STATE", "SHARD", "BEHIND", "COPIED"];
     names.extend(FIGURES.map(|(name, ..)| name));
     names.extend(links::WORST_COLUMNS);
-    names.extend(["ENCRYPTED", "ZONE"]);
+    names.extend(["ENCRYPTED", "ZONE", "VERSION"]);
     let has_zones = cluster.replicas.iter().any(|it| it.zone.is_some());
     let shows_encryption = has_encrypted_link(cluster);
     let mut table = Table::new(&names);
@@ -89,11 +89,14 @@ fn table(cluster: &ClusterSnapshot) -> Table {
         };
         let lag = replica.lag.as_ref();
         let behind = lag.map(|lag| format_duration(lag.seconds(cluster.now_ms)));
+        let copied = replica.metrics.unfinished_copy();
+        let copied = copied.map(|(copied, assigned)| format!("{copied}/{assigned}"));
         let mut row = vec![
             (replica.address.to_string(), Tone::Plain),
             (state, tone),
             (shard.to_owned(), Tone::Plain),
             (behind.unwrap_or_default(), Tone::Bad),
+            (copied.unwrap_or_default(), Tone::Bad),
         ];
         for (_, name, family) in FIGURES {
             let figure = replica.metrics.value(family);
@@ -113,6 +116,7 @@ fn table(cluster: &ClusterSnapshot) -> Table {
             None => "",
         };
         row.push((zone.to_owned(), Tone::Plain));
+        row.push((replica.metrics.version().unwrap_or_default(), Tone::Plain));
         table.row(row);
     }
     table
@@ -126,6 +130,7 @@ fn state(replica: &ReplicaSnapshot) -> (String, Tone) {
         .map(|seconds| format!(" for {}", format_duration(seconds)));
     let duration = duration.unwrap_or_default();
     match &replica.state {
+        _ if replica.is_away && replica.is_down() => ("away".to_owned(), Tone::Bad),
         ReplicaState::Up | ReplicaState::UpButUnreachable => ("up".to_owned(), Tone::Good),
         ReplicaState::NotReady(_) => ("not ready".to_owned(), Tone::Bad),
         ReplicaState::Silent => (format!("silent{duration}"), Tone::Bad),

@@ -23,6 +23,8 @@ fn cluster(metrics: &[&str]) -> ClusterSnapshot {
         let mut replica = ReplicaSnapshot {
             address: address(n),
             state: ReplicaState::Up,
+            is_away: false,
+            is_stalled: false,
             shard: Some("s0".to_owned()),
             missing_for_s: None,
             metrics: Metrics::default(),

@@ -122,6 +122,7 @@ impl ClusterState {
                 forgotten,
             },
         );
+        self.end_absence(old, origin.author);
         if !self.is_member(old)
             && let Some(map) = self
                 .newest_map
@@ -227,6 +228,14 @@ impl ClusterState {
         }
     }
 
+    /// Makes `map` the one that routes requests, unless that map has the same or a larger ID.
+    pub fn merge_active_map(&mut self, map: &ShardMap) {
+        if map.id() > self.active_map.id() {
+            self.merge_map(map);
+            self.active_map = map.clone();
+        }
+    }
+
     /// Makes the newest shard map the one that routes requests, if its ID is `map`. Does nothing if
     /// the newest map has another ID.
     pub fn activate_map(&mut self, map: MapId) {
@@ -261,10 +270,7 @@ impl ClusterState {
         }
         self.merge_removals(other);
         self.merge_map(&other.newest_map);
-        if other.active_map.id() > self.active_map.id() {
-            self.merge_map(&other.active_map);
-            self.active_map = other.active_map.clone();
-        }
+        self.merge_active_map(&other.active_map);
         self.prune_forgotten();
     }
 

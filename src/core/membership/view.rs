@@ -91,6 +91,7 @@ pub struct MembershipConfig {
 
 /// One node's membership state machine. Methods return the effects that the caller must perform.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Membership {
     own_address: Address,
     /// Identifies this node's current run.
@@ -105,6 +106,8 @@ pub struct Membership {
     /// True once the replica has copied its initial data. Until then, this node does not forget
     /// members automatically.
     bootstrapped: bool,
+    /// True while this node has closed its links, so that the silence of its peers means nothing.
+    is_disk_hung: bool,
     /// Events that have not been returned as effects yet.
     events: Vec<MembershipEvent>,
     /// The start of the delay before this node may automatically forget another member. The delay
@@ -157,6 +160,7 @@ impl Membership {
             cluster,
             previous_identity,
             bootstrapped: false,
+            is_disk_hung: false,
             events: Vec::new(),
             forget_delay_start: now,
             last_probed: None,
@@ -204,7 +208,8 @@ impl Membership {
         }
         let was_paused = now > due + PAUSE_MS;
         let has_expiry = self.next_deadline.is_some_and(|deadline| deadline <= now);
-        if self.hearsay_outdated || has_expiry || was_paused {
+        let has_new_map = self.confirm_initial_map();
+        if self.hearsay_outdated || has_expiry || was_paused || has_new_map {
             for peer in self.peers.values_mut() {
                 if was_paused {
                     peer.prolong_suspicion(now + self.config.suspicion_ms);
@@ -225,6 +230,11 @@ impl Membership {
     /// forget members automatically.
     pub fn set_bootstrapped(&mut self, bootstrapped: bool) {
         self.bootstrapped = bootstrapped;
+    }
+
+    /// Records whether this node's disk hangs. While it does, the node forgets no member by itself.
+    pub fn set_disk_hung(&mut self, is_hung: bool) {
+        self.is_disk_hung = is_hung;
     }
 
     /// Adds `address` to the view, undoing any earlier removal. If the node is not up, it gets a

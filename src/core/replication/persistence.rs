@@ -20,6 +20,9 @@ pub enum SyncPolicy {
 /// progress timestamps, which change too often to write a checkpoint for each change.
 const PROGRESS_EVERY_MS: Millis = 1_000;
 
+/// A disk that spends this long on one checkpoint counts as hung.
+pub const DISK_HUNG_AFTER_MS: Millis = 10_000;
+
 /// The bytes that a value needs in the log besides its text: its key, its metadata and a checkpoint.
 const VALUE_OVERHEAD_BYTES: u64 = 256;
 
@@ -74,6 +77,8 @@ pub struct PersistSchedule {
     is_unsynced: bool,
     started_at: Millis,
     synced_at: Millis,
+    /// For how long the running process has waited for the checkpoint in progress.
+    waited_ms: Millis,
     /// The room that the disk had after the last checkpoint.
     room: DiskRoom,
     /// The room promised to the values in the checkpoint that is being written.
@@ -93,6 +98,7 @@ impl PersistSchedule {
             is_unsynced: false,
             started_at: now,
             synced_at: now,
+            waited_ms: 0,
             room: DiskRoom::UNLIMITED,
             promised_in_progress: 0,
             promised: 0,
@@ -159,12 +165,26 @@ impl PersistSchedule {
         Some(sync)
     }
 
+    /// Records a tick of a timer with this period. Ticks measure the wait for the disk, because a
+    /// clock would also count the time for which the process was paused.
+    pub fn tick(&mut self, period_ms: Millis, now: Millis) {
+        if self.in_progress.is_some() {
+            self.waited_ms = (self.waited_ms + period_ms).min(now - self.started_at);
+        }
+    }
+
+    /// True while the checkpoint in progress is overdue. A full disk does not count: it waits for
+    /// room, and its node already refuses values.
+    pub fn is_hung(&self) -> bool {
+        self.waited_ms >= DISK_HUNG_AFTER_MS && !self.room.is_full()
+    }
+
     /// Records that the checkpoint is written. Returns `(durable, dirty)`: whether the node may
     /// report the checkpoint to peers as persisted, and whether data has changed since the
     /// checkpoint began.
     pub fn finish(&mut self) -> (bool, bool) {
         let synced = self.in_progress.take().unwrap_or_default();
-        self.is_unsynced = !synced;
+        (self.is_unsynced, self.waited_ms) = (!synced, 0);
         if synced {
             self.synced_at = self.started_at;
         }
@@ -247,5 +267,24 @@ mod tests {
         assert!(schedule.claim_room_beside_deletes([1].into_iter(), 24));
         assert!(!schedule.claim_room_beside_deletes([1].into_iter(), 0));
         assert!(!schedule.claim_room_beside_deletes([500_000].into_iter(), 24));
+    }
+
+    #[test]
+    fn neither_a_paused_process_nor_a_wait_for_room_is_a_hung_disk() {
+        let no_room = DiskRoom {
+            for_clients: 0,
+            for_peers: 0,
+        };
+        for (room, ticks, is_hung) in [
+            (DiskRoom::UNLIMITED, 40, true),
+            (DiskRoom::UNLIMITED, 1, false),
+            (no_room, 40, false),
+        ] {
+            let mut schedule = PersistSchedule::new(SyncPolicy::Always, 0);
+            schedule.set_room(room);
+            schedule.begin(0);
+            (1..=ticks).for_each(|tick| schedule.tick(250, tick * 10_000 / ticks));
+            assert_eq!(schedule.is_hung(), is_hung);
+        }
     }
 }

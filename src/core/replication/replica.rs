@@ -29,6 +29,7 @@ mod missing;
 mod pushes;
 mod repair;
 mod requests;
+mod retention;
 mod short_wait;
 mod stable_clocks;
 #[cfg(test)]
@@ -40,6 +41,7 @@ mod window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use self::bootstrap::Bootstrap;
 use self::digests::Comparisons;
 use self::lag::Lag;
 use self::repair::is_current;
@@ -76,8 +78,8 @@ pub struct ReplicaConfig {
     /// closed timestamp, and keeps that timestamp this far behind the slowest member's wall clock.
     /// Distant peers add a few round trips to the margin.
     pub margin_ms: u64,
-    /// How long a node looks for a peer from which to copy its new slots. If it finds none in this
-    /// time, the slots start empty.
+    /// How long a node looks for a peer from which to copy its new slots, before it may do without
+    /// one.
     pub bootstrap_ms: Millis,
     /// Extends the wait of `bootstrap_ms` up to this time while a member's link is still pending.
     pub pending_max_ms: Millis,
@@ -132,6 +134,11 @@ pub struct Replica {
     /// The latest reading of the hybrid logical clock.
     hlc: Timestamp,
     closed_timestamp: Timestamp,
+    /// The latest wall time that other members have checked, in milliseconds, and when this node
+    /// took it. `None` until there is one.
+    checked_time: Option<(u64, Millis)>,
+    /// The tombstones of DELETEs stay until the stable watermark has passed this timestamp.
+    keep_deletes_until: Timestamp,
     /// The stable watermark: all owners have the writes at or below it. It is in an `Arc` so that
     /// each request can hold it without a copy.
     stable: Arc<Watermark>,
@@ -148,10 +155,7 @@ pub struct Replica {
     /// has given up looking for a peer. Until then the node must not write: peers that do not know
     /// of this run would not wait for its writes.
     is_acknowledged: bool,
-    /// When the node started or its slots last changed. From this time, the node waits
-    /// `bootstrap_ms` for a peer from which to copy new slots.
-    bootstrap_started_at: Millis,
-    bootstrap_blockers: BTreeSet<Member>,
+    bootstrap: Bootstrap,
     requests: Requests,
     /// When this node last received a repair request. The node does not drop slots that it no
     /// longer owns while that repair may still be reading them.
@@ -197,14 +201,15 @@ impl Replica {
             clock_vote: ClockVote::new(config.max_drift_ms, cluster.members().count(), now),
             hlc: Timestamp::ZERO,
             closed_timestamp: Timestamp::ZERO,
+            checked_time: None,
+            keep_deletes_until: Timestamp::MAX,
             stable: Arc::default(),
             writer: None,
             next_writer_generation: generation,
             last_written: Timestamp::ZERO,
             range_slots: BTreeMap::new(),
             is_acknowledged: false,
-            bootstrap_started_at: now,
-            bootstrap_blockers: BTreeSet::new(),
+            bootstrap: Bootstrap::default(),
             requests: Requests::numbered_after(generation.wall_ms() % 1_024),
             last_repair_served_at: None,
             push_acks: BTreeMap::new(),
@@ -217,9 +222,9 @@ impl Replica {
             config,
             cluster,
         };
-        replica
-            .range_states
-            .add_slots(&replica.cluster.slots_of(own));
+        let assigned = replica.cluster.slots_of(own);
+        replica.range_states.add_slots(&assigned);
+        replica.bootstrap.restart(&assigned, now);
         replica.update_writer();
         replica
     }
@@ -256,6 +261,7 @@ impl Replica {
             return;
         }
         self.record_ended_runs(&cluster);
+        self.note_absences(&cluster);
         let agreed = self.cluster.agrees_with(&cluster);
         self.comparisons.prune(self.own, &self.cluster, &cluster);
         // A peer that has restarted may have lost the writes that it acknowledged.
@@ -274,7 +280,7 @@ impl Replica {
             self.range_states
                 .take_from(&mut self.handoff_copies, &owned);
             self.range_states.add_slots(&owned);
-            self.bootstrap_started_at = now;
+            self.bootstrap.restart(&owned, now);
             self.has_foreign_writers = true;
             // The requests in flight were made for the old set of slots.
             self.requests.cancel(|_| true);
@@ -303,18 +309,11 @@ impl Replica {
         // A peer that knows this generation waits for it before raising its watermark.
         self.is_acknowledged |= heartbeat.cluster.generation(self.own) == self.generation;
         self.stability.record_heartbeat(heartbeat, now, agrees);
+        self.record_offer(from, now);
     }
 
     fn other_members(&self) -> impl Iterator<Item = Member> {
         self.cluster.members().filter(|member| *member != self.own)
-    }
-
-    /// True once the node may serve reads and writes. It must have copied all slots that the active
-    /// shard map assigns to it. A peer must also have confirmed the node's current generation
-    /// (run), unless the node found no peer.
-    pub fn is_bootstrapped(&self) -> bool {
-        let mut unbootstrapped = self.range_states.iter().filter(|it| !it.bootstrapped);
-        self.is_acknowledged && unbootstrapped.all(|it| !it.slots.intersects(&self.owned_slots()))
     }
 
     /// Returns the slots that the active shard map assigns to this node.

@@ -45,6 +45,10 @@ impl MapId {
     /// later maps larger IDs without overflow.
     const FIELD_LIMIT: u64 = 1 << 51;
 
+    /// The timestamp of a confirmed initial map is its hash plus this number. The sum is above
+    /// every hash, and below any real wall clock.
+    const CONFIRMED: u64 = 1 << 32;
+
     /// Returns the epoch, which increases with each reshard and is 0 for an unsharded cluster.
     pub fn epoch(&self) -> u64 {
         self.epoch
@@ -53,8 +57,20 @@ impl MapId {
     /// True if the IDs belong to two different initial maps, which means that nodes were started
     /// with different shard settings.
     pub fn conflicts_with(&self, other: &Self) -> bool {
-        let is_initial = |id: &Self| id.epoch == Self::FIRST_EPOCH && id.author.is_none();
-        is_initial(self) && is_initial(other) && self != other
+        let hashes = self.initial_hash().zip(other.initial_hash());
+        hashes.is_some_and(|(ours, theirs)| ours != theirs)
+    }
+
+    /// True if this is the ID that the initial map `other` gets when it is confirmed.
+    pub fn confirms(&self, other: &Self) -> bool {
+        self > other && self.initial_hash().is_some() && self.initial_hash() == other.initial_hash()
+    }
+
+    /// Returns the hash of an initial map, confirmed or not; `None` for any other map.
+    fn initial_hash(&self) -> Option<u64> {
+        let offset = self.author.map_or(0, |_| Self::CONFIRMED);
+        let hash = self.timestamp.checked_sub(offset)?;
+        (self.epoch == Self::FIRST_EPOCH && hash < Self::CONFIRMED).then_some(hash)
     }
 }
 
@@ -143,6 +159,21 @@ impl ShardMap {
             assignment[index % shards].push(node);
         }
         Ok(Self::new(initial_id(&assignment), assignment))
+    }
+
+    /// Returns this initial map with an ID that beats every map that a node can derive from its
+    /// settings. All nodes compute the same ID. Returns `None` for any other map.
+    #[must_use]
+    pub fn confirmed(&self) -> Option<Self> {
+        let id = MapId {
+            timestamp: self.id.timestamp + MapId::CONFIRMED,
+            author: Some(self.nodes().min()?),
+            ..self.id
+        };
+        self.id
+            .author
+            .is_none()
+            .then(|| Self { id, ..self.clone() })
     }
 
     /// Returns the result of [`resharded_over_zones`](Self::resharded_over_zones) for nodes that
@@ -277,14 +308,9 @@ impl ShardMap {
 
     /// Returns the slots that `node` owns; empty if it is in no shard.
     pub fn slots_of(&self, node: Member) -> SlotSet {
-        let slots = self.slots.get_or_init(|| {
-            let mut slots = vec![Vec::new(); self.shard_count() as usize];
-            for slot in 0..placement::SLOTS {
-                let shard = placement::shard_of(slot, self.shard_count());
-                slots[shard.0 as usize].push(slot);
-            }
-            slots.into_iter().map(SlotSet::from_iter).collect()
-        });
+        let slots = self
+            .slots
+            .get_or_init(|| SlotSet::of_shards(self.shard_count()));
         let range = self.range_of(node);
         range.map_or_else(SlotSet::empty, |range| {
             slots[range.shard().0 as usize].clone()

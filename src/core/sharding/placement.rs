@@ -56,6 +56,32 @@ pub fn shard_of(slot: Slot, shards: u32) -> ShardId {
     ShardId(shard)
 }
 
+/// Returns the slots of each of `shards` shards, as the first and last slot of each run. The result
+/// agrees with [`shard_of`], and takes a step for each run instead of each slot.
+pub(super) fn runs_of_shards(shards: u32) -> Vec<Vec<(Slot, Slot)>> {
+    let mut lists = vec![vec![(0, SLOTS - 1)]];
+    for new in 1..shards {
+        let mut tails = Vec::new();
+        for (shard, list) in (0..).zip(&mut lists) {
+            let moved = shard_size(new, shard) - shard_size(new + 1, shard);
+            let (mut moved, at) = (Slot::try_from(moved).unwrap_or(SLOTS), tails.len());
+            while moved > 0
+                && let Some((first, last)) = list.pop()
+            {
+                let taken = moved.min(last - first + 1);
+                let start = last + 1 - taken;
+                if first < start {
+                    list.push((first, start - 1));
+                }
+                tails.insert(at, (start, last));
+                moved -= taken;
+            }
+        }
+        lists.push(tails);
+    }
+    lists
+}
+
 /// Returns the number of slots of `shard` in a cluster of `shards` shards.
 fn shard_size(shards: u32, shard: u32) -> u32 {
     let slots = u32::from(SLOTS);
@@ -156,6 +182,23 @@ mod tests {
                 let error = (f64::from(count) - mean).abs();
                 assert!(error <= 4.0 * deviation, "{count} keys, mean {mean}");
             }
+        }
+    }
+
+    #[test]
+    fn the_runs_of_a_shard_hold_exactly_its_slots() {
+        for shards in (1..=12).chain([64, ShardRange::SHARDS_MAX]) {
+            let mut owners = vec![None; usize::from(SLOTS)];
+            for (shard, runs) in (0..).zip(runs_of_shards(shards)) {
+                for slot in runs.into_iter().flat_map(|(first, last)| first..=last) {
+                    assert_eq!(owners[usize::from(slot)].replace(ShardId(shard)), None);
+                }
+            }
+            assert!(
+                (0..SLOTS)
+                    .map(|slot| Some(shard_of(slot, shards)))
+                    .eq(owners)
+            );
         }
     }
 }

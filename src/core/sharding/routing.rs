@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::core::id::writer::Member;
-use crate::core::id::{Address, ShardId};
+use crate::core::id::{Address, ShardId, Zone};
 
 use super::map::ShardMap;
 
@@ -22,6 +22,8 @@ pub struct Topology {
     pub unreachable: Vec<Address>,
     /// The round trip to each peer in milliseconds. A peer without an entry has not been measured.
     pub round_trips_ms: BTreeMap<Address, u64>,
+    /// The last known zone of each member, also of those that are down or away.
+    pub zones: BTreeMap<Address, Zone>,
 }
 
 /// The distance to a peer, measured as a round trip.
@@ -142,6 +144,7 @@ mod tests {
             view: addresses(view),
             unreachable: addresses(unreachable),
             round_trips_ms: BTreeMap::new(),
+            zones: BTreeMap::new(),
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::core::id::writer::ShardRange;
-use crate::core::sharding::placement::{SLOTS, Slot};
+use crate::core::sharding::placement::{SLOTS, Slot, runs_of_shards};
 
 /// A set of slots. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
@@ -38,10 +38,16 @@ impl SlotSet {
 
     /// Returns the slots that belong to the shard that `range` names.
     pub fn of_range(range: ShardRange) -> Self {
-        if range == ShardRange::ALL {
-            return Self::all();
-        }
-        (0..SLOTS).filter(|slot| range.contains(*slot)).collect()
+        let mut shards = runs_of_shards(range.shard_count());
+        Self::from_runs(shards.swap_remove(range.shard().0 as usize))
+    }
+
+    /// Returns the slots of each of `shards` shards.
+    pub(super) fn of_shards(shards: u32) -> Vec<Self> {
+        runs_of_shards(shards)
+            .into_iter()
+            .map(Self::from_runs)
+            .collect()
     }
 
     /// Returns the union of `(first, last)` runs, which may be unsorted, overlap or be reversed.
@@ -114,7 +120,13 @@ impl SlotSet {
 
     /// True if any of the slots lies in the shard range.
     pub fn intersects_range(&self, range: ShardRange) -> bool {
-        self.iter().any(|slot| range.contains(slot))
+        self.first_from(0)
+            .is_some_and(|first| range.contains(first) || self.intersects(&Self::of_range(range)))
+    }
+
+    /// Returns the number of slots.
+    pub fn len(&self) -> usize {
+        self.ranges().map(|run| run.len()).sum()
     }
 
     /// True if the set contains no slot.

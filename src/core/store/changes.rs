@@ -196,9 +196,7 @@ impl Store {
             }
         }
         self.shared.raise_base(other.shared.base());
-        self.ledger.tombstones.extend(other.ledger.tombstones);
-        self.ledger.expiring.extend(other.ledger.expiring);
-        self.ledger.summary.add(other.ledger.summary);
+        self.ledger.absorb(other.ledger);
     }
 }
 

@@ -39,9 +39,9 @@ impl Store {
                 continue;
             };
             let mut version = data.versions.version(hash, position, &self.shared);
-            self.ledger.untrack(data, &key, &version);
+            self.ledger.untrack((hash.slot(), data), &key, &version);
             version.content = Content::Expired(deadline);
-            self.ledger.track(data, &key, &version);
+            self.ledger.track((hash.slot(), data), &key, &version);
             (data.versions).set((hash, Some(position)), key, version, &mut self.shared);
         }
     }

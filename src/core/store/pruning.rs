@@ -13,9 +13,9 @@ use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::Store;
 use super::stored_deps::StoredDeps;
 use super::table::VersionTable;
+use super::{Store, StoreSummary};
 use crate::core::Millis;
 use crate::core::causality::watermark::Watermark;
 use crate::core::causality::write::Write;
@@ -95,9 +95,16 @@ impl Store {
         if unpruned > 0
             && let Some(data) = Arc::get_mut(data)
         {
-            let bytes = (data.versions.prune(is_stable) * Write::DEPENDENCY_WEIGHT) as u64;
-            data.summary.bytes -= bytes;
-            self.ledger.summary.bytes -= bytes;
+            let (entries, in_tombstones) =
+                data.versions.prune(data.summary.tombstones > 0, is_stable);
+            let weight = |entries| (entries * Write::DEPENDENCY_WEIGHT) as u64;
+            let freed = StoreSummary {
+                bytes: weight(entries),
+                ..StoreSummary::default()
+            };
+            data.summary.subtract(freed);
+            self.ledger.subtract(slot, freed);
+            self.ledger.tombstone_bytes -= weight(in_tombstones);
         }
         unpruned
     }

@@ -337,13 +337,23 @@ impl VersionTable {
     }
 
     /// Drops the dependencies for which `is_stable` returns true, given the timestamp of their
-    /// version. Returns the number of clock entries that they had.
-    pub(super) fn prune(&mut self, is_stable: impl Fn(Timestamp, &StoredDeps) -> bool) -> usize {
-        let stable = (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps));
-        let entries = stable.map(|it| it.deps.len()).sum();
+    /// version. Returns the number of clock entries that they had: in all, and in tombstones.
+    pub(super) fn prune(
+        &mut self,
+        has_tombstones: bool,
+        is_stable: impl Fn(Timestamp, &StoredDeps) -> bool,
+    ) -> (usize, usize) {
+        let (mut entries, mut in_tombstones) = (0, 0);
+        for stable in (self.unpruned).extract_if(|it| is_stable(it.timestamp, &it.deps)) {
+            entries += stable.deps.len();
+            // Reading the record costs a cache miss, which most slots can skip.
+            if has_tombstones && self.records[stable.position as usize].value().is_none() {
+                in_tombstones += stable.deps.len();
+            }
+        }
         if self.unpruned.len() <= self.unpruned.capacity() / 8 {
             (self.unpruned).shrink_to_fit(|it| widen(it.hash));
         }
-        entries
+        (entries, in_tombstones)
     }
 }

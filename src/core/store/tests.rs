@@ -1,4 +1,5 @@
 mod changes;
+mod limits;
 mod list;
 mod pruning;
 mod table;

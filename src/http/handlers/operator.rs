@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 use serde_json::json;
 
 use crate::http::audit;
-use crate::http::connection::ConnectionState;
+use crate::http::connection_state::ConnectionState;
 use crate::http::error::ApiError;
 use crate::http::request::Request;
 use crate::http::response::{self, CHUNK_BYTES};
@@ -18,6 +18,7 @@ use crate::security::tokens::Grants;
 use crate::service::{ServiceError, admin, export};
 use crate::status::diagnosis::Diagnosis;
 use crate::status::json::as_json;
+use crate::status::slot_clocks::SlotClocks;
 use crate::status::snapshot::ClusterSnapshot;
 use crate::time::{SystemClock, WallClock};
 use crate::transport::http::DIRECTORY_HEADER;
@@ -53,19 +54,19 @@ pub(in crate::http) fn while_loading(request: &HttpRequest) -> Result<HttpRespon
 
 /// `GET /metrics`: all metrics in the Prometheus text format.
 pub(in crate::http) async fn metrics(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    measure(request);
+    measure(request).await;
     Ok(HttpResponse::Ok()
         .content_type("text/plain; version=0.0.4; charset=utf-8")
         .body(request.handle().metrics_text()))
 }
 
 /// Updates the gauges that are measured only when they are read.
-pub(super) fn measure(request: &Request<'_>) {
+pub(super) async fn measure(request: &Request<'_>) {
     let (metrics, shared) = (request.handle().metrics(), request.shared());
-    metrics.measure_process();
+    metrics.measure_process().await;
     crate::http::credential_metrics::report(&shared.security, metrics);
-    if let Some(acceptor) = &shared.acceptor {
-        acceptor.report(metrics);
+    if let Some(connections) = &shared.connections {
+        connections.report(metrics);
     }
     for (source, budget) in [
         ("client", &shared.client_bodies),
@@ -79,7 +80,7 @@ pub(super) fn measure(request: &Request<'_>) {
 /// `GET /status`: the state of all members, and the verdict on it. With the query `reports`, the
 /// members' own reports instead, for `causet status`.
 pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
-    measure(request);
+    measure(request).await;
     let responses = request
         .router()
         .reports(&request.shared().status_poll)
@@ -101,6 +102,7 @@ struct DigestBody<'a> {
     unstable_writes: Vec<(String, u64)>,
     #[serde(rename = "floors", serialize_with = "as_object")]
     watermarks: Vec<(String, u64)>,
+    slots: &'a SlotClocks,
     hash: String,
     keys: u64,
     tombstones: u64,
@@ -126,6 +128,7 @@ pub(in crate::http) async fn digest(request: &Request<'_>) -> Result<HttpRespons
             .map_or_else(|| "none".to_owned(), |it| it.to_string()),
         unstable_writes: writes.collect(),
         watermarks: watermarks.collect(),
+        slots: &digest.slot_clocks,
         hash: format!("{:016x}", digest.summary.hash),
         keys: digest.summary.keys,
         tombstones: digest.summary.tombstones,

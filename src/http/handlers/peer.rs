@@ -15,7 +15,9 @@ pub(in crate::http) async fn call(
     call: Call,
 ) -> Result<HttpResponse, ApiError> {
     if call == Call::Inspect {
-        super::operator::measure(request);
+        // Boxed so that it does not add to the size of every forwarded request.
+        let probe = Box::pin(request.router().probe_shards());
+        tokio::join!(super::operator::measure(request), probe);
     }
     match peer::handle_call(request.handle(), call, &request.body).await {
         Ok(parts) => Ok(HttpResponse::Ok().body(SharedBody::for_peer(parts))),

@@ -60,7 +60,7 @@ pub(in crate::http) async fn add_member(request: &Request<'_>) -> Result<HttpRes
 /// of their new shards.
 pub(in crate::http) async fn reshard(request: &Request<'_>) -> Result<HttpResponse, ApiError> {
     let count = parse_shard_count(&request.body)?;
-    let change = admin::reshard(request.handle(), count);
+    let change = Box::pin(request.router().reshard(count));
     audit::record(request, format!("set the shard count to {count}"), change).await?;
     Ok(response::result(StatusCode::OK, "resharded"))
 }
@@ -77,12 +77,16 @@ pub(in crate::http) async fn status(request: &Request<'_>) -> Result<HttpRespons
             "shard-id": shard.map(|shard| shard.to_string()),
             "map": node.map.map(|map| map.to_string()),
             "ready": node.ready,
+            "away": node.is_away,
+            "awaited": node.is_awaited,
+            "zone": status.zones.get(&node.member.address()).map(ToString::to_string),
         })
     };
     let body = json!({
         "map": status.map.id().to_string(),
         "shard-count": status.map.shard_count(),
         "settled": status.is_settled,
+        "pending": status.is_pending,
         "nodes": status.members.iter().map(node).collect::<Vec<_>>(),
         "this-node": {
             "socket-address": status.own_address.to_string(),

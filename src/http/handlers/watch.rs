@@ -10,7 +10,7 @@ use futures::{StreamExt, stream};
 
 use crate::core::watch::{Cursor, MalformedCursor, WatchQuery};
 use crate::core::wire::forward::InvalidRequest;
-use crate::http::connection::ConnectionState;
+use crate::http::connection_state::ConnectionState;
 use crate::http::error::ApiError;
 use crate::http::request::{ClientBody, LAST_EVENT_ID, Request};
 use crate::http::response::events;

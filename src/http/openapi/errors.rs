@@ -11,10 +11,11 @@ use serde_json::Value;
 
 use super::{DOCUMENT, fields, names, operation, public_routes, resolve};
 use crate::core::causality::write::Dependencies;
+use crate::core::id::ShardId;
 use crate::core::watch::MalformedCursor;
 use crate::core::wire::forward::InvalidRequest;
 use crate::http::error::{ApiError, Refusal};
-use crate::service::ServiceError;
+use crate::service::{ServiceError, Shortfall};
 
 /// The response to a method that has no operation, so that no operation can refer to it.
 pub(super) const METHOD_NOT_ALLOWED: &str = "#/components/responses/MethodNotAllowed";
@@ -47,10 +48,16 @@ fn invalid_requests() -> impl IntoIterator<Item = InvalidRequest> {
 }
 
 fn service_errors() -> impl IntoIterator<Item = ServiceError> {
+    let shortfall = Shortfall {
+        node: "a:1".parse().unwrap(),
+        needed_bytes: 2,
+        limit_bytes: 1,
+    };
     every![ServiceError:
         Invalid(InvalidRequest::KeyTooLong),
         UnmetDependencies { missing: Dependencies::default(), on_their_way: false },
         Starting, Removed, Stopping, Paused, Moved, ClockSkew { ahead_ms: 1 }, StoreFull,
+        DiskHung, ShardDown(ShardId(0)), DataDoesNotFit(Box::new(shortfall)),
         Overloaded, TooManyWatchers, NoOwnerAvailable, ForwardUnanswered, ActorStopped, NoSuchShard,
         NotInView, ViewFull, SelfForgotten, InAnotherShard, TooFewNodes, ReshardSuperseded,
     ]

@@ -5,8 +5,6 @@ use std::collections::VecDeque;
 use super::*;
 
 const DELAY_MAX_MS: Millis = 100;
-/// With this many connections, 1,024 requests may wait.
-const CONNECTIONS: usize = 4_096;
 /// The thread sustains 20 requests in a millisecond.
 const SERVE_US: u64 = 50;
 const REFUSE_US: u64 = 10;
@@ -18,8 +16,6 @@ enum Task {
 
 struct Thread {
     shedder: Shedder,
-    /// Multiplies the time for each request.
-    slowdown: u64,
     now_us: u64,
     queue: VecDeque<Task>,
 }
@@ -32,10 +28,9 @@ struct Totals {
 }
 
 impl Thread {
-    fn new(delay_max_ms: Millis, late_threads: &LateThreads) -> Self {
+    fn new(delay_max_ms: Millis) -> Self {
         Self {
-            shedder: Shedder::new(QueueLimits::new(delay_max_ms, CONNECTIONS), late_threads),
-            slowdown: 1,
+            shedder: Shedder::new(delay_max_ms),
             now_us: 0,
             queue: VecDeque::new(),
         }
@@ -60,7 +55,8 @@ impl Thread {
         let (mut totals, end_us) = (Totals::default(), self.now_us + 1_000 * ms);
         while self.now_us < end_us {
             let arrived_us = self.now_us;
-            let free = connections + self.shedder.probes.len() - self.queue.len();
+            let probes = usize::from(matches!(self.shedder.probe, Probe::InFlight { .. }));
+            let free = connections + probes - self.queue.len();
             (self.queue).extend((0..free).map(|_| Task::Request { arrived_us }));
             self.now_us += self.work(&mut totals);
         }
@@ -78,20 +74,21 @@ impl Thread {
             }
             Some(Task::Request { arrived_us }) => {
                 totals.longest_wait_ms = totals.longest_wait_ms.max(now - arrived_us / 1_000);
-                let is_refused = self.shedder.refuses_next();
-                if self.shedder.record_request(now) {
+                let admission = self.shedder.admit(now);
+                let is_refused = admission == Admission::Refuse;
+                if admission == Admission::ServeAndProbe {
                     self.queue.push_back(Task::Probe);
                 }
                 totals.refused += u64::from(is_refused);
                 totals.served += u64::from(!is_refused);
-                self.slowdown * if is_refused { REFUSE_US } else { SERVE_US }
+                if is_refused { REFUSE_US } else { SERVE_US }
             }
         }
     }
 }
 
 fn thread() -> Thread {
-    Thread::new(DELAY_MAX_MS, &LateThreads::default())
+    Thread::new(DELAY_MAX_MS)
 }
 
 #[test]
@@ -109,23 +106,18 @@ fn an_overload_has_a_bounded_wait_and_only_its_excess_is_refused() {
         let per_ms = per_ms as u64;
         let possible = 10_000 * (1_000 - per_ms * REFUSE_US) / (SERVE_US - REFUSE_US);
         assert!(totals.served >= possible * 99 / 100, "{per_ms}: {totals:?}");
-        assert!(totals.longest_wait_ms <= 2 * DELAY_MAX_MS, "{totals:?}");
+        // The queue also holds the requests that arrive while the excess is being refused.
+        let expected_ms = DELAY_MAX_MS * 1_000 / (1_000 - per_ms * REFUSE_US);
+        assert!(totals.longest_wait_ms <= expected_ms * 6 / 5, "{totals:?}");
     }
 }
 
 #[test]
-fn a_hopeless_overload_still_has_one_request_in_16_served_in_batches() {
+fn a_pool_that_repeats_refused_requests_at_once_still_has_some_served() {
     let mut thread = thread();
-    thread.run(200, 5_000);
-    let (mut totals, mut batches, mut was_refused) = (Totals::default(), 0, true);
-    while totals.served + totals.refused < 10 * CYCLE {
-        let is_refused = thread.shedder.refuses_next();
-        batches += u64::from(was_refused && !is_refused);
-        was_refused = is_refused;
-        thread.now_us += thread.work(&mut totals);
-    }
-    assert_eq!(15 * totals.served, totals.refused);
-    assert!(batches <= 11, "{batches}");
+    thread.run_pool(50_000, 5_000);
+    let totals = thread.run_pool(50_000, 10_000);
+    assert!(totals.refused > 0 && totals.served > 20_000, "{totals:?}");
 }
 
 #[test]
@@ -133,40 +125,8 @@ fn refusals_end_with_the_overload_whether_the_load_falls_or_stops() {
     for per_ms in [10, 0] {
         let mut thread = thread();
         assert!(thread.run(40, 2_000).refused > 0);
-        thread.run(per_ms, 2 * MEMORY_MS);
+        thread.run(per_ms, 2_000);
         assert_eq!(thread.run(10, 1_000).refused, 0);
-    }
-}
-
-#[test]
-fn bursts_of_ten_times_the_delay_are_served() {
-    let mut thread = thread();
-    for _ in 0..3 {
-        let (burst, rest) = (thread.run(20_000, 1), thread.run(0, 2_000));
-        assert_eq!(burst.served + rest.served, 20_000);
-    }
-}
-
-#[test]
-fn a_slow_thread_lets_as_many_requests_wait_as_a_fast_one() {
-    let mut thread = thread();
-    thread.slowdown = 10;
-    thread.run(4, 20_000);
-    let totals = thread.run(4, 20_000);
-    // Of four requests in a millisecond, the thread can serve 1.5 and refuse the rest.
-    assert!(totals.served >= 30_000 * 9 / 10, "{totals:?}");
-    assert!((256..512).contains(&totals.longest_wait_ms), "{totals:?}");
-}
-
-#[test]
-fn a_moderate_pool_is_never_refused_even_if_the_thread_is_slow_or_pauses() {
-    for slowdown in [1, 10, 100] {
-        let mut thread = thread();
-        thread.slowdown = slowdown;
-        for _ in 0..5 {
-            assert_eq!(thread.run_pool(1_024, 10_000).refused, 0);
-            thread.now_us += 700_000;
-        }
     }
 }
 
@@ -177,20 +137,7 @@ fn a_large_pool_is_not_refused_while_its_requests_wait_less_than_the_limit() {
 }
 
 #[test]
-fn a_thread_with_a_short_queue_refuses_while_another_is_overloaded() {
-    let late_threads = LateThreads::default();
-    let [mut busy, mut calm] = [(); 2].map(|()| Thread::new(DELAY_MAX_MS, &late_threads));
-    let mut refused_at_calm = |per_ms| -> u64 {
-        let mut step = || (busy.run(per_ms, 1), calm.run(5, 1)).1.refused;
-        (0..2_000).map(|_| step()).sum()
-    };
-    assert!(refused_at_calm(40) > 0);
-    refused_at_calm(0);
-    assert_eq!(refused_at_calm(0), 0);
-}
-
-#[test]
 fn a_limit_of_zero_lets_every_request_wait() {
-    let totals = Thread::new(0, &LateThreads::default()).run(40, 5_000);
+    let totals = Thread::new(0).run(40, 5_000);
     assert_eq!((totals.served, totals.refused), (100_000, 0));
 }

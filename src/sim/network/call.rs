@@ -20,6 +20,9 @@ use crate::node::Node;
 use crate::service::{PeerError, peer};
 use crate::transport::{Call, CallError};
 
+/// The longest delay of a slow repair page. It stays below the request's timeout.
+const PAGE_DELAY_MAX_MS: u64 = 1_000;
+
 #[derive(Debug, Clone)]
 pub(super) struct Exchange {
     pub(super) network: Network,
@@ -62,6 +65,7 @@ impl Exchange {
             .await;
         let response = self.execute().await?;
         if self.call == Call::Join {
+            self.delay_page(response.len()).await?;
             state.borrow_mut().interrupt_repair_if_armed(from, to);
         }
         let on_response_piece = |_| {
@@ -74,6 +78,19 @@ impl Exchange {
         self.travel((to, from), response.clone(), on_response_piece)
             .await;
         Ok(response)
+    }
+
+    /// Holds a repair page at its sender while copies are slow. Fails if the sender ends meanwhile.
+    async fn delay_page(&self, bytes: usize) -> Result<(), CallError> {
+        let rate = self.network.0.borrow().copy_bytes_per_s;
+        if let Some((rate, sender)) = rate.zip(self.network.node(self.to)) {
+            let delay_ms = (bytes as u64 * 1_000 / rate).min(PAGE_DELAY_MAX_MS);
+            tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+            if !self.network.is_current(self.to, &sender) {
+                return Err(CallError::BrokenOff("connection reset".to_owned()));
+            }
+        }
+        Ok(())
     }
 
     async fn duplicate(self) {

@@ -44,6 +44,10 @@ pub(super) struct NetworkState {
     pub(super) powered_off: BTreeSet<Address>,
     /// The (sender, receiver) pairs between which nothing passes.
     pub(super) blocked: BTreeSet<(Address, Address)>,
+    /// The groups of nodes that are separated from all others.
+    pub(super) cut_off: BTreeSet<Vec<Address>>,
+    /// The rate at which a node produces a repair page; `None` if that takes no time.
+    pub(super) copy_bytes_per_s: Option<u64>,
     /// The time at which each paused node resumes.
     pub(super) paused_until: BTreeMap<Address, Instant>,
     /// The delay added to each message to or from a node.
@@ -75,6 +79,8 @@ impl NetworkState {
             response_bytes: BTreeMap::new(),
             powered_off: BTreeSet::new(),
             blocked: BTreeSet::new(),
+            cut_off: BTreeSet::new(),
+            copy_bytes_per_s: None,
             paused_until: BTreeMap::new(),
             extra_delay: BTreeMap::new(),
             interrupt_next_repair: false,
@@ -102,7 +108,8 @@ impl NetworkState {
 
     /// True if the route is blocked. Records the failed attempt to use it.
     pub(super) fn hold_if_blocked(&mut self, from: Address, to: Address, kind: &str) -> bool {
-        let is_blocked = self.blocked.contains(&(from, to));
+        let separates = |group: &Vec<Address>| group.contains(&from) != group.contains(&to);
+        let is_blocked = self.blocked.contains(&(from, to)) || self.cut_off.iter().any(separates);
         if is_blocked {
             self.stats.partitioned += 1;
             self.record((from, to, kind, "blocked"));

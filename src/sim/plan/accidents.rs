@@ -38,7 +38,7 @@ impl PlanBuilder {
         }
     }
 
-    fn all_nodes(&self) -> Vec<usize> {
+    pub(super) fn all_nodes(&self) -> Vec<usize> {
         (0..usize::from(self.plan.cluster.nodes)).collect()
     }
 

@@ -10,8 +10,8 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::{
-    Action, CLIENTS, ClusterConfig, FAR_FUTURE_MS, Fault, FaultKind, MetadataSource, Plan,
-    PlannedRequest, TTL_MAX_MS, Timed,
+    Action, CLIENTS, ClusterConfig, FAR_FUTURE_MS, Fault, FaultKind, MetadataSource, OutageConfig,
+    Plan, PlannedRequest, TTL_MAX_MS, Timed,
 };
 use crate::sim::network::NetworkConditions;
 
@@ -67,6 +67,7 @@ impl PlanBuilder {
             disks: None,
             regions: None,
             slow_heartbeats: false,
+            outages: OutageConfig::default(),
         };
         Self::with_cluster(rng, seed, cluster)
     }
@@ -411,6 +412,7 @@ impl PlanBuilder {
             foreign_read_ahead_ms: None,
             padding_bytes: 0,
             ttl_max_ms: TTL_MAX_MS,
+            options: None,
         };
         self.plan.operations.push(Timed { at_ms, event });
     }

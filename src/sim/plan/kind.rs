@@ -99,6 +99,21 @@ pub enum FaultKind {
     Distance,
     /// Some values are too large for a link to carry.
     LargeValues,
+    /// A node gets a new disk, and a fault hits its slow bootstrap. An operator replaces the next
+    /// disk as soon as the checks pass.
+    DiskReplacement,
+    /// A fault hits the slow repair after a partition.
+    SlowRepair,
+    /// A fault hits a slow reshard.
+    InterruptedReshard,
+    /// A zone is down or cut off while keys expire and are deleted, and the stores have limits.
+    ZoneOutage,
+    /// Values fill the stores, and then expire.
+    FullStore,
+    /// A disk completes no save for a while.
+    HungDisk,
+    /// A new node replaces a dead one, with the current `VIEW` and the same `SHARD_COUNT`.
+    Replacement,
 }
 
 impl FaultKind {
@@ -148,6 +163,28 @@ impl FaultKind {
         Self::ShardOutage,
         Self::WrongShardCount,
         Self::AddMember,
+    ];
+
+    /// The outages that need neither shards nor disks.
+    pub const OUTAGES: [Self; 4] = [
+        Self::DiskReplacement,
+        Self::SlowRepair,
+        Self::ZoneOutage,
+        Self::FullStore,
+    ];
+
+    /// The kinds that consist of settings and requests, and of no timed fault.
+    pub(super) const CONDITIONS: [Self; 10] = [
+        Self::Loss,
+        Self::Duplication,
+        Self::Reordering,
+        Self::Skew,
+        Self::Burst,
+        Self::LateStart,
+        Self::Deletes,
+        Self::SlowHeartbeats,
+        Self::Distance,
+        Self::LargeValues,
     ];
 
     /// The faults that involve disks. Every plan with disks includes `PowerCut`.

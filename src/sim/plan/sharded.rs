@@ -5,7 +5,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::builder::PlanBuilder;
-use super::{ClusterConfig, Fault, FaultKind, Plan, ShardLayout};
+use super::{ClusterConfig, Fault, FaultKind, OutageConfig, Plan, ShardLayout};
 
 /// Generates the plan for a sharded cluster.
 pub(super) fn plan(seed: u64) -> Plan {
@@ -73,6 +73,7 @@ fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
         disks: None,
         regions: None,
         slow_heartbeats: false,
+        outages: OutageConfig::default(),
     }
 }
 

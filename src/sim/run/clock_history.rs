@@ -1,52 +1,71 @@
-//! Follows the nodes' wall clocks, to tell whether a value may have been removed too early.
+//! Follows the nodes' wall clocks, to tell which values may have been removed too early.
 //!
 //! Replicas remove an expired value at different moments, once a majority of clocks has passed its
 //! deadline. If most clocks are then set back, a replica that still has the value keeps it. The
-//! digests report that difference once the deadline is again a minute away.
+//! digests report that difference once the deadline is again a minute away. After members have been
+//! forgotten, one wrong clock can be such a majority.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
+use super::super::census::Forgetting;
+use super::super::ledger::RecordedWrite;
 use super::Cluster;
 
-/// The checks treat a clock as wrong if it is off by at least this many milliseconds.
-const WRONG_CLOCK_MS: u64 = 60_000;
+/// A digest leaves out at least the values that expire within this many milliseconds.
+const DIGEST_LEAD_MS: u64 = 60_000;
 
 /// The effects of a run's clock jumps so far.
 #[derive(Debug, Default)]
 pub(super) struct ClockHistory {
-    /// The latest time that a majority of clocks had passed before some jump.
+    /// The latest time that the clocks of a majority of some node's members have passed.
     passed_ms: u64,
-    has_long_jump: bool,
-    jumped_nodes: BTreeSet<usize>,
-    /// True if jumps of several clocks, and of at least half of them, have left the majority's time
-    /// below `passed_ms`, and some clock a minute below it.
-    is_majority_set_back: bool,
+    /// The deadlines that such a majority had passed while a clock was a minute behind them.
+    disputed: Vec<RangeInclusive<u64>>,
+    /// The virtual time at which each node's clock first jumped back.
+    set_back_ms: BTreeMap<usize, u64>,
 }
 
 impl ClockHistory {
     /// Moves the clock of `node` by `by_ms`, and records the effect.
-    pub(super) fn jump(&mut self, cluster: &Cluster, node: usize, by_ms: i64) {
-        self.passed_ms = self.passed_ms.max(majority_clock_ms(cluster));
+    pub(super) fn jump(&mut self, cluster: &Cluster, (node, by_ms): (usize, i64), at_ms: u64) {
+        self.observe(cluster, &Forgetting::default());
         cluster.jump_clock(node, by_ms);
-        self.has_long_jump |= by_ms.unsigned_abs() >= WRONG_CLOCK_MS;
-        self.jumped_nodes.insert(node);
-        let half = cluster.addresses.len().div_ceil(2);
-        self.is_majority_set_back |= self.jumped_nodes.len() >= half.max(2)
-            && majority_clock_ms(cluster) < self.passed_ms
-            && cluster.slowest_clock_ms() + WRONG_CLOCK_MS <= self.passed_ms;
+        self.observe(cluster, &Forgetting::default());
+        if by_ms < 0 {
+            self.set_back_ms.entry(node).or_insert(at_ms);
+        }
     }
 
-    /// True if a majority may have agreed on a time that was too late. After members have been
-    /// forgotten, one wrong clock can be such a majority.
-    pub(super) fn may_have_expired_early(&self, has_forgotten_members: bool) -> bool {
-        self.is_majority_set_back || self.has_long_jump && has_forgotten_members
+    /// Records the times on which the majorities agree now.
+    pub(super) fn observe(&mut self, cluster: &Cluster, forgetting: &Forgetting) {
+        let of_all = majority_clock_ms(cluster, 0..cluster.addresses.len());
+        let lists = forgetting.partial_lists.iter();
+        let of_some = lists.map(|it| majority_clock_ms(cluster, it.awaited.iter().copied()));
+        self.passed_ms = of_some.fold(self.passed_ms.max(of_all), u64::max);
+        // A majority of all nodes overrules the clocks that are far behind it.
+        let deadlines = cluster.slowest_clock_ms() + DIGEST_LEAD_MS..=self.passed_ms;
+        let is_overruled = of_all == self.passed_ms && forgetting.partial_lists.is_empty();
+        if !deadlines.is_empty() && !is_overruled {
+            self.disputed.push(deadlines);
+        }
+    }
+
+    /// True if one replica may have removed this value while another counted it in its digest.
+    pub(super) fn may_have_expired_early(&self, write: &RecordedWrite) -> bool {
+        let is_disputed = |ms| self.disputed.iter().any(|it| it.contains(&ms));
+        write.deadline.is_some_and(|it| is_disputed(it.ms()))
+    }
+
+    pub(super) fn was_set_back(&self, node: usize, by_ms: u64) -> bool {
+        self.set_back_ms.get(&node).is_some_and(|ms| *ms <= by_ms)
     }
 }
 
-/// Returns the latest time that the clocks of a majority of all nodes have reached.
-fn majority_clock_ms(cluster: &Cluster) -> u64 {
-    let nodes = 0..cluster.addresses.len();
+/// Returns the latest time that the clocks of a majority of `nodes` have reached.
+fn majority_clock_ms(cluster: &Cluster, nodes: impl Iterator<Item = usize>) -> u64 {
     let mut clocks: Vec<u64> = nodes.map(|at| cluster.clock_ms(at)).collect();
     clocks.sort_unstable();
-    clocks[(clocks.len() - 1) / 2]
+    let middle = clocks.len().saturating_sub(1) / 2;
+    clocks.get(middle).copied().unwrap_or(0)
 }

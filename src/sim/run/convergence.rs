@@ -45,6 +45,9 @@ impl Run {
     /// time bounds do not allow for them.
     pub(super) async fn end_all_faults(&mut self) {
         self.network.heal();
+        self.network.reconnect_all();
+        self.network.slow_down_copies(None);
+        self.cluster.end_disk_hangs();
         self.network.set_conditions(NetworkConditions::RELIABLE);
         self.cluster.set_routes(|route| Route {
             loss_permille: 0,

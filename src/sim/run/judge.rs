@@ -2,57 +2,51 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::clients::{AcknowledgedWrite, key_name, reports_lost, returned_value};
-use super::super::plan::{Durability, Fault, Timed};
+use super::super::clients::{key_name, returned_value};
+use super::super::ledger::RecordedWrite;
+use super::super::losses::Damage;
+use super::super::plan::Durability;
 use super::super::propagation;
 use super::super::samples::{counter_name, parse_samples};
 use super::{Run, RunReport};
-use crate::checker::{self, Absence, Action, FinalState, Held, History, OperationId, Outcome};
+use crate::checker::{self, Absence, FinalState, Held};
 use crate::core::causality::metadata::Metadata;
 use crate::core::id::Key;
 use crate::core::id::writer::WriteId;
-use crate::core::sharding::map::ShardMap;
-use crate::core::sharding::placement::slot_of_str;
-use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse};
+use crate::core::sharding::placement::Slot;
+use crate::core::wire::forward::{KvsOperation, KvsRequest, KvsResponse, LossReport};
+use crate::service::NodeHandle;
 
 /// The final checks resend the metadata of at most this many earlier responses.
 const METADATA_SAMPLES: usize = 100;
 
-/// The checks assume that an acknowledged write reaches all connected replicas within this many
-/// milliseconds.
-const PROPAGATION_MS: u64 = 1_000;
-
 impl Run {
     pub(super) async fn judge(mut self) -> RunReport {
-        {
-            let clients = self.clients.borrow();
-            self.losses
-                .record_late_responses(clients.operations(), clients.acknowledged());
-        }
         self.check_copies().await;
         let final_states = self.final_states().await;
-        let of_responses: Vec<_> = self.clients.borrow().violations().collect();
-        self.violations.extend(of_responses);
-        let current = self.current_versions(&final_states);
-        self.judge_disks();
-        let out_of_reach = self.out_of_reach();
-        let undone = self.undone(&out_of_reach, &final_states);
-        self.judge_losses(&current, &undone);
-        self.judge_digests();
-        self.judge_loss_reports(&current).await;
+        let writes = self.ledger.writes().to_vec();
+        let mut excused = self.undone(&writes, &final_states);
+        self.count_excuses(&writes, &excused);
+        excused.extend(self.losses.lost());
+        self.judge_disks(&writes);
+        self.judge_losses(&writes, &final_states, &excused);
+        self.judge_digests(&writes);
+        self.judge_loss_reports(&writes).await;
+        self.judge_map();
         let of_propagation = propagation::judge(&self.cluster).await;
         self.violations.extend(of_propagation);
-        let history = History {
-            forgiven: out_of_reach.union(&undone).copied().collect(),
-            operations: self.clients.borrow().operations().to_vec(),
-            final_states,
-        };
+        // Readers may have missed these writes, although they had to survive.
+        let separated = writes.iter().filter(|it| !self.separations(it).is_empty());
+        excused.extend(separated.map(|it| it.id));
+        let mut history = self.clients.borrow_mut().history(&writes, &excused);
+        history.final_states = final_states;
+        self.violations.extend(self.clients.borrow().violations());
         let report = checker::check(&history);
         for violation in &report.violations {
             self.violation(violation.kind.name(), violation.to_string());
         }
         RunReport {
-            counts: self.counts(undone.len()),
+            counts: self.counts(),
             network: self.network.stats(),
             events: self.network.history(),
             simulated_ms: self.now_ms(),
@@ -98,185 +92,177 @@ impl Run {
         }
     }
 
-    /// Maps each key to the write ID of its final value at the first node. A key maps to `None` if
-    /// it is absent or if no client learned the ID.
-    fn current_versions(&self, states: &[FinalState]) -> BTreeMap<String, Option<WriteId>> {
-        let clients = self.clients.borrow();
-        let written = clients
-            .operations()
-            .iter()
-            .filter_map(|it| match &it.action {
-                Action::Put { value } => Some((value.as_str(), it.id)),
-                _ => None,
-            });
-        let written: BTreeMap<&str, OperationId> = written.collect();
-        let id_of = |held: &Held| match held {
-            Held::Value(value) => {
-                let write = clients.acknowledged().get(written.get(value.as_str())?);
-                Some(write.map(|write| write.id))
-            }
-            Held::Absent(_) => Some(None),
-        };
-        let held = states.first().into_iter().flat_map(|state| &state.held);
-        held.filter_map(|(key, held)| Some((key.clone(), id_of(held)?)))
-            .collect()
-    }
-
-    /// True if this write has disappeared. Either its key ends with an older value, or the key ends
-    /// absent although no operation can have removed the value.
-    fn is_gone(
-        &self,
-        (id, write): (&OperationId, &AcknowledgedWrite),
-        current: &BTreeMap<String, Option<WriteId>>,
-    ) -> bool {
-        let key = write.key.as_str();
-        match current.get(key) {
-            Some(Some(version)) => *version < write.id,
-            Some(None) => {
-                let clients = self.clients.borrow();
-                let deletes = |o: &&checker::Operation| o.key == key && o.action == Action::Delete;
-                let own = &clients.operations()[usize::try_from(id.0).unwrap_or(0)];
-                let overlaps = |o: &checker::Operation| {
-                    let propagated_ms = own
-                        .end_ms
-                        .map_or(u64::MAX, |end_ms| end_ms + PROPAGATION_MS);
-                    o.start_ms <= propagated_ms && o.end_ms >= Some(own.start_ms)
-                };
-                let may_follow = |o: &checker::Operation| match o.outcome {
-                    // A DELETE that reported "absent" may have written a tombstone just after
-                    // another one.
-                    Outcome::Absent(_) => overlaps(o),
-                    Outcome::Acknowledged { .. } => clients
-                        .acknowledged()
-                        .get(&o.id)
-                        .is_none_or(|it| it.id >= write.id),
-                    _ => o.outcome == Outcome::Unknown,
-                };
-                // A write without a response may have replaced this one and then been lost.
-                let written = |o: &checker::Operation| {
-                    o.key == key && o.outcome == Outcome::Unknown && o.action != Action::Get
-                };
-                let operations = clients.operations();
-                !operations.iter().filter(deletes).any(may_follow)
-                    && !operations.iter().any(written)
-            }
-            None => false,
-        }
-    }
-
-    /// Checks that the replicas' digests always matched when they compared their data. A run is
-    /// exempt if wrong clocks may have made some replicas remove values early.
-    fn judge_digests(&mut self) {
-        let counts = self.counts(0);
-        let happened = |prefix: &str| {
-            let mut counts = counts.iter();
-            counts.any(|(name, count)| name.starts_with(prefix) && *count > 0)
-        };
-        let is_excused = (self.clocks).may_have_expired_early(happened("members_forgotten"));
-        if happened("digest_mismatches") && !is_excused {
-            let text = "two replicas had the same clocks and different values".to_owned();
+    /// Checks that the replicas' digests matched whenever they compared their data, except in a
+    /// shard with a value that wrong clocks may have removed early.
+    fn judge_digests(&mut self, writes: &[RecordedWrite]) {
+        let processes = self.cluster.processes();
+        let reporters = processes.filter(|it| it.metrics().digest_mismatches.get() > 0);
+        let unexcused = reporters.map(NodeHandle::topology).find(|topology| {
+            let mut early = writes
+                .iter()
+                .filter(|it| self.clocks.may_have_expired_early(it));
+            !early
+                .any(|it| self.plan.changes_map() || topology.owns(topology.map.shard_of(&it.key)))
+        });
+        if let Some(address) = unexcused.map(|it| it.own_address) {
+            let text = format!("{address} and a peer had the same clocks and different values");
             self.violation("digests differed", text);
         }
     }
 
-    /// Checks that no acknowledged write was lost, in plans whose disks and sync mode guarantee
-    /// durability.
-    fn judge_disks(&mut self) {
-        let is_power_cut = |fault: &Timed<Fault>| matches!(fault.event, Fault::PowerCut(_));
-        let is_durable = match self.plan.cluster.disks {
-            Some(Durability::Always) => true,
-            Some(Durability::Interval) => !self.plan.faults.iter().any(is_power_cut),
-            None => false,
+    /// Checks that an acknowledged write was lost only if a disk that had it was taken away, or lost
+    /// power before the periodic sync.
+    fn judge_disks(&mut self, writes: &[RecordedWrite]) {
+        let excuses: &[Damage] = match self.plan.cluster.disks {
+            Some(Durability::Always) => &[Damage::Disk],
+            Some(Durability::Interval) => &[Damage::Disk, Damage::UnsyncedLog],
+            None => return,
         };
-        let lost = self.losses.lost().first().copied();
-        if let Some(id) = lost.filter(|_| is_durable && !self.plan.discards_disks()) {
-            let text = format!("{id} is in no node's memory and on no disk");
+        let lost = writes.iter().find(|write| {
+            self.losses.lost().contains(&write.id)
+                && self.clients.borrow().is_acknowledged(&write.id)
+                && !excuses
+                    .iter()
+                    .any(|it| self.losses.has_suffered(&write.id, *it))
+        });
+        if let Some(write) = lost {
+            let text = format!("{write:?} is in no node's memory and on no disk");
             self.violation("durable write lost", text);
         }
     }
 
-    /// Checks that no acknowledged write has disappeared: its key must hold that write or a later
-    /// one. Skips writes whose last copy a fault destroyed. Also skips `undone`, the writes that
-    /// were reverted because an older write came back.
+    /// Checks that the final state of each write's key stems from that write or a later one.
     fn judge_losses(
         &mut self,
-        current: &BTreeMap<String, Option<WriteId>>,
-        undone: &BTreeSet<OperationId>,
+        writes: &[RecordedWrite],
+        states: &[FinalState],
+        excused: &BTreeSet<WriteId>,
     ) {
-        let clients = self.clients.clone();
-        for (id, write) in clients.borrow().acknowledged() {
-            let is_excused = self.losses.lost().contains(id) || undone.contains(id);
-            if !is_excused && self.is_gone((id, write), current) {
-                let (key, write_id) = (write.key.as_str(), write.id);
-                let text = format!(
-                    "{id} was acknowledged as {write_id}, and {key} has {:?}",
-                    current[key]
-                );
-                return self.violation("lost write", text);
+        for (key, held) in states.iter().take(1).flat_map(|state| &state.held) {
+            let of_key = || writes.iter().filter(|it| it.key.as_str() == key);
+            let sources = of_key().filter(|it| match held {
+                Held::Value(value) => it.value.as_ref() == Some(value),
+                Held::Absent(_) => it.is_removal() && !self.losses.lost().contains(&it.id),
+            });
+            let current = sources.map(|it| it.id).max();
+            if let Some(write) =
+                of_key().find(|it| Some(it.id) > current && !excused.contains(&it.id))
+            {
+                return self
+                    .violation("lost write", format!("{key} has {held}, despite {write:?}"));
             }
         }
     }
 
     /// Sends reads with metadata from earlier responses, and checks the `"lost"` field of each new
-    /// response. The field must be present if the metadata depends on a lost write. If the run lost
-    /// nothing, the field must name no acknowledged write.
-    async fn judge_loss_reports(&mut self, current: &BTreeMap<String, Option<WriteId>>) {
-        let clients = self.clients.clone();
-        let issued: BTreeMap<String, Metadata> = clients
+    /// response. The field must name a lost write that the metadata depends on.
+    async fn judge_loss_reports(&mut self, writes: &[RecordedWrite]) {
+        let issued: BTreeMap<String, Metadata> = self
+            .clients
             .borrow()
             .issued()
             .map(|metadata| (metadata.to_json(), metadata.clone()))
             .collect();
         let stride = issued.len().div_ceil(METADATA_SAMPLES).max(1);
-        let acknowledged = clients.borrow().acknowledged().clone();
-        let map = self
-            .cluster
-            .handle(0)
-            .map(|handle| handle.topology().map.clone());
-        let map = map.unwrap_or_else(ShardMap::unsharded);
-        for (n, metadata) in issued.values().step_by(stride).enumerate() {
-            let clock = &metadata.deps.clock;
-            let is_lost_dependency = |it: &&(&OperationId, &AcknowledgedWrite)| {
-                let id = it.1.id;
-                self.losses.lost().contains(it.0)
-                    && clock.get(&id.writer) == id.timestamp
-                    && self.is_gone(**it, current)
-            };
-            let lost = acknowledged.iter().find(|it| is_lost_dependency(&it));
-            let key = lost.map_or_else(|| key_name(0), |(_, write)| write.key.as_str().to_owned());
-            let node = n % self.cluster.addresses.len();
-            let Some(response) = self.read(node, &key, metadata).await else {
+        let samples = issued
+            .iter()
+            .step_by(stride)
+            .zip(writes.iter().rev().cycle());
+        for (n, ((json, metadata), any)) in samples.enumerate() {
+            let lost = writes.iter().find(|it| {
+                metadata.deps.clock.get(&it.id.writer) == it.id.timestamp
+                    && self.losses.lost().contains(&it.id)
+            });
+            let (target, node) = (lost.unwrap_or(any), n % self.cluster.addresses.len());
+            let Some(response) = self.read(node, target.key.as_str(), metadata).await else {
                 return;
             };
-            let (json, reported) = (metadata.to_json(), &response.lost);
-            if let Some((id, write)) = lost.filter(|_| response.lost.is_empty()) {
-                let text = format!("{id} {} is lost, but {json} got {reported:?}", write.id);
+            let report = &response.lost;
+            if let Some(write) = lost.filter(|it| !names(report, &it.id)) {
+                let text = format!("{write:?} is lost, but {json} got {report:?}");
                 return self.violation("loss not reported", text);
             }
-            // A loss report concerns only the writer's writes in the shard of the key that was
-            // read.
-            let shard = |key: &str| Key::new(key).map(|key| map.shard_of(&key));
-            let is_false_report = |it: &(&OperationId, &AcknowledgedWrite)| {
-                let same_shard = shard(it.1.key.as_str()) == shard(&key);
-                reports_lost(&response, &it.1.id)
-                    && same_shard
-                    && !self.losses.lost().contains(it.0)
-            };
-            // After a real loss, an empty replica cannot know which other writes are gone.
-            let is_false_report = |it: &(&OperationId, &AcknowledgedWrite)| {
-                self.losses.nothing_lost()
-                    && is_false_report(it)
-                    && !self.losses.is_coverage_lost(&it.1.id, slot_of_str(&key))
-            };
-            if let Some((id, write)) = acknowledged.iter().find(is_false_report) {
-                let text = format!("{json} got {reported:?}, but {id} {} is not lost", write.id);
+            if let Some(write) = self.falsely_reported(writes, report, target.slot) {
+                let text = format!(
+                    "{json} got {report:?} for {:?}, but no fault took {write}",
+                    target.key
+                );
                 return self.violation("false loss report", text);
             }
         }
     }
 
-    fn counts(&self, undone: usize) -> BTreeMap<String, u64> {
-        let mut counts = BTreeMap::new();
+    /// Returns a write in the loss report for `slot` that no fault has taken from that slot.
+    fn falsely_reported(
+        &mut self,
+        writes: &[RecordedWrite],
+        report: &LossReport,
+        slot: Slot,
+    ) -> Option<WriteId> {
+        for (index, RecordedWrite { id, .. }) in writes.iter().enumerate() {
+            if names(report, id) && !self.losses.lost().contains(id) {
+                if !self.losses.is_coverage_lost(index, id, slot) {
+                    return Some(*id);
+                }
+                self.count("surviving writes reported as lost");
+            }
+        }
+        None
+    }
+
+    /// Checks that a replacement has not changed the owners of any shard.
+    fn judge_map(&mut self) {
+        if let Some(layout) = &self.plan.cluster.shards
+            && self.plan.cluster.outages.replaced_node.is_some()
+            && !self.plan.changes_map()
+        {
+            let first: Vec<Vec<usize>> = (0..layout.count)
+                .map(|it| layout.members(it).collect())
+                .collect();
+            let last = self.cluster.shards();
+            if first != last {
+                self.violation("map changed unasked", format!("{first:?} became {last:?}"));
+            }
+        }
+    }
+
+    /// Counts the writes that each excuse applies to, so that a test can require its scenario.
+    fn count_excuses(&mut self, writes: &[RecordedWrite], undone: &BTreeSet<WriteId>) {
+        for write in writes {
+            let causes: BTreeSet<_> = self.separations(write).iter().map(|it| it.cause).collect();
+            let is_lost = self.losses.lost().contains(&write.id);
+            let events = [
+                ("writes whose last copy was destroyed", is_lost),
+                ("writes that returned", !is_lost && !causes.is_empty()),
+                (
+                    "writes that a returning write may have undone",
+                    undone.contains(&write.id),
+                ),
+                ("backdated writes", self.backdating(write).next().is_some()),
+                (
+                    "deletes over the budget",
+                    self.reach.was_over_budget(&write.id),
+                ),
+                (
+                    "unanswered writes",
+                    !self.clients.borrow().is_acknowledged(&write.id),
+                ),
+                (
+                    "writes after the last fault",
+                    write.at_ms > self.plan.faults_end_ms,
+                ),
+            ];
+            for (event, occurred) in events {
+                *self.events.entry(event.to_owned()).or_default() += u64::from(occurred);
+            }
+            for cause in causes {
+                self.count(&format!("writes out of reach: {cause:?}"));
+            }
+        }
+    }
+
+    fn counts(&self) -> BTreeMap<String, u64> {
+        let mut counts = self.events.clone();
         for text in self.cluster.metrics() {
             for (name, value) in parse_samples(&text) {
                 if let Some(name) = counter_name(name) {
@@ -287,21 +273,8 @@ impl Run {
         let clients = self.clients.borrow();
         let mut record = |name: &str, value: u64| counts.insert(name.to_owned(), value);
         record("operations", clients.operations().len() as u64);
-        record(
-            "writes whose last copy was destroyed",
-            self.losses.lost().len() as u64,
-        );
-        let returned = self.losses.missing().difference(self.losses.lost());
-        record("writes that returned", returned.count() as u64);
-        record(
-            "writes that a returning write may have undone",
-            undone as u64,
-        );
-        for (name, value) in clients
-            .counts()
-            .iter()
-            .chain(self.map_changes.borrow().iter())
-        {
+        record("stranded writes", self.losses.stranded_count());
+        for (name, value) in clients.counts() {
             record(name, *value);
         }
         for (name, value) in self.watchers.iter().flat_map(|watcher| watcher.counts()) {
@@ -309,4 +282,9 @@ impl Run {
         }
         counts
     }
+}
+
+fn names(report: &LossReport, write: &WriteId) -> bool {
+    let range = report.writes.get(&write.writer);
+    range.is_some_and(|(after, upto)| *after < write.timestamp && write.timestamp <= *upto)
 }

@@ -1,108 +1,96 @@
 //! The anomalies that the final checks allow when old data returns and is merged (protocol §8).
 //!
-//! Some writes are *out of reach* for a while. Readers may miss such a write, and it may undo a
-//! later delete or expiry of its key. A write counts as out of reach in three cases:
-//!
-//! - Only nodes that the cluster had dropped held it, or no node did.
-//! - Its client never learned the outcome.
-//! - Its peers no longer expected a write with that timestamp: an isolated node made it with its
-//!   clock set back, or with a clock behind that of the peers that had dropped the node.
+//! Readers may miss a write that was out of reach. If its value is seen again, it may also have
+//! undone an expiry of its key. It may have undone a DELETE only if the replicas had no duty to keep
+//! that tombstone: they keep it for a member that is away, as long as they have room.
 
 use std::collections::BTreeSet;
 
-use super::super::clients::{AcknowledgedWrite, expires};
 use super::super::clock::EPOCH_MS;
+use super::super::ledger::RecordedWrite;
+use super::super::reach::{Cause, Separation};
 use super::Run;
-use crate::checker::{Action, FinalState, Held, Operation, OperationId, Outcome};
+use crate::checker::{FinalState, Held, Outcome};
+use crate::core::id::writer::WriteId;
 
 /// A node promises to make no more writes with timestamps that are this many milliseconds or more
-/// behind the slowest wall clock.
+/// behind the slowest wall clock. No tombstone is collected sooner after its write.
 const MARGIN_MS: u64 = 2_000;
 
 impl Run {
-    /// Returns the writes that readers may have missed.
-    pub(super) fn out_of_reach(&self) -> BTreeSet<OperationId> {
-        let clients = self.clients.borrow();
-        let operations = clients.operations().iter();
-        let unknown = operations.filter(|it| it.outcome == Outcome::Unknown);
-        let acknowledged = clients.acknowledged().iter();
-        let backdated =
-            acknowledged.filter(|(id, it)| self.is_backdated(clients.operation(**id), it));
-        let others = unknown.map(|it| it.id).chain(backdated.map(|(id, _)| *id));
-        others
-            .chain(self.losses.missing().iter().copied())
-            .collect()
+    /// Returns the periods in which the cluster did not wait for this write.
+    pub(super) fn separations(&self, write: &RecordedWrite) -> Vec<Separation> {
+        let backdated = self.backdating(write).map(|cause| Separation {
+            cause,
+            from_ms: write.at_ms,
+            until_ms: None,
+        });
+        let observed = self.reach.separations(&write.id).iter().copied();
+        observed.chain(backdated).collect()
     }
 
-    /// True if the write's timestamp may be so old that the peers no longer expected it. Each node
-    /// promises its peers to make no more writes below some timestamp. A node can break that
-    /// promise if it restarts in isolation with its clock set back. Peers that have dropped a node
+    /// Returns the reasons why the peers no longer expected a write with so old a timestamp. Each
+    /// node promises its peers to make no more writes below some timestamp. A node can break that
+    /// promise if it restarts in isolation with its clock set back. Peers that have forgotten a node
     /// do not wait for its promise, and the node learns their watermark only by its next repair.
-    fn is_backdated(&self, operation: &Operation, write: &AcknowledgedWrite) -> bool {
-        let mut addresses = self.cluster.addresses.iter();
-        let writer = addresses.position(|it| *it == write.id.writer.member.address());
-        let offset_ms = writer.map_or(0, |writer| self.plan.closed_offset_ms(writer));
-        let closed_ms = (EPOCH_MS + offset_ms).unsigned_abs() + operation.start_ms;
-        let passed_ms = writer.map(|it| self.losses.agreed_without_ms(it, operation.start_ms));
-        write.id.timestamp.ms() + MARGIN_MS < closed_ms.max(passed_ms.unwrap_or(0))
+    pub(super) fn backdating(&self, write: &RecordedWrite) -> impl Iterator<Item = Cause> {
+        let closed_ms = |cause| {
+            let node = self.cluster.index_of(write.id.writer.member.address())?;
+            if cause != Cause::ClockSetBack {
+                return self.reach.agreed_without_ms(node, cause, write.at_ms);
+            }
+            let ended_ms = self.losses.last_fault_ms(node, write.at_ms)?;
+            let epoch_ms = (EPOCH_MS + self.plan.closed_offset_ms(node)).unsigned_abs();
+            (self.clocks.was_set_back(node, write.at_ms)).then_some(epoch_ms + ended_ms)
+        };
+        let causes = [Cause::Away, Cause::Forgotten, Cause::ClockSetBack].into_iter();
+        causes.filter(move |cause| Some(write.id.timestamp.ms() + MARGIN_MS) < closed_ms(*cause))
     }
 
     /// Returns the writes that may have been reverted because an older write of the same key came
-    /// back. These are the later deletes and expiring PUTs of that key, and all writes between the
-    /// old write and one of those.
+    /// back: the removals that it may undo, and all writes between it and one of those.
     pub(super) fn undone(
         &self,
-        out_of_reach: &BTreeSet<OperationId>,
+        writes: &[RecordedWrite],
         final_states: &[FinalState],
-    ) -> BTreeSet<OperationId> {
-        let clients = self.clients.borrow();
-        let (operations, acknowledged) = (clients.operations(), clients.acknowledged());
+    ) -> BTreeSet<WriteId> {
         let mut undone = BTreeSet::new();
-        for returned in out_of_reach.iter().map(|id| clients.operation(*id)) {
-            let Some(seen_ms) = last_seen_ms(returned, operations, final_states) else {
-                continue;
-            };
-            let of_key = || operations.iter().filter(|it| it.key == returned.key);
-            let id_of = |operation: &Operation| acknowledged.get(&operation.id).map(|it| it.id);
-            // Tombstones are collected no sooner than the margin after their write.
-            let removals = of_key().filter(|it| removes(it) && it.start_ms + MARGIN_MS <= seen_ms);
-            for removal in removals {
-                let is_between = |write: &&Operation| match (id_of(write), id_of(removal)) {
-                    (None, _) => false,
-                    (id, None) => id > id_of(returned) && write.start_ms <= seen_ms,
-                    (id, removal) => id > id_of(returned) && id <= removal,
-                };
-                undone.extend(of_key().filter(is_between).map(|it| it.id));
+        for returned in writes {
+            let is_later = |it: &&RecordedWrite| it.key == returned.key && it.id > returned.id;
+            let later = || writes.iter().filter(is_later);
+            for separation in self.separations(returned) {
+                let seen_ms = self.last_seen_ms(returned, final_states);
+                let removals = later().filter(|it| {
+                    seen_ms >= Some(separation.from_ms.max(it.at_ms + MARGIN_MS))
+                        && self.may_be_collected(it, separation)
+                });
+                let last = removals.map(|it| it.id).max();
+                undone.extend(later().map(|it| it.id).filter(|id| Some(*id) <= last));
             }
         }
         undone
     }
-}
 
-/// True if the operation may have written a tombstone or a value that expires.
-fn removes(operation: &Operation) -> bool {
-    match (&operation.action, &operation.outcome) {
-        (Action::Get, _) | (_, Outcome::Refused) => false,
-        (Action::Put { .. }, _) => expires(operation.id),
-        (Action::Delete, _) => operation.client != "expiry",
+    /// True if `write` leaves a tombstone that the replicas may collect during the separation.
+    fn may_be_collected(&self, write: &RecordedWrite, separation: Separation) -> bool {
+        let is_kept = write.is_delete()
+            && separation.cause == Cause::Away
+            && !self.reach.was_over_budget(&write.id);
+        write.is_removal() && !is_kept && separation.until_ms.is_none_or(|ms| write.at_ms <= ms)
     }
-}
 
-/// Returns the time at which a client last read this PUT's value, or `None` if no client read it.
-/// Returns `u64::MAX` if a replica still holds the value at the end.
-fn last_seen_ms(put: &Operation, operations: &[Operation], states: &[FinalState]) -> Option<u64> {
-    let Action::Put { value } = &put.action else {
-        return None;
-    };
-    let mut held = states.iter().filter_map(|state| state.held.get(&put.key));
-    if held.any(|it| matches!(it, Held::Value(held) if held == value)) {
-        return Some(u64::MAX);
+    /// Returns the time at which a client last read this write's value, or `None` if no client read
+    /// it. Returns `u64::MAX` if a replica still holds the value at the end.
+    fn last_seen_ms(&self, write: &RecordedWrite, states: &[FinalState]) -> Option<u64> {
+        let value = write.value.clone()?;
+        let mut held = states
+            .iter()
+            .filter_map(|it| it.held.get(write.key.as_str()));
+        if held.any(|it| matches!(it, Held::Value(held) if *held == value)) {
+            return Some(u64::MAX);
+        }
+        let (clients, found) = (self.clients.borrow(), Outcome::Found { value });
+        let reads = clients.operations().iter().filter(|it| it.outcome == found);
+        reads.filter_map(|it| it.end_ms).max()
     }
-    let found =
-        |it: &&Operation| matches!(&it.outcome, Outcome::Found { value: it } if it == value);
-    operations
-        .iter()
-        .filter(found)
-        .filter_map(|it| it.end_ms)
-        .max()
 }

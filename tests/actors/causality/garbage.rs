@@ -119,7 +119,7 @@ fn view_is_asked_to_forget_a_member_while_a_down_member_holds_back_too_many_tomb
 
         node.set_down(&[3]).await;
         pass(750).await;
-        let requests = take!(node.view, ToView::ForgetLongestDown);
+        let requests = take!(node.view, ToView::ForgetDownMembers);
         let durations: Vec<_> = requests.iter().map(|it| it.over_limit_ms).collect();
         assert_eq!(durations, [0, 250, 500]);
         assert_eq!(node.metrics.tombstones_at_limit.get(), 1);

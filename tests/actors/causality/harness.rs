@@ -1,13 +1,14 @@
 //! Starts `Causality` with probes (actors that only record messages) as its neighbours, and sends
 //! it the messages that clients, peers and `View` would send.
 
+mod repairs;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::{Actor, Handler};
 use causet::actors::causality::{Causality, CausalityConfig, CausalityEdges, CausalityParts};
 use causet::core::causality::buffer::BufferLimits;
-use causet::core::causality::clock::Clock;
 use causet::core::causality::metadata::Metadata;
 use causet::core::causality::range_state::{Coverage, RangeState};
 use causet::core::causality::watermark::Watermark;
@@ -21,13 +22,13 @@ use causet::core::replication::replica::{ReplicaCheckpoint, ReplicaConfig};
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::forward::Wait;
 use causet::core::wire::{
-    self, Heartbeat, ProgressReport, PushResponse, RepairPage, RepairPart, RepairResponse,
-    ServingStatus, WriteBatch,
+    self, Heartbeat, ProgressReport, PushResponse, ServingStatus, WriteBatch,
 };
 use causet::messages::causality::{
     ClientRefusal, ClientReply, ClientRequest, ClientResponse, DeliverBatch, Operation,
-    PeerReported, PersistTick, ReadStatus, RepairFetched,
+    PeerReported, PersistTick, ReadStatus,
 };
+use causet::messages::lifecycle::DiskStateChanged;
 use causet::messages::mailbox::Mail;
 use causet::messages::peers::{ExpeditePushes, FetchRepair, PushWrite, SendHeartbeat};
 use causet::messages::store::{
@@ -35,7 +36,7 @@ use causet::messages::store::{
     CollectGarbage, ComputeDigest, OpenFeed, Persist, ReadKey, ReadList, ReadPage, ReadSnapshot,
     ReadSummary, ReleaseSlots,
 };
-use causet::messages::view::{BootstrapChanged, ForgetLongestDown, MapReady, ViewChanged};
+use causet::messages::view::{BootstrapChanged, ForgetDownMembers, MapReady, ViewChanged};
 use causet::metrics::Metrics;
 use causet::time::{Uptime, WallClock};
 use tokio::sync::oneshot;
@@ -57,12 +58,12 @@ sum_of_messages! {
 
 sum_of_messages! {
     /// The messages to `Broadcaster`.
-    ToBroadcaster: PushWrite, ExpeditePushes, SendHeartbeat, FetchRepair
+    ToBroadcaster: PushWrite, ExpeditePushes, SendHeartbeat, FetchRepair, DiskStateChanged
 }
 
 sum_of_messages! {
     /// The messages to `View`.
-    ToView: BootstrapChanged, MapReady, ForgetLongestDown
+    ToView: BootstrapChanged, MapReady, ForgetDownMembers, DiskStateChanged
 }
 
 /// The actor's configuration in these tests: the default intervals and timeouts, with small queues.
@@ -171,7 +172,8 @@ impl Setup {
             fetch_repair: broadcaster_mailbox.edge(),
             bootstrap_changed: view_mailbox.edge(),
             map_ready: view_mailbox.edge(),
-            forget_longest_down: view_mailbox.edge(),
+            forget_down_members: view_mailbox.edge(),
+            disk_state_changed: [view_mailbox.edge(), broadcaster_mailbox.edge()],
         };
         let (metrics, uptime) = (Metrics::new(), Uptime::starting());
         let start_ms = AtomicU64::new(START_MS);
@@ -208,10 +210,24 @@ impl Setup {
 
     /// Starts the actor and waits until it serves clients. That takes 501 ms, because the actor
     /// first looks for a peer that has data. The next heartbeat tick is due at 750 ms.
-    pub(super) async fn serve(self) -> Harness {
-        let harness = self.start();
+    pub(super) async fn serve(mut self) -> Harness {
+        // The node is the first to start, so no peer can have data.
+        let cluster = self.cluster.clone();
+        let (members, map): (Vec<_>, _) = (cluster.members().collect(), cluster.active_map());
+        self.cluster = ClusterState::new(
+            member(1),
+            cluster.generation(member(1)),
+            &members,
+            map.clone(),
+        );
+        let mut harness = self.start();
         pass(CONFIG.replica.bootstrap_ms + 1).await;
+        harness.cluster = cluster;
+        harness.actor.tell(ViewChanged {
+            membership: harness.membership(),
+        });
         assert_eq!(harness.status().await, ServingStatus::Serving);
+        tokio::task::yield_now().await;
         harness.broadcaster.borrow_mut().clear();
         harness.view.borrow_mut().clear();
         harness
@@ -253,7 +269,7 @@ impl Harness {
     }
 
     pub(super) async fn status(&self) -> ServingStatus {
-        self.actor.ask(|reply| ReadStatus { reply }).await
+        self.actor.ask(|reply| ReadStatus { reply }).await.serving
     }
 
     /// Sends a client's request, and returns the receiver of the response. Dropping the receiver
@@ -445,53 +461,5 @@ impl Harness {
     #[track_caller]
     pub(super) fn last_heartbeat(&self) -> Heartbeat {
         self.heartbeats().pop().expect("a heartbeat was sent")
-    }
-
-    /// Takes the repair requests that the actor has sent.
-    pub(super) fn fetches(&self) -> Vec<FetchRepair> {
-        take!(self.broadcaster, ToBroadcaster::FetchRepair)
-    }
-
-    /// Delivers two heartbeats in which peer `n` reports these writes, and takes the repair request
-    /// that the actor sends as a result.
-    pub(super) async fn provoke_repair(&self, n: u8, applied: &[WriteId]) -> FetchRepair {
-        self.hear(n, applied).await;
-        self.hear(n, applied).await;
-        only(self.fetches())
-    }
-
-    /// Returns a repair page from peer `n` that carries `writes` and reports that the peer has
-    /// applied the writes in `applied`.
-    pub(super) fn page(&self, n: u8, applied: &[WriteId], writes: Vec<Write>) -> RepairPage {
-        let part = RepairPart {
-            range_state: only(self.report(n, applied).range_states),
-            collected: Clock::default(),
-            full: false,
-        };
-        RepairPage {
-            parts: vec![part],
-            writes,
-            ..RepairPage::default()
-        }
-    }
-
-    /// Tells the actor that its repair request has ended with this result.
-    pub(super) async fn end_repair(
-        &self,
-        fetch: &FetchRepair,
-        result: Result<Option<RepairResponse>, String>,
-    ) {
-        let fetched = RepairFetched {
-            from: fetch.peer,
-            request_id: (fetch.request.from.generation, fetch.request.number),
-            result,
-        };
-        self.send(fetched).await;
-    }
-
-    /// Answers a repair request with a page.
-    pub(super) async fn answer_repair(&self, fetch: &FetchRepair, page: RepairPage) {
-        let response = RepairResponse::Page(page);
-        self.end_repair(fetch, Ok(Some(response))).await;
     }
 }

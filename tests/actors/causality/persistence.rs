@@ -5,13 +5,13 @@ use std::sync::Arc;
 use causet::core::id::writer::WriteId;
 use causet::core::replication::persistence::{DiskRoom, SyncPolicy};
 use causet::core::wire::{ProgressReport, PushRefusal, PushResponse, ServingStatus};
-use causet::messages::causality::{PersistTick, Persisted};
+use causet::messages::causality::{ClientRefusal, PersistTick, Persisted, ReadStatus};
 use causet::messages::store::Persist;
 
 use super::fixtures::{
-    generation, get, id, later_generation, member, metadata, only, unmet, write,
+    generation, get, id, later_generation, member, metadata, only, put, unmet, write,
 };
-use super::harness::{CONFIG, Harness, Setup, ToStore};
+use super::harness::{CONFIG, Harness, Setup, ToBroadcaster, ToStore, ToView};
 use crate::support::{in_virtual_time, pass};
 
 /// Returns an actor that serves clients, has a disk, and has persisted its first checkpoint.
@@ -164,7 +164,12 @@ fn a_push_is_refused_while_the_disk_has_no_room_for_its_values() {
 #[test]
 fn an_idle_replica_persists_its_progress_once_a_second() {
     in_virtual_time(async {
-        let node = serving_with_disk(SyncPolicy::Always).await;
+        let alone = Setup {
+            sync: Some(SyncPolicy::Always),
+            ..Setup::of_size(1)
+        };
+        let node = alone.serve().await;
+        complete(&node, &only(take!(node.store, ToStore::Persist))).await;
         pass(490).await;
         assert!(node.store.borrow().is_empty());
         pass(10).await;
@@ -209,5 +214,38 @@ fn a_replica_that_resumes_from_a_checkpoint_serves_the_persisted_writes_without_
         let next = resumed.put(&[]).await.id();
         assert!(next.timestamp > persisted.timestamp);
         assert_eq!(next.writer.generation, later_generation());
+    });
+}
+
+#[test]
+fn a_checkpoint_that_takes_ten_seconds_takes_the_node_down_until_it_completes() {
+    in_virtual_time(async {
+        let node = serving_with_disk(SyncPolicy::Always).await;
+        let assert_announced = async |is_hung| {
+            assert_eq!(
+                only(take!(node.view, ToView::DiskStateChanged)).is_hung,
+                is_hung
+            );
+            assert_eq!(
+                only(take!(node.broadcaster, ToBroadcaster::DiskStateChanged)).is_hung,
+                is_hung
+            );
+            let status = node.actor.ask(|reply| ReadStatus { reply }).await;
+            assert_eq!(status.is_disk_hung, is_hung);
+            assert_eq!(node.metrics.disk_hung.get(), i64::from(is_hung));
+        };
+        node.put(&[]).await;
+        let stuck = tick(&node).await;
+        pass(9_900).await;
+        node.put(&[]).await;
+        pass(500).await;
+        assert_announced(true).await;
+        assert_eq!(node.refused(put(), &[]).await, ClientRefusal::DiskHung);
+        let _read = node.submit(get(), &[]).await;
+        only(take!(node.store, ToStore::ReadKey));
+
+        complete(&node, &stuck).await;
+        assert_announced(false).await;
+        node.put(&[]).await;
     });
 }

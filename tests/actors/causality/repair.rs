@@ -93,8 +93,16 @@ fn a_failed_bootstrap_is_retried_until_the_peer_falls_silent() {
         pass(CONFIG.replica.silence_ms).await;
         let fetch = only(node.fetches());
         node.end_repair(&fetch, Err("timeout".to_owned())).await;
-        pass(CONFIG.heartbeat_ms).await;
+        pass(29_000).await;
+        assert_eq!(node.status().await, ServingStatus::Starting);
+        pass(500).await;
         assert_eq!(node.status().await, ServingStatus::Serving);
+        assert_eq!(node.metrics.slots_uncopied.get(), 16_384);
+        let awaited = node
+            .metrics
+            .awaited_member
+            .with_label_values(&["10.0.0.2:8090"]);
+        assert_eq!(awaited.get(), 1);
     });
 }
 

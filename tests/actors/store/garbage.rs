@@ -1,6 +1,7 @@
 //! Tests how the store expires values, discards tombstones, and drops slots after their new owners
 //! have copied them.
 
+use causet::core::store::DeleteRetention;
 use causet::messages::store::{CollectGarbage, ReleaseSlots};
 
 use super::Outcome::{Absent, Found};
@@ -94,5 +95,56 @@ fn releasing_slots_removes_their_values_and_tombstones_and_frees_their_space() {
         assert_eq!(store.read("b").await, Absent(None));
         assert_eq!(store.list_all().await, ["c"]);
         assert_eq!(store.store_full_reports().await, [true, false]);
+    });
+}
+
+#[test]
+fn while_a_member_is_away_deletes_outlive_expiries_and_the_oldest_go_first() {
+    in_virtual_time(async {
+        let store = Fixture::start(Setup {
+            tombstones_max: 4,
+            ..Setup::default()
+        });
+        let collect = || {
+            store.actor.tell(CollectGarbage {
+                expire_upto: at(9),
+                delete_retention: DeleteRetention::MemberAway,
+                ..collect_upto(9)
+            });
+        };
+        store.apply([delete("a", 1), delete("b", 2), put_expiring("c", 3, 4)]);
+        collect();
+        assert_eq!(store.read("a").await, Absent(Some(1)));
+        assert_eq!(store.read("c").await, Absent(None));
+        assert_eq!(store.metrics.deletes_dropped.get(), 0);
+
+        store.apply([delete("d", 5)]);
+        collect();
+        assert_eq!(store.read("a").await, Absent(None));
+        assert_eq!(store.read("b").await, Absent(Some(2)));
+        assert_eq!(store.metrics.deletes_dropped.get(), 1);
+
+        store.actor.tell(collect_upto(9));
+        assert_eq!(store.read("d").await, Absent(None));
+        assert_eq!(store.metrics.deletes_dropped.get(), 0);
+    });
+}
+
+#[test]
+fn only_the_slots_of_the_active_map_count_against_the_limit() {
+    in_virtual_time(async {
+        let store = Fixture::start(Setup {
+            bytes_max: 2 * put_bytes(),
+            ..Setup::default()
+        });
+        store.actor.tell(CollectGarbage {
+            owned_slots: slots_of(&["a"]),
+            ..collect_upto(0)
+        });
+        store.apply([put("a", 1), put("b", 2), put("c", 3)]);
+        assert!(store.store_full_reports().await.is_empty());
+        store.actor.tell(collect_upto(0));
+        assert_eq!(store.store_full_reports().await, [true]);
+        assert_eq!(store.metrics.store_full.get(), 1);
     });
 }

@@ -4,7 +4,8 @@
 use causet::core::membership::cluster::{ClusterState, ForgetDecision};
 use causet::core::membership::liveness::Contact;
 use causet::core::membership::view::MembershipConfig;
-use causet::messages::view::{BootstrapChanged, ForgetLongestDown, RemoveOutcome};
+use causet::messages::lifecycle::DiskStateChanged;
+use causet::messages::view::{BootstrapChanged, ForgetDownMembers, RemoveOutcome};
 
 use super::{CONFIG, Fixture, Setup, WALL_MS, links_to};
 use crate::builders::{address, addresses, at, generation, identity, member, restarted};
@@ -31,8 +32,8 @@ impl Fixture {
         self.actor.tell(BootstrapChanged { bootstrapped });
     }
 
-    async fn forget_longest_down(&self, over_limit_ms: u64) {
-        self.actor.tell(ForgetLongestDown { over_limit_ms });
+    async fn forget_down_members(&self, over_limit_ms: u64) {
+        self.actor.tell(ForgetDownMembers { over_limit_ms });
         pass(1).await;
     }
 
@@ -145,7 +146,7 @@ fn a_node_forgets_members_by_itself_only_while_it_is_bootstrapped() {
         view.set_bootstrapped(false);
         view.crash(3).await;
         pass(20_000).await;
-        view.forget_longest_down(60_000).await;
+        view.forget_down_members(60_000).await;
         assert_eq!(view.members(), addresses(&[1, 2, 3]));
         view.set_bootstrapped(true);
         view.run_until(6_000, |view| view.members() == addresses(&[1, 2]))
@@ -154,19 +155,19 @@ fn a_node_forgets_members_by_itself_only_while_it_is_bootstrapped() {
 }
 
 #[test]
-fn at_the_tombstone_limit_members_are_forgotten_one_at_a_time_longest_down_first() {
+fn at_the_tombstone_limit_the_members_that_have_been_down_for_5_s_are_forgotten() {
     in_virtual_time(async {
         let view = Fixture::of(5).await;
         view.set_bootstrapped(true);
-        view.forget_longest_down(60_000).await;
+        view.forget_down_members(60_000).await;
         assert_eq!(view.members().len(), 5, "no member is down");
         view.crash(4).await;
+        pass(6_000).await;
         view.crash(2).await;
         for remaining in [&[1, 2, 3, 5][..], &[1, 3, 5]] {
-            pass(6_000).await;
-            view.forget_longest_down(60_000).await;
-            view.forget_longest_down(60_000).await;
+            view.forget_down_members(60_000).await;
             assert_eq!(view.members(), addresses(remaining));
+            pass(6_000).await;
         }
         assert_eq!(view.forgotten_count("room"), 2);
     });
@@ -179,9 +180,9 @@ fn no_member_is_forgotten_until_the_tombstone_limit_has_been_reached_for_5_s() {
         view.set_bootstrapped(true);
         view.crash(3).await;
         pass(6_000).await;
-        view.forget_longest_down(4_999).await;
+        view.forget_down_members(4_999).await;
         assert_eq!(view.members(), addresses(&[1, 2, 3]));
-        view.forget_longest_down(5_000).await;
+        view.forget_down_members(5_000).await;
         assert_eq!(view.members(), addresses(&[1, 2]));
     });
 }
@@ -193,7 +194,7 @@ fn a_node_on_the_minority_side_of_a_partition_forgets_no_member() {
         view.crash(2).await;
         view.crash(3).await;
         pass(20_000).await;
-        view.forget_longest_down(60_000).await;
+        view.forget_down_members(60_000).await;
         assert_eq!(view.read().await, addresses(&[1]));
         assert_eq!(view.members(), addresses(&[1, 2, 3]));
     });
@@ -249,5 +250,25 @@ fn members_that_only_a_peer_knows_are_adopted_unless_they_are_forgotten() {
         assert_eq!(view.members(), addresses(&[1, 2, 5]));
         assert_eq!(view.cluster().generation(member(5)), generation(5));
         assert_eq!(view.read().await, addresses(&[1, 2]), "node 5 is not up");
+    });
+}
+
+#[test]
+fn a_node_forgets_no_member_while_its_disk_hangs() {
+    in_virtual_time(async {
+        let view = Fixture::forgetting_after_8_s(2).await;
+        view.actor.tell(DiskStateChanged { is_hung: true });
+        view.crash(2).await;
+        pass(20_000).await;
+        view.forget_down_members(60_000).await;
+        view.actor.tell(DiskStateChanged { is_hung: false });
+        pass(4_000).await;
+        assert_eq!(
+            view.members(),
+            addresses(&[1, 2]),
+            "the links get time to connect"
+        );
+        view.run_until(2_000, |view| view.members() == addresses(&[1]))
+            .await;
     });
 }

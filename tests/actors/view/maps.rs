@@ -10,7 +10,8 @@ use crate::support::{in_virtual_time, pass};
 
 /// Returns the map in which nodes 1 and 3 own shard 0, and nodes 2 and 4 own shard 1.
 fn two_shards() -> ShardMap {
-    ShardMap::initial((1..=4).map(member), 2).unwrap()
+    let initial = ShardMap::initial((1..=4).map(member), 2).unwrap();
+    initial.confirmed().unwrap()
 }
 
 /// Returns the shard map that node 2 creates from [`two_shards`] by adding `node` to shard 0.

@@ -104,16 +104,16 @@ fn an_export_waits_while_each_side_of_a_partition_has_writes_of_its_own() {
 }
 
 #[test]
-fn an_export_waits_for_the_writes_of_a_replica_that_was_forgotten_in_a_partition() {
-    let Some((cluster, proxy)) = with_first_cut_off(2, &[("forget-after-ms", "2000")]) else {
+fn an_export_has_the_writes_of_a_replica_that_was_forgotten_in_a_partition() {
+    let Some((cluster, _proxy)) = with_first_cut_off(2, &[("forget-after-ms", "2000")]) else {
         return;
     };
     write_many(&cluster[1]);
     until(TIMEOUT, "the first replica forgets the second", || {
         let status = cluster[0].fetch("/shard/status").json();
-        status["nodes"].as_array().unwrap().len() == 1
+        status["nodes"][1]["away"] == true
     });
-    assert_waits_for_the_heal(&cluster, &proxy);
+    assert_complete(&cluster[0].cli(&["export"]));
 }
 
 /// Asserts that an export through the first replica waits for the writes of the second.

@@ -100,13 +100,15 @@ fn every_metric_and_label_of_the_rules_and_the_dashboard_exists() {
         let builder = Replica::builder().settings(&credentials.settings());
         builder.settings(&[("cluster-name", cluster)])
     };
-    let member = || node(&credentials, "ours").settings(&[("shard-count", "1")]);
+    let member = || {
+        node(&credentials, "ours").settings(&[("shard-count", "1"), ("forget-after-ms", "2000")])
+    };
     let with_disk = member().settings(&[("data-dir", &path_in(&dir, "data"))]);
     let mut cluster = Cluster::spawn(vec![with_disk, member()]);
     cluster.await_ready();
     cluster.await_links(TIMEOUT);
 
-    // Some series exist only with a fault: a member that is down, or a peer that does not fit.
+    // Some series exist only with a fault: a member that is down and then away, or a misfit peer.
     let misfits = [node(&credentials, "theirs"), node(&foreign, "ours")];
     let misfits = misfits.map(ReplicaBuilder::spawn);
     for misfit in &misfits {

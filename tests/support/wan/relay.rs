@@ -27,7 +27,7 @@ type Routes = BTreeMap<Ipv4Addr, (Direction, mpsc::UnboundedSender<InFlight>)>;
 /// A running relay. Dropping it ends the thread and removes the devices.
 #[derive(Debug)]
 pub(super) struct Relay {
-    isolated: watch::Sender<Option<Ipv4Addr>>,
+    isolated: watch::Sender<Vec<Ipv4Addr>>,
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
 
@@ -39,7 +39,7 @@ impl Relay {
         paths: BTreeMap<(Ipv4Addr, Ipv4Addr), Path>,
         observer: Ipv4Addr,
     ) -> Self {
-        let (isolated, isolation) = watch::channel(None);
+        let (isolated, isolation) = watch::channel(Vec::new());
         let (stop, stopped) = oneshot::channel();
         let thread = thread::spawn(move || {
             // A relay that waits for a core would add delay. On Linux this affects only the thread.
@@ -48,8 +48,8 @@ impl Relay {
             let runtime = builder.enable_all().build().expect("a runtime");
             LocalSet::new().block_on(&runtime, async {
                 let is_cut = move |ends: [Ipv4Addr; 2]| {
-                    let isolated = *isolation.borrow();
-                    !ends.contains(&observer) && isolated.is_some_and(|it| ends.contains(&it))
+                    let [from, to] = ends.map(|end| isolation.borrow().contains(&end));
+                    !ends.contains(&observer) && from != to
                 };
                 spawn_tasks(devices, &paths, &is_cut);
                 let _ = stopped.await;
@@ -61,9 +61,9 @@ impl Relay {
         }
     }
 
-    /// Cuts the region with this address off from the others. `None` ends the partition.
-    pub(super) fn isolate(&self, address: Option<Ipv4Addr>) {
-        self.isolated.send_replace(address);
+    /// Cuts the regions with these addresses off from the others. An empty list ends the partition.
+    pub(super) fn isolate(&self, addresses: Vec<Ipv4Addr>) {
+        self.isolated.send_replace(addresses);
     }
 }
 

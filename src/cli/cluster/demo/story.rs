@@ -7,12 +7,12 @@ use awc::http::Method;
 use tokio::time::{Instant, sleep};
 
 use super::transcript::{LabelledMetadata, Step, Transcript};
-use crate::admin_client::{AdminClient, KeyRequest, KeyResponse};
 use crate::cli::cluster::process::ReplicaProcess;
 use crate::cli::cluster::readiness::Prober;
 use crate::cli::output::{self};
 use crate::core::id::Address;
 use crate::prose::and_list;
+use crate::tools::admin::{AdminClient, KeyRequest, KeyResponse};
 
 /// The pause after each paragraph of narration.
 const READING_PAUSE: Duration = Duration::from_secs(5);

@@ -3,9 +3,9 @@
 
 use std::fmt::Write;
 
-use crate::admin_client::{KeyRequest, KeyResponse};
 use crate::cli::output::{OutputError, print};
 use crate::core::id::Address;
+use crate::tools::admin::{KeyRequest, KeyResponse};
 
 /// The `causal-metadata` of one response, with the short label that the demo prints in its place.
 #[derive(Debug, Clone)]

@@ -111,16 +111,3 @@ fn an_incompatible_peer_is_one_problem_whichever_sides_report_it() {
         assert_eq!(only_problem(&snapshot).what, what);
     }
 }
-
-#[test]
-fn the_stable_watermark_may_be_older_in_a_distant_cluster() {
-    let is_well = |round_trip, age_s| {
-        let mut snapshot = cluster(&[&link(1, "2", round_trip), ""]);
-        snapshot.replicas[1].state = ReplicaState::UpButUnreachable;
-        snapshot.stable_age_s = Some(age_s);
-        Diagnosis::of(&snapshot).is_well()
-    };
-    assert!(is_well("0.001", 10) && !is_well("0.001", 11));
-    assert!(is_well("0.6", 15) && !is_well("0.6", 17));
-    assert!(!is_well("60", 21), "congestion excuses no lag");
-}

@@ -1,7 +1,7 @@
 //! The encryption of links, denials, and the state of the replicas' credentials.
 
 use super::*;
-use crate::admin_client::Denial;
+use crate::tools::admin::Denial;
 
 /// Returns a cluster of three in which `is_encrypted(one, other)` describes each link.
 fn linked(is_encrypted: fn(usize, usize) -> bool) -> ClusterSnapshot {
@@ -69,18 +69,18 @@ fn a_broken_link_is_neither_encrypted_nor_plain() {
 }
 
 #[test]
-fn a_replica_that_its_certificate_does_not_name_is_judged_by_the_watermark() {
+fn a_replica_that_its_certificate_does_not_name_is_a_warning_once_a_peer_relays_its_report() {
     let denial = Denial::of_handshake("the node's certificate is not valid for 10.0.0.2");
     for replicas in [&[1][..], &[1, 2]] {
         let mut snapshot = with_denial(&denial, replicas);
+        assert!(only_problem(&snapshot).what.starts_with("no report from"));
+        assert!(!text_of(&snapshot, LinkDetail::Unsteady).contains("reachable"));
+        for replica in &mut snapshot.replicas {
+            replica.state = ReplicaState::Up;
+        }
         let text = text_of(&snapshot, LinkDetail::Unsteady);
-        let start = "well: 3 of 3 replicas are up, and agreed 1 s ago\nwarning: the certificate at";
-        assert!(
-            text.starts_with(start) && !text.contains("reachable"),
-            "{text}"
-        );
-        snapshot.stable_age_s = Some(60);
-        assert!(only_problem(&snapshot).what.contains("missing writes"));
+        let start = "well: 3 of 3 replicas are up and agree\nwarning: the certificate at";
+        assert!(text.starts_with(start), "{text}");
     }
 }
 

@@ -46,7 +46,11 @@ pub struct NodeIdentity {
 impl ClusterState {
     /// Stops waiting for `member`. This applies to every generation (run) that the member has
     /// started so far, including those that this node has not heard of.
-    pub fn forget(&mut self, member: Member, decision: ForgetDecision) {
+    pub fn forget(&mut self, member: Member, mut decision: ForgetDecision) {
+        // An operator's decision must replace an automatic one, even if this node's clock is slow.
+        if let Some(earlier) = self.forget_decisions.get(&member) {
+            decision.decided_at = decision.decided_at.max(earlier.decided_at.next());
+        }
         let until = decision.last_generation();
         let record = self.records.entry(member).or_default();
         (record.generation, record.forgotten) = (record.generation.max(until), true);
@@ -73,6 +77,30 @@ impl ClusterState {
     pub fn has_ended(&self, node: NodeIdentity) -> bool {
         self.is_forgotten(node.member, node.generation)
             || self.generation(node.member) > node.generation
+    }
+
+    /// True from the automatic forgetting of `member` until it returns or an operator forgets it.
+    /// No watermark waits for a member that is away, but it may hold data that no other has.
+    pub fn is_away(&self, member: Member) -> bool {
+        let decision = self.forget_decisions.get(&member);
+        decision.is_some_and(|decision| !decision.by_operator) && !self.is_member(member)
+    }
+
+    /// Returns the members that are [away](Self::is_away), sorted.
+    pub fn away_members(&self) -> impl Iterator<Item = Member> + '_ {
+        let decided = self.forget_decisions.keys().copied();
+        decided.filter(|member| self.is_away(*member))
+    }
+
+    /// Records that the data of `old` is back at the address `new`, so that `old` is not away. A
+    /// decision after the start of `new` may concern another node at the old address, and stays.
+    pub(super) fn end_absence(&mut self, old: Member, new: Member) {
+        let moved_at = Timestamp::from_ms(self.generation(new).wall_ms() + CLOCK_MARGIN_MS);
+        if self.is_away(old)
+            && let Some(decision) = self.forget_decisions.get_mut(&old)
+        {
+            decision.by_operator = decision.decided_at <= moved_at;
+        }
     }
 
     /// Returns the forgotten members that the cluster still tries to contact, sorted.

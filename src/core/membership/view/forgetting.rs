@@ -69,10 +69,7 @@ impl Membership {
             return Vec::new();
         }
         let deadline_ms = after.saturating_add(self.forget_rank() * FORGET_STAGGER_MS);
-        let overdue = self
-            .down_members()
-            .filter(|(since, _)| now - since >= deadline_ms);
-        let overdue: Vec<Address> = overdue.map(|(_, address)| address).collect();
+        let overdue = self.down_for(deadline_ms, now);
         if overdue.is_empty() {
             return Vec::new();
         }
@@ -82,11 +79,13 @@ impl Membership {
         self.reconcile(now)
     }
 
-    /// Forgets the member that has been down longest, so that tombstones can be collected.
-    /// `over_limit_ms` says how long this node has had too many tombstones. Each decision forgets
-    /// one member and is preceded by a delay. Logs a [`ForgetBlocker`] if no member can be
+    /// Forgets the members that are down, so that tombstones can be collected. `over_limit_ms` says
+    /// how long this node has had too many tombstones. Logs a [`ForgetBlocker`] if no member can be
     /// forgotten.
-    pub fn forget_longest_down(
+    ///
+    /// Collection waits for every member, so one decision takes all that have been down for
+    /// a few seconds. Otherwise the store could fill while a large zone is forgotten.
+    pub fn forget_down_members(
         &mut self,
         over_limit_ms: Millis,
         now: Millis,
@@ -97,7 +96,7 @@ impl Membership {
                 blocker,
             ))]
         };
-        let Some((since, longest)) = self.down_members().min() else {
+        let Some((since, _)) = self.down_members().min() else {
             let blocker = self
                 .never_seen_member()
                 .map_or(ForgetBlocker::NoMemberDown, ForgetBlocker::NeverSeen);
@@ -112,7 +111,9 @@ impl Membership {
         if waited < (self.forget_rank() + 1) * FORGET_STAGGER_MS {
             return Vec::new();
         }
-        self.record_forget_decision(longest, ForgetReason::TombstoneLimit, now, wall_ms);
+        for address in self.down_for(FORGET_STAGGER_MS, now) {
+            self.record_forget_decision(address, ForgetReason::TombstoneLimit, now, wall_ms);
+        }
         self.reconcile(now)
     }
 
@@ -124,8 +125,8 @@ impl Membership {
     }
 
     /// True if this node may forget members without an operator's request. The node must be a
-    /// member, be in the view, and have copied its initial data. It must also be on the larger side
-    /// of any partition. If the sides are equal, the side with the lowest address counts as larger.
+    /// member, be in the view, and have its initial data and a working disk. It must also be on the
+    /// larger side of any partition. Of equal sides, that with the lowest address counts as larger.
     fn may_forget(&self) -> bool {
         let own = Member::new(self.own_address);
         let members: Vec<(Member, bool)> = self
@@ -134,16 +135,17 @@ impl Membership {
             .map(|member| (member, member == own || self.is_up(member)))
             .collect();
         let (all, up) = (members.len(), members.iter().filter(|(_, up)| *up).count());
-        let has_lowest_address = members.iter().all(|(member, up)| *up || *member > own);
+        let has_lowest_address = members.first().is_some_and(|(_, up)| *up);
         let is_majority = 2 * up > all || (2 * up == all && has_lowest_address);
         is_majority
             && self.bootstrapped
+            && !self.is_disk_hung
             && !self.left
             && !self.is_removed()
             && self.cluster.is_member(own)
     }
 
-    fn is_up(&self, member: Member) -> bool {
+    pub(super) fn is_up(&self, member: Member) -> bool {
         let peer = self.peers.get(&member.address());
         peer.is_some_and(PeerRecord::is_up)
     }
@@ -155,6 +157,13 @@ impl Membership {
             peer.generation != Generation::UNKNOWN && self.cluster.is_member(Member::new(**address))
         });
         members.filter_map(|(address, peer)| Some((peer.down_since()?, *address)))
+    }
+
+    fn down_for(&self, duration_ms: Millis, now: Millis) -> Vec<Address> {
+        let overdue = self
+            .down_members()
+            .filter(|(since, _)| now - since >= duration_ms);
+        overdue.map(|(_, address)| address).collect()
     }
 
     /// Returns a member that has never responded and whose time to do so has run out, if any.
@@ -186,14 +195,15 @@ impl Membership {
     }
 
     /// Makes a stranger of each node that is not a member, unless it is up or still has time to
-    /// respond. Drops the records of the strangers that have no link.
+    /// respond. Drops the records of the strangers that have no link, except that a member that is
+    /// away keeps its zone.
     pub(super) fn prune_peers(&mut self) {
         self.peers.retain(|address, peer| {
             if peer.is_up_or_awaited() || self.cluster.is_member(Member::new(*address)) {
                 return true;
             }
             peer.make_stranger();
-            peer.link().is_some()
+            peer.link().is_some() || self.cluster.is_away(Member::new(*address))
         });
     }
 

@@ -74,6 +74,7 @@ impl Membership {
             has_changed |= peer.heartbeat_generation() != Some(from.generation);
             peer.set_merged(from.generation, theirs.clone());
         }
+        has_changed |= self.confirm_initial_map();
         if has_changed {
             self.reconcile(now)
         } else {

@@ -35,7 +35,7 @@ impl Membership {
         if !peer.is_stranger() && peer.contact() != before {
             return self.reconcile(now);
         }
-        if peer.is_stranger() && status.is_none() {
+        if peer.is_stranger() && status.is_none() && !self.cluster.is_away(Member::new(address)) {
             self.peers.remove(&address);
         }
         Vec::new()
@@ -59,7 +59,7 @@ impl Membership {
         if address == self.own_address {
             return self.config.zone.as_ref();
         }
-        self.peer(address)?.zone.as_ref()
+        self.peers.get(&address)?.zone.as_ref()
     }
 
     /// Returns the information that request routing needs.
@@ -74,12 +74,17 @@ impl Membership {
             let is_measured = link.contact.is_heard() || link.round_trip_ms > 0;
             is_measured.then_some((address, link.round_trip_ms))
         });
+        let members = self.cluster.members().chain(self.cluster.away_members());
+        let zones = members
+            .map(Member::address)
+            .filter_map(|it| Some((it, self.zone_of(it)?.clone())));
         Topology {
             own_address: self.own_address,
             map: self.cluster.active_map().clone(),
             unreachable: view.iter().copied().filter(is_unreachable).collect(),
             view,
             round_trips_ms: round_trips.collect(),
+            zones: zones.collect(),
         }
     }
 

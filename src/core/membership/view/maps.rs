@@ -4,11 +4,14 @@
 //! It does not coordinate with other nodes. Of two concurrent maps the one with the larger ID wins,
 //! and the other change must be requested again.
 
+use super::peer::PeerRecord;
 use super::{Membership, MembershipEffect, MembershipEvent};
 use crate::core::Millis;
 use crate::core::id::writer::{Generation, Member};
 use crate::core::id::{Address, ShardId};
+use crate::core::membership::cluster::ClusterState;
 use crate::core::sharding::map::{MapId, MapOrigin, ShardMap};
+use crate::core::sharding::slots::SlotSet;
 
 /// A requested change of the shard map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +45,8 @@ pub enum MapOutcome {
     InAnotherShard,
     /// The view has fewer than two nodes for each shard; nothing was changed.
     TooFewNodes,
+    /// No owner of this shard is up, so its keys cannot be copied; nothing was changed.
+    ShardDown(ShardId),
     /// This node is removed or leaving, and may not change the map; nothing was changed.
     SelfRemoved,
 }
@@ -76,7 +81,9 @@ impl Membership {
                 let view = self.view().into_iter();
                 let nodes = view.map(|node| (Member::new(node), self.zone_of(node)));
                 let map = newest.resharded_over_zones(nodes, shards, origin);
-                map.map_err(|_| MapOutcome::TooFewNodes)
+                let map = map.map_err(|_| MapOutcome::TooFewNodes)?;
+                self.require_owners(&SlotSet::all())?;
+                Ok(map)
             }
         }
     }
@@ -100,8 +107,49 @@ impl Membership {
             Err(MapOutcome::AlreadyMember(newest.id()))
         } else {
             let next = newest.with_member(member, shard, origin);
-            next.ok_or(MapOutcome::InAnotherShard)
+            let next = next.ok_or(MapOutcome::InAnotherShard)?;
+            self.require_owners(&next.slots_of(member))?;
+            Ok(next)
         }
+    }
+
+    /// Checks that each active shard with any of `slots` has an owner that is up, unless an
+    /// operator has forgotten all its owners.
+    fn require_owners(&self, slots: &SlotSet) -> Result<(), MapOutcome> {
+        let map = self.cluster.active_map();
+        let is_up = |owner: &Member| self.is_up(*owner) || self.is_in_view(owner.address());
+        let owners = self.cluster.members().chain(self.cluster.away_members());
+        let (up, down): (Vec<_>, Vec<_>) = owners.partition(is_up);
+        let needed = down
+            .into_iter()
+            .filter(|it| map.slots_of(*it).intersects(slots));
+        let shards = needed.filter_map(|it| map.shard_of_node(it.address()));
+        let unserved = shards.filter(|shard| !up.iter().any(|it| map.is_owner(*it, *shard)));
+        unserved
+            .min()
+            .map_or(Ok(()), |shard| Err(MapOutcome::ShardDown(shard)))
+    }
+
+    /// Confirms the initial shard map once most of its nodes use it. Returns true if it did.
+    ///
+    /// A group of newcomers may be a majority of the map that they derive. Unless all nodes agree,
+    /// this node therefore first finishes its search for a running cluster.
+    pub(super) fn confirm_initial_map(&mut self) -> bool {
+        let map = self.cluster.active_map();
+        let Some(confirmed) = map.confirmed() else {
+            return false;
+        };
+        let agrees = |node: &Address| {
+            *node == self.own_address
+                || self.peer(*node).and_then(PeerRecord::active_map) == Some(map.id())
+        };
+        let agreeing = map.nodes().map(Member::address).filter(agrees).count();
+        let all = map.nodes().count();
+        let is_due = agreeing == all || self.bootstrapped && 2 * agreeing > all;
+        if is_due {
+            self.cluster.merge_active_map(&confirmed);
+        }
+        is_due
     }
 
     /// If this node has moved to a new address, replaces its old address in the newest shard map.
@@ -111,10 +159,11 @@ impl Membership {
         let Some((old, ended)) = self.previous_identity.filter(|(old, _)| *old != author) else {
             return Vec::new();
         };
-        let before = self.cluster.newest_map().id();
+        let outline = |cluster: &ClusterState| (cluster.newest_map().id(), cluster.is_away(old));
+        let before = outline(&self.cluster);
         let origin = MapOrigin { author, wall_ms };
         self.cluster.record_address_change(old, ended, origin);
-        if self.cluster.newest_map().id() == before {
+        if outline(&self.cluster) == before {
             return Vec::new();
         }
         self.reconcile(now)
@@ -138,7 +187,7 @@ impl Membership {
         let map = self.cluster.active_map();
         let id = map.id();
         let before = std::mem::replace(&mut self.reported_map, id);
-        (before < id).then(|| MembershipEvent::MapActivated {
+        (before < id && !id.confirms(&before)).then(|| MembershipEvent::MapActivated {
             id,
             shards: map.shard_count(),
             own_shard: map.shard_of_node(self.own_address),

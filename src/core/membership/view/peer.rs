@@ -8,6 +8,7 @@ use crate::core::id::writer::Generation;
 use crate::core::id::{Address, Zone};
 use crate::core::membership::cluster::ClusterState;
 use crate::core::membership::liveness::{Contact, LinkStatus, LivenessReport};
+use crate::core::sharding::map::MapId;
 
 /// A peer's status, which determines whether it is in the view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -204,6 +205,13 @@ impl PeerRecord {
     /// Returns the generation of the last accepted heartbeat since the peer last went down.
     pub(super) fn heartbeat_generation(&self) -> Option<Generation> {
         self.merged.as_ref().map(|(generation, _)| *generation)
+    }
+
+    /// Returns the active shard map in the last accepted heartbeat since the peer last went down.
+    pub(super) fn active_map(&self) -> Option<MapId> {
+        self.merged
+            .as_ref()
+            .map(|(_, state)| state.active_map().id())
     }
 
     /// Applies the evidence: the peer is up while there is any, and suspected once it has ended.

@@ -6,7 +6,8 @@
 //! report, so a node under constant load reaches it too.
 //!
 //! The node has caught up once that holds for every member, apart from those that have been silent
-//! for [`PATIENCE_MS`]. The result is final. Otherwise a partition would make a load balancer drop
+//! for [`PATIENCE_MS`]. Silence does not excuse a member that is the only known source of data
+//! which the node lacks. The result is final. Otherwise a partition would make a load balancer drop
 //! nodes that can still serve.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,8 +88,11 @@ impl CatchUp {
             let peer = self.peers.entry(member).or_default();
             peer.update(replica, member, now);
         }
-        let awaited = self.awaited(replica, now);
-        self.status = if awaited.is_empty() && replica.is_bootstrapped() {
+        let (mut awaited, is_complete) = (self.awaited(replica, now), replica.has_complete_copy());
+        if !is_complete {
+            awaited.extend(&replica.bootstrap.awaited);
+        }
+        self.status = if awaited.is_empty() && is_complete && replica.is_bootstrapped() {
             self.peers.clear();
             CatchUpStatus::CaughtUp
         } else {
@@ -98,18 +102,36 @@ impl CatchUp {
 
     fn awaited(&self, replica: &Replica, now: Millis) -> BTreeSet<Member> {
         let is_alone = !self.peers.values().any(|peer| peer.is_caught_up);
+        let matches_an_owner = replica
+            .other_owners()
+            .any(|it| self.peers.get(&it).is_some_and(|peer| peer.is_caught_up));
         let is_awaited = |member: Member, peer: &PeerProgress| {
             // A node with the wrong version or secret must stop a rolling update, which would
             // otherwise split the cluster. The nodes that still have each other are not held up.
             let is_shut_out = is_alone && replica.link(member).contact.is_mismatch();
             let silence_ms = now - peer.heard_at.unwrap_or(self.started_at);
-            !peer.is_caught_up && (silence_ms < PATIENCE_MS || is_shut_out)
+            let is_only_source = !matches_an_owner && replica.lacks_writes_of(member);
+            !peer.is_caught_up && (silence_ms < PATIENCE_MS || is_shut_out || is_only_source)
         };
         let awaited = self
             .peers
             .iter()
             .filter(|(it, peer)| is_awaited(**it, peer));
         awaited.map(|(member, _)| *member).collect()
+    }
+}
+
+impl Replica {
+    /// True if the last report of `peer` has writes that this replica lacks in its active slots. A
+    /// peer that an operator has removed does not count.
+    fn lacks_writes_of(&self, peer: Member) -> bool {
+        let reports = self.stability.peer(peer, &self.cluster);
+        let Some(reports) = reports.filter(|it| it.latest.report.status != ServingStatus::Removed)
+        else {
+            return false;
+        };
+        let own: Vec<_> = self.range_states.within(&self.owned_slots()).collect();
+        !includes_all(own.iter(), &reports.latest.report.range_states)
     }
 }
 

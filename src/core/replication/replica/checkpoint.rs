@@ -30,7 +30,8 @@ pub struct ReplicaCheckpoint {
     /// The latest reading of the hybrid logical clock.
     pub hlc: Timestamp,
     /// The progress that the replica reports to its peers: which writes it has applied, which it
-    /// still waits for, and up to which timestamp it makes no more writes.
+    /// still waits for, and up to which timestamp it makes no more writes. Its wall time is the
+    /// latest that other members have checked, or zero. Heartbeats replace it with the present one.
     pub report: Arc<ProgressReport>,
     /// The stable watermark: all owners have the writes at or below it.
     pub stable: Arc<Watermark>,
@@ -77,6 +78,8 @@ impl Replica {
             checkpoint.member == own && replica.unbootstrapped_slots().is_empty();
         replica.hlc = checkpoint.hlc;
         replica.closed_timestamp = checkpoint.report.closed_timestamp;
+        let checked_ms = checkpoint.report.wall_ms;
+        replica.checked_time = (checked_ms > 0).then_some((checked_ms, now));
         replica.stable = checkpoint.stable.clone();
         replica.stability = StabilityTracker::resumed(Watermark::clone(&checkpoint.stable));
         replica.merge_marks = checkpoint.merge_marks;
@@ -103,11 +106,12 @@ impl Replica {
     /// Returns a checkpoint of the current state. The caller must persist it together with all
     /// writes that the store has received so far.
     pub fn checkpoint(&self, status: ServingStatus, wall_ms: u64) -> ReplicaCheckpoint {
+        let checked_ms = self.checked_time.map_or(0, |(ms, _)| ms);
         ReplicaCheckpoint {
             member: self.own,
             generation: self.generation,
             hlc: self.hlc,
-            report: Arc::new(self.report(status, wall_ms)),
+            report: Arc::new(self.report(status, wall_ms.min(checked_ms))),
             stable: self.stable.clone(),
             cluster: self.cluster.clone(),
             merge_marks: self.merge_marks,

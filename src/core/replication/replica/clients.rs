@@ -147,7 +147,7 @@ impl Replica {
     ) -> impl Iterator<Item = (&RangeState, Option<Slot>)> {
         let slot = match scope {
             RequestScope::Key(key) => Some(slot_of(key)),
-            RequestScope::Any => self.range_states.slots().first_from(0),
+            RequestScope::Any => self.owned_slots().first_from(0),
             RequestScope::All => None,
         };
         let one = slot.and_then(|slot| {
@@ -158,7 +158,12 @@ impl Replica {
             range_state.map(|range_state| (range_state, Some(slot)))
         });
         let is_all = matches!(scope, RequestScope::All);
-        let all = self.range_states.iter().filter(move |_| is_all);
+        // The copy for a pending map may wait for a long time, and no request reads it.
+        let is_read = |it: &RangeState| it.bootstrapped || it.slots.intersects(&self.owned_slots());
+        let all = self
+            .range_states
+            .iter()
+            .filter(move |it| is_all && is_read(it));
         one.into_iter()
             .chain(all.map(|range_state| (range_state, None)))
     }

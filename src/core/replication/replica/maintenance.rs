@@ -17,6 +17,7 @@ use crate::core::id::writer::Writer;
 use crate::core::replication::stability::{PeerReports, includes_all};
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::slots::SlotSet;
+use crate::core::store::DeleteRetention;
 use crate::core::wire::{DigestScope, Heartbeat, ProgressReport, ServingStatus};
 
 /// The work that the caller has to perform after a [`Replica::tick`].
@@ -35,6 +36,8 @@ pub struct Maintenance {
     pub has_merged: bool,
     /// Tombstones at or below this timestamp can be collected.
     pub collect_upto: Timestamp,
+    /// Whether the tombstones of DELETEs are exempt from `collect_upto`.
+    pub delete_retention: DeleteRetention,
     /// Slots that this node no longer owns and that the store can drop, because their new owners
     /// have them.
     pub released_slots: SlotSet,
@@ -71,6 +74,7 @@ impl Replica {
             has_merged: self.settle_merge(),
             digest: (self.digest_due(now, wall.ms)).map(|scope| (scope, self.range_states.slots())),
             collect_upto: self.gc_horizon(),
+            delete_retention: self.delete_retention(now, wall.ms),
             released_slots: self.release_handoff_copies(now),
             handoff_copies: self.handoff_copies.slots(),
             activate_map: self.map_to_activate(),
@@ -86,11 +90,7 @@ impl Replica {
             return;
         }
         let watermark = self.uniform_watermark(timestamp);
-        for range_state in self
-            .range_states
-            .iter_mut()
-            .filter(|range_state| range_state.bootstrapped)
-        {
+        for range_state in self.range_states.iter_mut() {
             if range_state.coverage.watermark.is_empty() {
                 range_state.history.origin = timestamp;
             }
@@ -216,14 +216,35 @@ impl Replica {
     }
 
     /// Returns the ID of the pending shard map if it is ready to become active. It is ready once
-    /// every member that is up has copied the slots that the map assigns to that member.
+    /// every member that is up has copied the slots that the map assigns to that member, and each
+    /// slot that changes owners has such a member.
     fn map_to_activate(&self) -> Option<MapId> {
         let next = self.cluster.newest_map().id();
         let is_ready = |reports: &PeerReports| {
             reports.latest.report.ready && reports.latest.cluster.newest_map().id() == next
         };
         let pending = next != self.cluster.active_map().id() && self.is_ready();
-        (pending && self.all_up(is_ready)).then_some(next)
+        (pending && self.all_up(is_ready) && self.stranded_slots().is_empty()).then_some(next)
+    }
+
+    /// Returns the slots whose owners the pending map changes, and none of whose owners in that map
+    /// is up. No node would serve them if the map became active.
+    pub(super) fn stranded_slots(&self) -> SlotSet {
+        let (active, pending) = (self.cluster.active_map(), self.cluster.newest_map());
+        let (mut moving, mut served) = (SlotSet::empty(), SlotSet::empty());
+        if active.id() == pending.id() {
+            return moving;
+        }
+        for member in self.cluster.known_members() {
+            let (before, after) = (active.slots_of(member), pending.slots_of(member));
+            moving = moving
+                .union(&before.difference(&after))
+                .union(&after.difference(&before));
+            if self.up.contains(&member) {
+                served = served.union(&after);
+            }
+        }
+        moving.difference(&served)
     }
 
     /// True once the node has copied all slots that the newest shard map assigns to it. If that map
@@ -291,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_map_is_activated_once_all_members_that_are_up_have_their_slots() {
-        let (mut one, mut other) = (replica(1, &[2]), replica(2, &[1]));
+        let (mut one, mut other) = (bootstrapped(1, &[2]), replica(2, &[1]));
         let (both, mut cluster) = ([1, 2].map(member), ClusterState::clone(one.cluster()));
         let origin = MapOrigin {
             author: member(1),
@@ -306,7 +327,7 @@ mod tests {
         one.receive_heartbeat(heartbeat(&other, 20), 20);
         assert_eq!(one.tick(20, wall(20)).activate_map, None);
 
-        other.next_repair(20);
+        other.range_states.mark_bootstrapped(&SlotSet::all());
         other.receive_heartbeat(heartbeat(&one, 20), 20);
         one.receive_heartbeat(heartbeat(&other, 20), 20);
         assert_eq!(one.tick(20, wall(20)).activate_map, Some(map.id()));

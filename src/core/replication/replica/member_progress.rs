@@ -1,6 +1,8 @@
 //! Queries about the other members' progress, for status output and for operations that wait for
 //! the whole cluster, such as a reshard.
 
+use std::collections::BTreeSet;
+
 use super::Replica;
 use crate::core::id::ShardId;
 use crate::core::id::timestamp::Timestamp;
@@ -11,15 +13,22 @@ use crate::core::sharding::map::MapId;
 
 /// How far one member is in switching to the newest shard map, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct MemberProgress {
     /// The member that this entry describes.
     pub member: Member,
     /// True if the failure detector considers the member up.
     pub up: bool,
+    /// True if the member was forgotten automatically and has not returned.
+    pub is_away: bool,
+    /// True if the member is silent, and this node's copy or the pending shard map waits for it.
+    pub is_awaited: bool,
+    /// True if this node knows a shard map that the member has not activated yet.
+    pub has_pending_map: bool,
     /// The member's active shard map, or `None` if the member has sent no heartbeat in its current
     /// generation (run).
     pub map: Option<MapId>,
-    /// True once the member has copied all slots that its newest shard map assigns to it.
+    /// True once the member has copied all slots that the newest shard map assigns to it.
     pub ready: bool,
     /// True if this node cannot start because it cannot get a link to the member.
     pub blocks_bootstrap: bool,
@@ -78,9 +87,20 @@ impl Replica {
         down.min_by_key(closed_timestamp_of)
     }
 
+    /// Returns the silent members for which this node's copy or the pending shard map waits.
+    pub fn awaited_members(&self) -> BTreeSet<Member> {
+        let (pending, stranded) = (self.cluster.newest_map(), self.stranded_slots());
+        let owners = pending.nodes().filter(|_| !stranded.is_empty());
+        let owners = owners.filter(|it| pending.slots_of(*it).intersects(&stranded));
+        owners
+            .chain(self.bootstrap.awaited.iter().copied())
+            .collect()
+    }
+
     /// Returns how far each member is in switching to the newest shard map, sorted by address. The
-    /// list includes this node even if the cluster has forgotten it (stopped waiting for it).
+    /// list includes the members that are away, and this node even if it was forgotten.
     pub fn member_progress(&self) -> Vec<MemberProgress> {
+        let (awaited, newest) = (self.awaited_members(), self.cluster.newest_map().id());
         let progress_of = |member: Member| {
             let reports = self.stability.peer(member, &self.cluster);
             let (map, ready) = if member == self.own {
@@ -88,18 +108,25 @@ impl Replica {
             } else {
                 let latest = reports.map(|reports| &reports.latest);
                 let map = latest.map(|latest| latest.cluster.active_map().id());
-                (map, latest.is_some_and(|latest| latest.report.ready))
+                let current = latest.filter(|it| it.cluster.newest_map().id() >= newest);
+                (map, current.is_some_and(|it| it.report.ready))
             };
+            let is_away = self.cluster.is_away(member);
             MemberProgress {
                 member,
-                up: self.up.contains(&member),
+                up: self.up.contains(&member) && !is_away,
+                is_away,
                 map,
                 ready,
-                blocks_bootstrap: self.bootstrap_blockers.contains(&member),
+                blocks_bootstrap: self.bootstrap_blockers().contains(&member),
+                is_awaited: awaited.contains(&member),
+                has_pending_map: map.is_some_and(|map| map < newest),
                 contact: self.link(member).contact,
             }
         };
-        let is_listed = |member: &Member| *member == self.own || self.cluster.is_member(*member);
+        let is_listed = |member: &Member| {
+            *member == self.own || self.cluster.is_member(*member) || self.cluster.is_away(*member)
+        };
         self.cluster
             .known_members()
             .filter(is_listed)

@@ -114,7 +114,9 @@ impl Replica {
             .within(&part.range_state.slots)
             .any(|own| {
                 let clock = &own.coverage.clock;
-                let is_bootstrap = !own.bootstrapped || clock.is_empty();
+                let has_served =
+                    own.bootstrapped || own.slots.intersects(&self.bootstrap.provisional);
+                let is_bootstrap = !has_served || clock.is_empty();
                 !is_bootstrap && part.has_collected_beyond(clock, &own.slots)
             })
     }

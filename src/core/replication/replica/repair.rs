@@ -59,7 +59,7 @@ impl Replica {
             return None;
         }
         if self.requests.is_idle() {
-            self.give_up_bootstrap(now);
+            self.review_bootstrap(now);
         }
         let next = self.next_writes_query(now);
         let (source, query) = next.or_else(|| self.next_clock_source())?;
@@ -178,20 +178,13 @@ impl Replica {
     /// Returns the slots to request from `peer` for this purpose.
     fn due(&self, purpose: Purpose, peer: &PeerReports, now: Millis) -> SlotSet {
         match purpose {
-            Purpose::Bootstrap => {
-                bootstrapped_slots(peer).intersection(&self.unbootstrapped_slots())
-            }
+            Purpose::Bootstrap => self.offered_slots(peer),
             Purpose::CatchUp => match self.unknown_clock(peer) {
                 Some(range_state) => range_state.slots.clone(),
                 None => self.missing_slots(peer, now),
             },
             Purpose::Compare => self.full_repair_slots(peer),
         }
-    }
-
-    pub(super) fn unbootstrapped_slots(&self) -> SlotSet {
-        self.range_states
-            .slots_where(|range_state| !range_state.bootstrapped)
     }
 
     /// Decides how to respond to a peer's repair request.
@@ -273,6 +266,7 @@ impl Replica {
             self.range_states.merge(&part.range_state);
             repaired = repaired.union(&part.range_state.slots);
         }
+        self.bootstrap.record_page(&repaired);
         if request.purpose == Purpose::Compare {
             self.record_full_repair(peer, &repaired);
         }

@@ -244,6 +244,6 @@ fn first_share(slots: &SlotSet, shares: usize) -> SlotSet {
     if shares <= 1 {
         return slots.clone();
     }
-    let count = slots.iter().count().div_ceil(shares);
+    let count = slots.len().div_ceil(shares);
     slots.iter().take(count).collect()
 }

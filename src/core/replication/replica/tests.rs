@@ -8,6 +8,7 @@ mod distance;
 mod lag;
 mod merging;
 mod missing;
+mod outages;
 mod time;
 mod watching;
 
@@ -20,9 +21,9 @@ use crate::core::id::writer::WriteId;
 use crate::core::membership::cluster::ForgetDecision;
 use crate::core::membership::liveness::Contact;
 use crate::core::sharding::placement::slot_of;
-use crate::core::store::{PageLimits, Store};
+use crate::core::store::{PageLimits, Store, StoreLimits};
 use crate::core::testing::{
-    CONFIG, batch, heartbeat, member, replica, wall, write_after, write_id,
+    CONFIG, batch, bootstrapped, heartbeat, member, replica, wall, write_after, write_id,
 };
 use crate::core::wire::{
     Digest, RepairPage, RepairQuery, RepairRequest, RepairResponse, decode, encode,
@@ -46,8 +47,7 @@ impl Node {
     /// Returns an empty node for member `n`, whose peers are `others`. The node has given up
     /// looking for a peer to copy data from.
     fn empty(n: u16, others: &[u16]) -> Self {
-        let mut replica = replica(n, others);
-        assert_eq!(replica.next_repair(10), None);
+        let replica = bootstrapped(n, others);
         let store = Store::default();
         Self { replica, store }
     }
@@ -75,7 +75,11 @@ impl Node {
             ..self.replica.wall_time(now, now)
         };
         let due = self.replica.tick(now, wall);
-        self.store.collect_tombstones(due.collect_upto);
+        let limits = StoreLimits {
+            bytes: 1 << 30,
+            tombstones: 100,
+        };
+        (self.store).collect_garbage(due.collect_upto, due.delete_retention, limits);
         self.store.retain_collected(&due.recent_writers);
         if let Some((scope, slots)) = due.digest.clone() {
             let hash = self.store.digest(&slots, scope.expiring_before);
@@ -150,7 +154,11 @@ impl Node {
     fn renew(&mut self, others: &[u16], now: Millis) {
         let (own, generation) = (self.replica.own, Generation::new(10_000 + now, 0));
         let mut cluster = ClusterState::clone(replica(9, others).cluster());
-        cluster.forget(member(9), forget_decision());
+        let for_good = ForgetDecision {
+            by_operator: true,
+            ..forget_decision()
+        };
+        cluster.forget(member(9), for_good);
         cluster.record_generation(own, generation);
         self.replica.renew(generation);
         (self.replica).set_cluster(Arc::new(cluster), BTreeSet::new(), now);
@@ -419,7 +427,8 @@ fn stopping_takes_precedence_over_removed_and_both_over_the_bootstrap_state() {
 #[test]
 fn a_peer_that_is_still_bootstrapping_is_no_source_and_the_slots_start_empty() {
     let (mut node, peer) = (newcomer(&[2]), replica(2, &[1]));
-    node.replica.receive_heartbeat(heartbeat(&peer, 5), 5);
+    let starting = peer.heartbeat(ServingStatus::Starting, wall(5));
+    node.replica.receive_heartbeat(Arc::new(starting), 5);
     for (now, is_bootstrapped) in [(9, false), (CONFIG.bootstrap_ms, true)] {
         assert_eq!(node.replica.next_repair(now), None);
         assert_eq!(node.replica.is_bootstrapped(), is_bootstrapped);

@@ -10,6 +10,7 @@ use crate::core::causality::metadata::Metadata;
 use crate::core::causality::wall_time::{TimeSupport, WallTime};
 use crate::core::id::timestamp::Timestamp;
 use crate::core::id::writer::Member;
+use crate::core::replication::stability::PeerReports;
 
 /// The round trips that the closed timestamp's margin allows for retransmissions of a push.
 const MARGIN_ROUND_TRIPS: u64 = 4;
@@ -94,19 +95,39 @@ impl Replica {
         slowest.map_or(own_ms, |slowest| slowest.min(own_ms))
     }
 
-    /// Returns the time up to which this node may remove expired values. If a majority of the
-    /// members is reachable, the result is at least the slowest wall time among them. It is also at
-    /// least the stable watermark, capped at `wall`. It is zero while the wall time is pending.
-    pub(super) fn expired_upto(&self, now: Millis, wall: WallTime) -> Timestamp {
+    /// Returns the minimum of `own_ms` and the wall times of the reachable peers.
+    pub(super) fn slowest_reachable_clock_ms(&self, own_ms: u64, now: Millis) -> u64 {
+        let clocks = self.reachable(now).map(|peer| peer.latest.report.wall_ms);
+        clocks.fold(own_ms, u64::min)
+    }
+
+    /// Returns the time up to which this node may remove expired values; zero while the wall time
+    /// is pending.
+    ///
+    /// If a majority of the members is reachable, that is the slowest wall time among them. Without
+    /// one, the last checked time advances with the monotonic clock, which no wrong setting can
+    /// move, but never past a reachable wall clock. The stable watermark is a checked time too.
+    pub(super) fn expired_upto(&mut self, now: Millis, wall: WallTime) -> Timestamp {
         if wall.support == TimeSupport::Pending {
             return Timestamp::ZERO;
         }
-        let peers = self.reachable(now).map(|peer| peer.latest.report.wall_ms);
-        let clocks: Vec<u64> = peers.chain([wall.ms]).collect();
-        let is_majority = 2 * clocks.len() > self.cluster.members().count();
-        let slowest = clocks.into_iter().min().filter(|_| is_majority);
+        let slowest_ms = self.slowest_reachable_clock_ms(wall.ms, now);
         // The watermark stays ahead after the clock of a whole cluster has been corrected.
         let watermark = self.stable_watermark().min(Timestamp::from_ms(wall.ms));
-        watermark.max(Timestamp::from_ms(slowest.unwrap_or_default()))
+        let checked_ms = if 2 * (self.reachable(now).count() + 1) > self.cluster.members().count() {
+            // A peer counts as reachable for some time after its last report. That lag must not
+            // enter the checked time, where it would last for a whole outage.
+            let aged = |peer: &PeerReports| {
+                let age_ms = now - peer.received_at;
+                peer.latest.report.wall_ms.saturating_add(age_ms)
+            };
+            self.reachable(now).map(aged).fold(wall.ms, u64::min)
+        } else {
+            let advanced_ms = self.checked_time.map_or(0, |(ms, at)| ms + (now - at));
+            // A node that has started empty knows a stable watermark only from its copy.
+            advanced_ms.max(watermark.max(self.gc_horizon()).ms().min(wall.ms))
+        };
+        self.checked_time = (checked_ms > 0).then_some((checked_ms, now));
+        watermark.max(Timestamp::from_ms(checked_ms.min(slowest_ms)))
     }
 }

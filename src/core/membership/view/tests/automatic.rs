@@ -44,7 +44,7 @@ fn forgets_by_age(node: &mut Membership, now: Millis) -> Vec<Address> {
 
 /// Returns the members that `node` forgets at `now` because of the tombstone limit.
 fn forgets_at_limit(node: &mut Membership, over_limit_ms: Millis, now: Millis) -> Vec<Address> {
-    let decisions = decisions(&node.forget_longest_down(over_limit_ms, now, now));
+    let decisions = decisions(&node.forget_down_members(over_limit_ms, now, now));
     assert!(
         decisions
             .iter()
@@ -57,7 +57,7 @@ fn forgets_at_limit(node: &mut Membership, over_limit_ms: Millis, now: Millis) -
 /// In the second case, `node` must log `blocker` as the reason.
 fn assert_blocked(node: &mut Membership, blocker: ForgetBlocker) {
     let now = 10 * FORGET_AFTER_MS;
-    let effects = node.forget_longest_down(now, now, now);
+    let effects = node.forget_down_members(now, now, now);
     assert_eq!(events(&effects), [MembershipEvent::ForgetBlocked(blocker)]);
     assert_eq!(forgets_by_age(node, now), []);
 }
@@ -132,7 +132,7 @@ fn a_node_waits_five_seconds_longer_for_each_lower_address_that_is_up() {
 }
 
 #[test]
-fn at_the_tombstone_limit_members_are_forgotten_one_at_a_time_longest_downtime_first() {
+fn at_the_tombstone_limit_all_members_that_are_down_are_forgotten_together() {
     let mut node = after_outage(&[2, 3, 4, 5], &[2]);
     cut_off(&mut node, &[2], 20_000);
     run(&mut node, 40_000);
@@ -140,9 +140,7 @@ fn at_the_tombstone_limit_members_are_forgotten_one_at_a_time_longest_downtime_f
         meet(&mut node, number, 2_000, 40_000);
     }
     assert_eq!(forgets_at_limit(&mut node, 4_999, 40_000), []);
-    assert_eq!(forgets_at_limit(&mut node, 5_000, 40_000), view(&[3]));
-    assert_eq!(forgets_at_limit(&mut node, 60_000, 44_999), []);
-    assert_eq!(forgets_at_limit(&mut node, 60_000, 45_000), view(&[2]));
+    assert_eq!(forgets_at_limit(&mut node, 5_000, 40_000), view(&[2, 3]));
 }
 
 #[test]
@@ -153,4 +151,27 @@ fn at_the_tombstone_limit_a_member_still_gets_five_seconds_to_restart() {
     merge(&mut node, identity(2, 2_000), &theirs, 20_000, 20_000);
     assert_eq!(forgets_at_limit(&mut node, 60_000, 24_999), []);
     assert_eq!(forgets_at_limit(&mut node, 60_000, 25_000), view(&[3]));
+}
+
+#[test]
+fn a_member_is_away_until_it_returns_moves_or_is_forgotten_by_an_operator() {
+    let endings: [fn(&mut Membership); 3] = [
+        |node| drop(meet(node, 2, 2 * OVERDUE, OVERDUE)),
+        |node| {
+            node.previous_identity = Some((Member::new(address(2)), generation(1_000)));
+            (node.cluster).record_generation(Member::new(address(1)), generation(2 * OVERDUE));
+            node.check_address_change(OVERDUE, 2 * OVERDUE);
+        },
+        // The operator's node has a slow clock.
+        |node| drop(node.forget(address(2), OVERDUE, 1)),
+    ];
+    for end in endings {
+        let mut node = after_outage(&[2, 3], &[3]);
+        forgets_by_age(&mut node, OVERDUE);
+        let mut elsewhere = node.cluster().clone();
+        assert!(elsewhere.away_members().eq([Member::new(address(2))]));
+        end(&mut node);
+        elsewhere.merge(node.cluster());
+        assert_eq!(elsewhere.away_members().count(), 0);
+    }
 }

@@ -170,3 +170,66 @@ fn a_node_that_has_moved_replaces_its_old_address_in_the_map_once() {
     assert_eq!(shards, [Some(S1), None]);
     assert_eq!(node.check_address_change(2, 1_001), []);
 }
+
+/// Returns node 1, which has heard that the nodes in `agreeing` share its initial map.
+fn hearing(map: &ShardMap, agreeing: &[u8]) -> Membership {
+    let mut node = node(4);
+    for number in agreeing {
+        let from = identity(*number, 1_000);
+        let theirs = ClusterState::new(from.member, from.generation, &[], map.clone());
+        merge(&mut node, from, &theirs, 0, 0);
+    }
+    node
+}
+
+#[test]
+fn the_initial_map_is_confirmed_by_all_its_nodes_or_by_most_after_the_start() {
+    let map = initial(&[1, 2, 3, 4], 2);
+    for (agreeing, has_started, is_confirmed) in [
+        (&[2][..], true, false),
+        (&[2, 3], false, false),
+        (&[2, 3], true, true),
+        (&[2, 3, 4], false, true),
+    ] {
+        let mut node = hearing(&map, agreeing);
+        node.set_bootstrapped(has_started);
+        assert!(activations(&node.tick(1)).is_empty(), "no owner changes");
+        assert_eq!(node.topology().map.id().confirms(&map.id()), is_confirmed);
+    }
+}
+
+#[test]
+fn a_confirmed_map_beats_the_map_of_any_newcomer() {
+    let map = initial(&[1, 2, 3, 4], 2);
+    let confirmed = map.confirmed().unwrap();
+    for replacement in 5..15 {
+        let derived = initial(&[1, 2, 4, replacement], 2);
+        let mut node = hearing(&map, &[2, 3, 4]);
+        learn_active(&mut node, &derived);
+        assert_eq!(node.cluster().newest_map(), &confirmed);
+        let mut newcomer = hearing(&derived, &[2]);
+        assert_eq!(
+            activations(&learn_active(&mut newcomer, &confirmed)),
+            [true]
+        );
+    }
+}
+
+#[test]
+fn a_shard_without_a_live_owner_cannot_move_until_an_operator_has_forgotten_them_all() {
+    let mut node = sharded();
+    for number in [3, 5, 6] {
+        link(&mut node, number, Contact::Steady, 0);
+    }
+    run(&mut node, 20_000);
+    node.set_bootstrapped(true);
+    assert_eq!(reshard(&mut node, 2), MapOutcome::ShardDown(S1));
+    node.forget_down_members(20_000, 20_000, 20_000);
+    for away in [2, 4] {
+        assert!(node.cluster().is_away(Member::new(address(away))));
+        assert_eq!(reshard(&mut node, 2), MapOutcome::ShardDown(S1));
+        assert_eq!(add(&mut node, 5, S1), MapOutcome::ShardDown(S1));
+        node.forget(address(away), 20_000, 20_000);
+    }
+    assert!(matches!(reshard(&mut node, 2), MapOutcome::Created(_)));
+}

@@ -136,7 +136,8 @@ fn a_settling_link_is_awaited_but_not_for_ever() {
 #[test]
 fn the_wait_for_a_peer_that_falls_silent_counts_from_then() {
     let mut one = Restarted::among(&[2]);
-    one.hear(&mut peer_with_a_write(), 50_000);
+    one.hear(&mut Node::empty(2, &[1]), 50_000);
+    one.link(2, Contact::Settling);
     assert_eq!(one.status(50_000), awaiting(&[2]));
     one.link(2, Contact::Absent);
     assert_eq!(one.status(59_999), awaiting(&[2]));
@@ -183,4 +184,14 @@ fn a_node_that_has_caught_up_stays_so() {
     one.hear(&mut peer, 30);
     one.link(2, Contact::OtherSecret);
     assert_eq!(one.status(30), CatchUpStatus::CaughtUp);
+}
+
+#[test]
+fn a_silent_peer_with_missing_writes_is_awaited_until_another_owner_is_matched() {
+    let mut one = Restarted::among(&[2, 3]);
+    one.hear(&mut peer_with_a_write(), 20);
+    one.link(2, Contact::Absent);
+    assert_eq!(one.status(600_000), awaiting(&[2]));
+    one.hear(&mut Node::empty(3, &[1, 2]), 600_000);
+    assert_eq!(one.status(600_000), CatchUpStatus::CaughtUp);
 }

@@ -27,8 +27,43 @@ fn a_value_is_removed_only_when_the_clocks_of_a_reachable_majority_have_passed_i
     );
     assert_eq!(
         node.replica.tick(90, unconfirmed).expire_upto,
-        Timestamp::ZERO
+        Timestamp::from_ms(90),
+        "only the monotonic clock counts"
     );
+}
+
+#[test]
+fn without_a_majority_removal_never_passes_the_wall_clock() {
+    let mut node = Node::empty(1, &[2, 3]);
+    node.receive_heartbeat(&Node::empty(2, &[1, 3]), 30);
+    node.tick(30);
+    for (now, wall_ms, expected_ms) in [(500, 500, 500), (600, 100, 100), (700, DAY_MS, 700)] {
+        assert_eq!(
+            node.replica.tick(now, wall(wall_ms)).expire_upto.ms(),
+            expected_ms
+        );
+    }
+}
+
+#[test]
+fn the_age_of_the_last_report_does_not_delay_removal_during_an_outage() {
+    let mut node = Node::empty(1, &[2, 3]);
+    node.receive_heartbeat(&Node::empty(2, &[1, 3]), 30);
+    let mut expire_upto_ms = |now| node.replica.tick(now, wall(now)).expire_upto.ms();
+    assert_eq!(expire_upto_ms(29 + CONFIG.silence_ms), 30, "the report");
+    assert_eq!(expire_upto_ms(60_000), 60_000);
+}
+
+#[test]
+fn a_restart_without_a_majority_continues_from_the_checked_time() {
+    let mut node = Node::empty(1, &[2, 3]);
+    node.receive_heartbeat(&Node::empty(2, &[1, 3]), 30);
+    node.tick(30);
+    node.tick(5_000);
+    let checkpoint = node.replica.checkpoint(ServingStatus::Serving, DAY_MS);
+    let run = (member(1), Generation::new(DAY_MS, 0));
+    let mut resumed = Replica::resume(&checkpoint, run, checkpoint.cluster.clone(), CONFIG, 0);
+    assert_eq!(resumed.tick(100, wall(DAY_MS)).expire_upto.ms(), 5_100);
 }
 
 #[test]

@@ -1,0 +1,38 @@
+// Parses a response into its status, JSON members, metadata token and error text.
+
+import { decode, memberTexts, parseObject, tokenOf } from "./json.js";
+
+/** @typedef {import("./event-stream.js").EventStream} EventStream */
+
+/** A response. */
+export class Answer {
+  /** @type {EventStream | undefined} The receiver must close it. */
+  stream;
+
+  /** @param {Response} response @param {string} text */
+  constructor(response, text) {
+    const members = parseObject(text);
+    this.status = response.status;
+    this.members = members ?? {};
+    this.texts = memberTexts(members ? text : "{}");
+    const metadata = this.texts.get("causal-metadata");
+    /** Is empty if the response has no metadata. */
+    this.token = metadata ? tokenOf(decode(metadata)) : "";
+    /** The body is not that of a node. */
+    this.isForeign = !this.token && !this.texts.has("error");
+    this.hasEcho = response.headers.has("Causal-Metadata");
+    this.reason = String(this.members.error ?? foreignReason(response));
+  }
+
+  get detail() {
+    if (this.members.detail) return String(this.members.detail);
+    const others = [...this.texts].filter(([name]) => name !== "error");
+    return others.map(([name, text]) => `${name}: ${text}`).join(", ");
+  }
+}
+
+/** @param {Response} response */
+function foreignReason(response) {
+  if (response.type === "opaqueredirect") return "a redirect, which is not followed";
+  return `${response.statusText} from a server that is not a causet node`.trim();
+}

@@ -1,0 +1,220 @@
+// One call at one node, with proof that the session's metadata arrived.
+//
+// A node that gets no metadata serves the request anyway, possibly with old data. A response
+// therefore counts only if each channel that the request relied on is proven:
+//
+// - The node echoes the `Causal-Metadata` header of a request, unless the metadata exceeds 8 KiB.
+// - A PUT cannot succeed without its body.
+// - In all other cases, a probe goes first. It has malformed content in the channel, which the node
+//   rejects with a known error only if the content arrives.
+//
+// A read can be repeated, so it hopes for the echo. A write does so only if the node's last
+// response had one.
+
+import { Failure, Rejected, harmless } from "./attempt-errors.js";
+
+/** @typedef {import("./answer.js").Answer} Answer */
+/** @typedef {import("./patience.js").Limits} Limits */
+/** @typedef {import("./peer.js").Message} Message */
+/** @typedef {import("./peer.js").Peer} Peer */
+/** @typedef {import("./route.js").Envelope} Envelope */
+/** @typedef {import("./route.js").Route} Route */
+
+/** No node accepts a longer key, whatever its settings. */
+const KEY_MAX_CHARS = 1024;
+/** JSON that is neither metadata nor a request body. */
+const MALFORMED = "0";
+/** Metadata that is not the version of any key, present or absent. */
+const NO_VERSION = '{"stamp":1,"clocks":{}}';
+
+/**
+ * @typedef {object} Operation A request without its metadata.
+ * @property {string} method
+ * @property {string} path
+ * @property {string} [fields] JSON members of the body, each followed by a comma.
+ * @property {boolean} [once] The operation must not be applied twice.
+ * @property {number} [replicas]
+ */
+
+/** @typedef {(added: Iterable<string>, covered?: string[]) => void} Learn */
+
+/** The session's tokens at the start of a call. Later ones are left out, so that merging ends. */
+export class Needed {
+  /** @param {Iterable<string>} tokens @param {Learn} tellSession */
+  constructor(tokens, tellSession) {
+    this.tokens = new Set(tokens);
+    this.tellSession = tellSession;
+  }
+
+  /** @param {string[]} covered @param {Answer} answer */
+  replace(covered, { token }) {
+    for (const old of covered) this.tokens.delete(old);
+    this.tokens.add(token);
+    this.tellSession([token], covered);
+  }
+}
+
+/**
+ * Returns an operation that changes nothing, with the same target and the same need of a grant.
+ * A write becomes a write with `method`, under a condition that never holds.
+ * @param {Operation} operation @param {string} method @returns {Operation}
+ */
+function dryRun(operation, method) {
+  if (operation.method === "GET") return operation;
+  const value = method === "PUT" ? '"value":null,' : "";
+  return { method, path: operation.path, fields: `${value}"if-unchanged":${NO_VERSION},` };
+}
+
+/** @param {Operation} operation @param {Envelope} envelope @returns {Message} */
+function messageOf({ method, path, fields = "", replicas }, { body: [token], header }) {
+  const body = fields || token ? `{${fields}"causal-metadata":${token ?? null}}` : "";
+  return { method, path, body, metadata: header.join(), replicas };
+}
+
+/** One attempt of a call at one node. */
+export class Attempt {
+  #node;
+  #route;
+  #limits;
+  #needed;
+
+  /** @param {Peer} node @param {Route} route @param {Limits} limits @param {Needed} needed */
+  constructor(node, route, limits, needed) {
+    this.#node = node;
+    this.#route = route;
+    this.#limits = limits;
+    this.#needed = needed;
+  }
+
+  /** @param {Operation} operation */
+  async run(operation) {
+    if (operation.once) await this.#node.checkConnection(this.#limits);
+    while (true) {
+      const envelope = this.#pack(operation);
+      if (envelope.body.length + envelope.header.length < this.#needed.tokens.size) {
+        await harmless(this.#merge(operation));
+      } else {
+        const answer = await this.#exchange(operation, envelope);
+        if (answer) return answer;
+      }
+    }
+  }
+
+  /** @param {Operation} operation */
+  #pack({ method, fields }) {
+    if (fields && !this.#route.carriesBody(method)) throw this.#route.obstacle(method);
+    return this.#route.pack(method, this.#needed.tokens);
+  }
+
+  /**
+   * Replaces several tokens by one: the metadata of a response covers every token of its request.
+   * @param {Operation} operation
+   */
+  async #merge(operation) {
+    try {
+      // A PUT is safe even if a proxy drops its body, but a full store takes only a DELETE.
+      await this.#mergeBy(dryRun(operation, "PUT"));
+    } catch (error) {
+      const isFull = error instanceof Rejected && error.answer.status === 507;
+      if (!isFull || operation.method !== "DELETE") throw error;
+      await this.#mergeBy(dryRun(operation, "DELETE"));
+    }
+  }
+
+  /** @param {Operation} operation */
+  async #mergeBy(operation) {
+    const envelope = this.#pack(operation);
+    if (envelope.body.length + envelope.header.length < 2) {
+      throw this.#route.obstacle(operation.method);
+    }
+    await this.#exchange(operation, envelope);
+  }
+
+  /**
+   * Returns null if nothing was applied, and more is now known about the route.
+   * @param {Operation} operation @param {Envelope} envelope
+   */
+  async #exchange(operation, envelope) {
+    try {
+      return await this.#probeAndSend(operation, envelope);
+    } catch (error) {
+      if (!(error instanceof Rejected) || envelope.header.length === 0) throw error;
+      const { status, isForeign } = error.answer;
+      if (status !== 431 && status !== 494 && !(status === 400 && isForeign)) throw error;
+      this.#route.headerRejected(envelope, status);
+      return null;
+    }
+  }
+
+  /** @param {Operation} operation @param {Envelope} envelope */
+  async #probeAndSend(operation, envelope) {
+    const message = messageOf(operation, envelope);
+    if (message.body && message.method !== "PUT" && !(await this.#bodyArrives(operation))) {
+      this.#route.bodiless.push(message.method);
+      return null;
+    }
+    const isRead = message.method === "GET";
+    const needsEcho = Boolean(message.metadata) && (this.#node.echoes ?? isRead);
+    if (message.metadata && !needsEcho && !(await this.#headerArrives(message))) {
+      this.#route.headerRemoved();
+      return null;
+    }
+    const answer = await this.#send(message);
+    if (message.metadata) this.#node.echoes = answer.hasEcho;
+    if (!needsEcho || answer.hasEcho) {
+      this.#needed.replace([...envelope.body, ...envelope.header], answer);
+    } else if (!isRead && answer.status < 300) {
+      // The write cannot be undone, but the session keeps the tokens of the header.
+      this.#needed.replace(envelope.body, answer);
+    } else {
+      return null;
+    }
+    return answer;
+  }
+
+  /** @param {Message} message */
+  #headerArrives({ method, path, metadata }) {
+    // A PUT without a value needs the grant to write, and cannot write.
+    const kind = method === "GET" ? { method } : { method: "PUT", body: "{}" };
+    const probe = { ...kind, path, metadata: `${metadata},${MALFORMED}` };
+    return this.#arrives(probe, "causal-metadata is malformed");
+  }
+
+  /** @param {Operation} operation A GET or DELETE. */
+  async #bodyArrives({ method, path, fields }) {
+    // Without its body, the probe would be a valid DELETE, so it names a key that cannot exist.
+    const suffix = method === "DELETE" ? "-".repeat(KEY_MAX_CHARS) : "";
+    const probe = { method, path: path + suffix, body: MALFORMED };
+    try {
+      return await this.#arrives(probe, "Request body is not a JSON object");
+    } catch (error) {
+      // Some proxies reject a body that others would drop.
+      if (error instanceof Rejected && this.#route.prefersBody && !fields) return false;
+      throw error;
+    }
+  }
+
+  /** @param {Message} probe @param {string} expectedError */
+  async #arrives(probe, expectedError) {
+    try {
+      await harmless(this.#send(probe));
+      return false;
+    } catch (error) {
+      if (!(error instanceof Rejected)) throw error;
+      if (error.answer.status !== 400 || error.answer.isForeign) throw error;
+      return error.answer.reason === expectedError;
+    }
+  }
+
+  /** @param {Message} message */
+  async #send(message) {
+    try {
+      const answer = await this.#node.ask(message, this.#limits);
+      if (!answer.token) throw new Rejected(answer);
+      return answer;
+    } catch (error) {
+      if (error instanceof Failure) this.#route.failed(error);
+      throw error;
+    }
+  }
+}

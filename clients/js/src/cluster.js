@@ -1,0 +1,147 @@
+// Failover: one call at all nodes, in order of their health, until the deadline.
+
+import { TokenSource } from "./access-tokens.js";
+import { Attempt } from "./attempt.js";
+import { Failure } from "./attempt-errors.js";
+import { Failures } from "./failures.js";
+import { Peer } from "./peer.js";
+import { Route } from "./route.js";
+import { now, sleep } from "./time.js";
+import { Transport } from "./transport.js";
+
+/** @typedef {import("./attempt.js").Needed} Needed */
+/** @typedef {import("./attempt.js").Operation} Operation */
+/** @typedef {import("./patience.js").Limits} Limits */
+
+/** An attempt is abandoned after this silence. It doubles whenever all nodes have timed out. */
+export const SILENCE = 2;
+/** No retry starts this close to the deadline: it would only leave a write in doubt. */
+const RETRY_MARGIN = 0.05;
+/** A node that has failed is tried last for this long. */
+export const REST = 30;
+/** The pause before all nodes are tried again. It doubles each time. */
+export const PAUSE = 0.05;
+export const PAUSE_MAX = 1;
+
+/**
+ * Returns the URL of a node, without a final slash.
+ * @param {string | URL} address @param {boolean} needsScheme
+ */
+function baseUrl(address, needsScheme) {
+  const text = String(address).trim();
+  if (/^[^/]*(\/\/[^/]*)?@|causet_\w{32}/.test(text)) {
+    throw new TypeError("a node's address has a user name or a token; give the token separately");
+  }
+  const url = /^[^/]+:\d+(\/|$)/.test(text) ? `http://${text}` : text;
+  // A forgotten scheme must not mean plaintext.
+  if (needsScheme && url !== text) {
+    throw new TypeError(`a CA file was given, but ${text} has no scheme; write https://${text}`);
+  }
+  try {
+    if (/^https?:\/\/[^/?#][^?#]*$/i.test(url)) return new URL(url).href.replace(/\/+$/, "");
+  } catch {
+    // The error below says more than that of `URL`.
+  }
+  const expected = "HOST:PORT, or an http or https URL without a query";
+  throw new TypeError(`a node is ${expected}, not ${JSON.stringify(text)}`);
+}
+
+/** Asks one node after another until one serves the call. */
+export class Cluster {
+  #nodes;
+  #transport;
+
+  /**
+   * @param {Iterable<string | URL>} addresses
+   * @param {import("../causet.js").SessionOptions} options
+   */
+  constructor(addresses, options) {
+    const { token, deadline = 10, caFile } = options;
+    const tokens = new TokenSource(token);
+    const urls = new Set(Array.from(addresses, (address) => baseUrl(address, Boolean(caFile))));
+    this.#transport = new Transport(options, [...urls].some((url) => url.startsWith("https:")));
+    this.#nodes = Array.from(urls, (url) => new Peer(url, tokens, this.#transport));
+    this.deadline = deadline;
+    if (urls.size === 0) throw new TypeError("a session needs at least one node");
+    if (typeof deadline !== "number" || !(deadline > 0)) {
+      throw new RangeError(`deadline is a number of seconds above 0, not ${deadline}`);
+    }
+  }
+
+  /** @param {Operation} operation @param {Needed} needed @param {AbortSignal} [signal] */
+  ask(operation, needed, signal) {
+    return this.run(
+      operation,
+      (node, route, limits) => new Attempt(node, route, limits, needed).run(operation),
+      { signal },
+    );
+  }
+
+  /**
+   * Returns the result of the first attempt that succeeds.
+   * @template T
+   * @param {Operation} operation
+   * @param {(node: Peer, route: Route, limits: Limits) => Promise<T>} attempt
+   * @param {{signal?: AbortSignal, last?: Peer}} options `last` follows the other healthy nodes.
+   */
+  async run(operation, attempt, { signal, last }) {
+    signal?.throwIfAborted();
+    const deadline = now() + this.deadline;
+    const lastStart = deadline - Math.min(RETRY_MARGIN, this.deadline / 2);
+    const failures = new Failures(operation, this.#nodes);
+    const routes = this.#nodes.map(() => new Route(this.#transport));
+    for await (const node of this.#turns(lastStart, signal, last)) {
+      if (failures.excluded.has(node)) continue;
+      const step = SILENCE * 2 ** Math.min(Math.floor(failures.timeouts / this.#nodes.length), 8);
+      const limits = { step, deadline, hasAlternative: failures.hasUntriedBesides(node), signal };
+      try {
+        const result = await attempt(node, routes[this.#nodes.indexOf(node)], limits);
+        node.restsUntil = 0;
+        // A denial counts only now: a request that all nodes deny must not change their order.
+        for (const denier of failures.denials.keys()) denier.restsUntil = now() + REST;
+        return result;
+      } catch (error) {
+        signal?.throwIfAborted();
+        if (error instanceof Failure) {
+          failures.record(node, error, now() >= deadline - RETRY_MARGIN);
+        } else {
+          // A node that refuses the request itself has not failed.
+          node.restsUntil = 0;
+          failures.exclude(node, error);
+        }
+      }
+      if (!failures.denials.has(node)) node.restsUntil = now() + REST;
+      if (failures.isFinal) break;
+    }
+    throw failures.error();
+  }
+
+  /**
+   * Returns the nodes in the user's order, with those that have failed lately at the end.
+   * @param {Peer} [last]
+   */
+  inOrder(last) {
+    const time = now();
+    const rank = (/** @type {Peer} */ node) => Math.max(node.restsUntil, time);
+    const byRank = (/** @type {Peer} */ a, /** @type {Peer} */ b) =>
+      rank(a) - rank(b) || Number(a === last) - Number(b === last);
+    return [...this.#nodes].sort(byRank);
+  }
+
+  /**
+   * Yields all nodes, again and again, until the time is over.
+   * @param {number} end @param {AbortSignal} [signal] @param {Peer} [last]
+   */
+  async *#turns(end, signal, last) {
+    for (let pause = PAUSE; ; pause = Math.min(2 * pause, PAUSE_MAX)) {
+      const order = this.inOrder(last);
+      // This call finds out whether the node works again. Other calls avoid it meanwhile.
+      if (order[0].restsUntil) order[0].restsUntil = now() + REST;
+      for (const node of order) {
+        if (now() >= end) return;
+        yield node;
+      }
+      await sleep(Math.min(pause, end - now()), signal);
+    }
+  }
+}

@@ -1,0 +1,78 @@
+// The errors that a program can catch. Each says whether a write may have happened.
+
+/** @typedef {import("../causet.js").Entry} Entry */
+/** @typedef {import("../causet.js").Happened} Happened */
+
+// The names are spelled out because a minifier renames classes.
+
+export class CausetError extends Error {
+  name = "CausetError";
+
+  /**
+   * @param {string} message
+   * @param {{status?: number | null, detail?: string, happened?: Happened}} facts
+   */
+  constructor(message, { status = null, detail = "", happened = "no" } = {}) {
+    super(message);
+    this.status = status;
+    this.detail = detail;
+    this.happened = happened;
+  }
+}
+
+export class KeyChanged extends CausetError {
+  name = "KeyChanged";
+
+  /** @param {string} key @param {Entry | null} entry @param {string} version */
+  constructor(key, entry, version) {
+    super(`${JSON.stringify(key)} has changed`, { status: 409 });
+    this.key = key;
+    this.entry = entry;
+    this.version = version;
+  }
+}
+
+export class Refused extends CausetError {
+  name = "Refused";
+
+  /**
+   * @param {string} asked
+   * @param {string} reason
+   * @param {{status: number, detail: string, happened: Happened}} facts
+   */
+  constructor(asked, reason, facts) {
+    const detail = facts.detail && ` (${facts.detail})`;
+    const doubt = earlierAttempt(facts.happened);
+    // A browser gives a redirect the status 0.
+    const said = facts.status ? `${facts.status} ${reason}` : reason;
+    super(`${asked} was refused: ${said}${detail}${doubt}`, facts);
+    this.reason = reason;
+  }
+}
+
+export class Denied extends Refused {
+  name = "Denied";
+}
+
+export class TlsError extends CausetError {
+  name = "TlsError";
+}
+
+export class Unavailable extends CausetError {
+  name = "Unavailable";
+}
+
+export class Undecodable extends CausetError {
+  name = "Undecodable";
+
+  /** @param {string} key @param {string} reason */
+  constructor(key, reason) {
+    super(`the value of ${JSON.stringify(key)} cannot be decoded: ${reason}`);
+    this.key = key;
+  }
+}
+
+/** @param {Happened} happened */
+export function earlierAttempt(happened) {
+  return happened === "no" ? "" : "; an earlier attempt may have been done";
+}

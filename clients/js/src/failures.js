@@ -1,0 +1,136 @@
+// Collects the failed attempts of one call, and chooses the error that the program sees.
+
+import { HandshakeFailed, Rejected, Undeliverable } from "./attempt-errors.js";
+import { Denied, Refused, TlsError, Unavailable, earlierAttempt } from "./errors.js";
+
+/** @typedef {import("../causet.js").Happened} Happened */
+/** @typedef {import("./answer.js").Answer} Answer */
+/** @typedef {import("./attempt.js").Operation} Operation */
+/** @typedef {import("./attempt-errors.js").Failure} Failure */
+/** @typedef {import("./peer.js").Peer} Peer */
+
+const OUTCOMES = {
+  no: "was not done",
+  maybe: "may have been done",
+  yes: "was done, but its answer is lost",
+};
+
+/** The failed attempts of one call. They decide which nodes are left, and which error ends it. */
+export class Failures {
+  #operation;
+  #nodes;
+  /** @type {Happened} */
+  #happened = "no";
+  /** @type {Map<Peer, string>} The last outcome at each node that was tried. */
+  #said = new Map();
+  /** @type {Map<Peer, {answer: Answer, said: string}>} The last passing error of each node. */
+  #responses = new Map();
+  /** @type {Answer | undefined} */
+  #full;
+  /** @type {string | undefined} */
+  #handshake;
+  /** @type {Map<Peer, Answer>} */
+  denials = new Map();
+  /** @type {Set<Peer>} The nodes that the call need not try again. */
+  excluded = new Set();
+  timeouts = 0;
+
+  /** @param {Operation} operation @param {Peer[]} nodes */
+  constructor(operation, nodes) {
+    this.#operation = operation;
+    this.#nodes = nodes;
+  }
+
+  get isFinal() {
+    return this.#isInDoubt || this.excluded.size === this.#nodes.length || this.#blamesCredentials;
+  }
+
+  /** @param {Peer} node */
+  hasUntriedBesides(node) {
+    return this.#nodes.some((other) => other !== node && !this.#said.has(other));
+  }
+
+  /**
+   * Records a failure that another attempt may not have.
+   * @param {Peer} node @param {Failure} failure @param {boolean} isLate The deadline has passed.
+   */
+  record(node, { message, answer, happened, isTimeout }, isLate) {
+    this.#suspect(happened);
+    if (isTimeout) this.timeouts++;
+    if (answer) {
+      this.#responses.set(node, { answer, said: message });
+      this.#said.set(node, message);
+    } else if (!isLate || !this.#said.has(node)) {
+      // An attempt that the deadline cut short says nothing new about the node.
+      const earlier = this.#responses.get(node);
+      this.#said.set(node, earlier ? `${earlier.said}, then ${message}` : message);
+    }
+  }
+
+  /**
+   * Records that the call need not try this node again. Throws if no other node could do better.
+   * @param {Peer} node @param {unknown} reason
+   */
+  exclude(node, reason) {
+    if (reason instanceof Rejected) this.#recordRejection(node, reason.answer);
+    else if (reason instanceof HandshakeFailed) {
+      this.#handshake ??= `no TLS connection to ${node.url}: ${reason.message}`;
+    } else if (!(reason instanceof Undeliverable)) throw reason;
+    this.excluded.add(node);
+    this.#responses.delete(node);
+    this.#said.set(node, reason.message);
+  }
+
+  /** Returns the error of a call that no node has served. */
+  error() {
+    const happened = this.#happened;
+    const answers = [...this.#responses.values()].map(({ answer }) => answer);
+    const refusal = this.#full ?? answers.find(({ status }) => status === 429);
+    if (refusal && !this.#isInDoubt) return this.#refused(refusal);
+    if (this.#blamesCredentials && !this.#isInDoubt) {
+      const [denial] = this.denials.values();
+      if (denial) return this.#refused(denial, Denied);
+      return new TlsError(this.#handshake + earlierAttempt(happened), { happened });
+    }
+    const said = [...this.#said].map(([node, text]) => `${node.url}: ${text}`).join(", ");
+    const facts = { status: answers[0]?.status, detail: answers[0]?.detail, happened };
+    return new Unavailable(`${this.#asked} ${OUTCOMES[happened]}: ${said}`, facts);
+  }
+
+  get #asked() {
+    return `${this.#operation.method} ${this.#operation.path}`;
+  }
+
+  get #isInDoubt() {
+    return Boolean(this.#operation.once) && this.#happened !== "no";
+  }
+
+  /**
+   * True if a node has rejected the credentials, and no other node has shown that it might accept
+   * them. The call then ends without waiting for nodes that are down.
+   */
+  get #blamesCredentials() {
+    const isRejected = this.denials.size > 0 || this.#handshake !== undefined;
+    return isRejected && this.#said.size === this.#nodes.length && this.#responses.size === 0;
+  }
+
+  /** @param {Happened} happened */
+  #suspect(happened) {
+    const isWrite = this.#operation.method !== "GET";
+    if (isWrite && happened !== "no" && this.#happened !== "yes") this.#happened = happened;
+  }
+
+  /** @param {Peer} node @param {Answer} answer */
+  #recordRejection(node, answer) {
+    // A success without metadata may be the response of a node, damaged on its way.
+    if (answer.status >= 200 && answer.status < 300) this.#suspect("maybe");
+    if ([401, 403].includes(answer.status) && !answer.isForeign) this.denials.set(node, answer);
+    else if (answer.status === 507) this.#full ??= answer;
+    else throw this.#refused(answer);
+  }
+
+  /** @param {Answer} answer */
+  #refused({ status, reason, detail }, Kind = Refused) {
+    return new Kind(this.#asked, reason, { status, detail, happened: this.#happened });
+  }
+}

@@ -1,0 +1,20 @@
+// The JavaScript client of causet, a causally consistent, replicated key-value store.
+//
+// It has no dependencies, and runs in browsers and Node.js 20. causet.d.ts documents the
+// interface. A call passes through these modules:
+//
+//   session, watch     the interface
+//   cluster            one call at all nodes
+//   attempt            one call at one node, with proof that metadata arrived
+//   peer               one request to one node
+//   transport          `fetch`, or the modules of Node.js
+//
+// "Token" alone means a metadata token: the JSON text of one `causal-metadata`. All times are in
+// seconds.
+//
+// SPDX-License-Identifier: MIT OR Apache-2.0
+
+export { CausetError, Denied, KeyChanged, Refused } from "./errors.js";
+export { TlsError, Unavailable, Undecodable } from "./errors.js";
+export { RawJson } from "./json.js";
+export { ABSENT, Session } from "./session.js";

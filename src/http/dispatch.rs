@@ -1,0 +1,184 @@
+//! The route table, which gives each [`Route`] its handler.
+//!
+//! The table matches the raw path. actix-web's router is not used, because it matches the
+//! percent-decoded path, and the contract's paths are literal: `/%76iew` is not `/view`.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use actix_web::HttpResponse;
+use actix_web::dev::{RequestHead, ServiceRequest, fn_service};
+use actix_web::http::Method;
+use actix_web::http::header::HeaderValue;
+use actix_web::web::ServiceConfig;
+
+use super::error::ApiError;
+use super::handler_wrapper::{BodyKind, HandlerWrapper, RouteService};
+use super::handlers::{console, keys, list, operator, peer, readiness, shard, view, watch};
+use super::request::Request;
+use super::route::Route;
+use super::state::{SharedState, Worker};
+use crate::service::Router;
+use crate::transport::Call;
+
+/// Registers all routes of a node on an actix-web application.
+pub fn configure(config: &mut ServiceConfig, router: Router, shared: SharedState) {
+    let router = Cell::new(Some(router));
+    configure_lazily(config, move || router.take(), shared);
+}
+
+/// Like [`configure`], for a node that may not have started yet. Each request calls `new_router`,
+/// until that returns a router.
+pub(crate) fn configure_lazily(
+    config: &mut ServiceConfig,
+    new_router: impl Fn() -> Option<Router> + 'static,
+    shared: SharedState,
+) {
+    let worker = Rc::new(Worker::new(new_router, shared));
+    let served = Route::ALL.map(|route| (Guard::new(route, Some(route.methods())), handler(route)));
+    let paths = Route::ALL.chunk_by(|a, b| a.pattern() == b.pattern());
+    // For every request but a browser's, `/` is an unknown path.
+    let paths = paths.filter(|routes| routes[0] != Route::Console);
+    let refused = paths.map(|routes| (Guard::new(routes[0], None), wrong_method(routes)));
+    let table: Rc<[_]> = served.into_iter().chain(refused).collect();
+    let unknown_path =
+        HandlerWrapper::new(None, "other".into(), BodyKind::Ignored).around(no_such_route);
+    config.default_service(fn_service(move |request: ServiceRequest| {
+        let entry = table
+            .iter()
+            .find(|(guard, _)| guard.matches(request.head()));
+        let service = entry.map_or(&unknown_path, |(_, service)| service);
+        service(request, worker.clone())
+    }));
+}
+
+fn handler(route: Route) -> RouteService {
+    let body = match route {
+        Route::Peer(Call::Forward) => BodyKind::Forwarded,
+        Route::Peer(_) => BodyKind::Peer,
+        _ => BodyKind::Client,
+    };
+    let wrapper = HandlerWrapper::new(Some(route), route.label(), body);
+    match route {
+        Route::ReadKey => wrapper.around(keys::read),
+        Route::WriteKey => wrapper.around(keys::write),
+        Route::Peer(call) => {
+            wrapper.around(async move |request: &Request<'_>| peer::call(request, call).await)
+        }
+        Route::ListKeys => wrapper.around(list::list),
+        Route::Watch => wrapper.around(watch::watch),
+        Route::ReadView => wrapper.around(view::read),
+        Route::AddToView => wrapper.around(view::add),
+        Route::RemoveFromView => wrapper.around(view::remove),
+        Route::Health => wrapper.around(operator::health),
+        Route::Ready => wrapper.around(readiness::ready),
+        Route::Metrics => wrapper.around(operator::metrics),
+        Route::Digest => wrapper.around(operator::digest),
+        Route::Export => wrapper.around(operator::export),
+        Route::Survey => wrapper.around(operator::survey),
+        Route::ShardIds => wrapper.around(shard::ids),
+        Route::OwnShard => wrapper.around(shard::own_shard),
+        Route::ShardStatus => wrapper.around(shard::status),
+        Route::Reshard => wrapper.around(shard::reshard),
+        Route::ShardMembers => wrapper.around(shard::members),
+        Route::KeyCount => wrapper.around(shard::key_count),
+        Route::AddMember => wrapper.around(shard::add_member),
+        Route::Status => wrapper.around(operator::status),
+        Route::Console => wrapper.around(console::page),
+        Route::ConsoleFile => wrapper.around(console::file),
+        Route::OpenApi => wrapper.around(console::openapi),
+    }
+}
+
+/// Returns the handler for all other methods on the path that `routes` share.
+fn wrong_method(routes: &[Route]) -> RouteService {
+    let methods = routes.iter().flat_map(|route| route.methods());
+    let methods: Vec<&str> = methods.map(Method::as_str).collect();
+    let allow = HeaderValue::try_from(methods.join(", ")).expect("method names are ASCII");
+    let error = match routes[0] {
+        // The routes for the other methods on `/kvs` need a key in the path.
+        Route::ListKeys => ApiError::NoSuchRoute,
+        _ => ApiError::MethodNotAllowed { allow },
+    };
+    let wrapper = HandlerWrapper::new(None, routes[0].label(), BodyKind::Client);
+    wrapper.around(async move |_: &Request<'_>| Err(error.clone()))
+}
+
+async fn no_such_route(_: &Request<'_>) -> Result<HttpResponse, ApiError> {
+    Err(ApiError::NoSuchRoute)
+}
+
+/// Selects the requests for the path of a route.
+struct Guard {
+    pattern: PathPattern,
+    /// `None` stands for any method.
+    methods: Option<&'static [Method]>,
+    needs_html: bool,
+}
+
+impl Guard {
+    fn new(route: Route, methods: Option<&'static [Method]>) -> Self {
+        Self {
+            pattern: PathPattern::new(&route.pattern()),
+            methods,
+            needs_html: route == Route::Console,
+        }
+    }
+
+    fn matches(&self, head: &RequestHead) -> bool {
+        self.methods.is_none_or(|it| it.contains(&head.method))
+            && self.pattern.matches(head.uri.path())
+            && (!self.needs_html || console::accepts_html(&head.headers))
+    }
+}
+
+/// A parsed [`Route::pattern`]. Each variant holds the part before the parameter.
+enum PathPattern {
+    Exact(String),
+    /// A key follows, which cannot be empty.
+    Key(String),
+    /// An ID follows. The handler treats an empty one like any other unknown ID.
+    Id(String),
+}
+
+impl PathPattern {
+    fn new(pattern: &str) -> Self {
+        match pattern.split_once('{') {
+            None => Self::Exact(pattern.to_owned()),
+            Some((start, "key}")) => Self::Key(start.to_owned()),
+            Some((start, _)) => Self::Id(start.to_owned()),
+        }
+    }
+
+    fn matches(&self, path: &str) -> bool {
+        let segment = |start: &str| path.strip_prefix(start).filter(|it| !it.contains('/'));
+        match self {
+            Self::Exact(whole) => path == whole,
+            Self::Key(start) => segment(start).is_some_and(|key| !key.is_empty()),
+            Self::Id(start) => segment(start).is_some(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_exactly_one_non_empty_segment() {
+        let pattern = PathPattern::new(&Route::ReadKey.pattern());
+        assert!(pattern.matches("/kvs/a%2Fb"));
+        for path in ["/kvs", "/kvs/", "/kvs/a/b", "/kvs/a/", "/%6Bvs/a", "/", ""] {
+            assert!(!pattern.matches(path), "{path}");
+        }
+    }
+
+    /// Otherwise a 405 would list only some of the path's methods.
+    #[test]
+    fn the_routes_of_one_path_are_adjacent() {
+        let mut patterns = Vec::from(Route::ALL.map(Route::pattern));
+        patterns.dedup();
+        let distinct = std::collections::BTreeSet::from_iter(&patterns);
+        assert_eq!(patterns.len(), distinct.len());
+    }
+}

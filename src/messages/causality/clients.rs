@@ -1,0 +1,293 @@
+//! A client's request to the `Causality` actor, and the possible responses.
+
+use std::sync::Arc;
+
+use crate::core::causality::metadata::Metadata;
+use crate::core::causality::write::{Dependencies, Value, Version};
+use crate::core::id::timestamp::Timestamp;
+use crate::core::id::writer::ShardRange;
+use crate::core::id::{Key, ShardId};
+use crate::core::replication::replica::{Admission, AdmitError, RequestScope};
+use crate::core::store::{ListQuery, ListResult};
+use crate::core::watch::{Cursor, FeedId, ResetReason, WatchQuery};
+use crate::core::wire::forward::Wait;
+use crate::messages::mailbox::Reply;
+
+/// Service → `Causality`: a client's request. Either `Causality` or `Store` sends the one response.
+/// `Causality` skips the request if the client has already disconnected.
+#[derive(Debug)]
+pub struct ClientRequest {
+    /// The operation that the client requests.
+    pub operation: Operation,
+    /// The client's causal metadata: the writes that the request depends on.
+    pub metadata: Metadata,
+    /// The wait for missing dependencies. `None` selects the server's default.
+    pub wait: Option<Wait>,
+    /// Receives the response.
+    pub reply: ClientReply,
+}
+
+/// The reply channel of a [`ClientRequest`]. Actors pass it along with the request until one of
+/// them responds. It also stores the result of the dependency check, which goes into the response.
+#[derive(Debug)]
+pub struct ClientReply {
+    sender: Reply<ClientResponse>,
+    admitted: Admission,
+    shard: Option<ShardId>,
+}
+
+/// The response to a [`ClientRequest`].
+#[derive(Debug)]
+pub struct ClientResponse {
+    /// The result of the operation.
+    pub outcome: ClientOutcome,
+    /// The result of checking the request's causal dependencies. It has the default value if the
+    /// request failed that check or never reached it.
+    pub admitted: Admission,
+    /// The shard that the replica owned when it found the request's dependencies met. `None` if the
+    /// request did not pass that check, or if the cluster has no shards.
+    pub shard: Option<ShardId>,
+}
+
+impl ClientReply {
+    /// Wraps the sending end of a reply channel, for a request whose dependencies have not been
+    /// checked yet.
+    pub fn new(sender: Reply<ClientResponse>) -> Self {
+        Self {
+            sender,
+            admitted: Admission::default(),
+            shard: None,
+        }
+    }
+
+    /// Stores the result of the dependency check and the replica's shard, to be sent with the
+    /// response.
+    pub fn record_admission(&mut self, admitted: Admission, shard: Option<ShardId>) {
+        self.admitted = admitted;
+        self.shard = shard;
+    }
+
+    /// Returns the result of the dependency check.
+    pub fn admission(&self) -> &Admission {
+        &self.admitted
+    }
+
+    /// Returns the time of the request, which decides whether a value counts as expired.
+    pub fn now(&self) -> Timestamp {
+        self.admitted.now
+    }
+
+    /// Sends the response. If the client has disconnected, this drops the response but does not
+    /// undo the client's write.
+    pub fn send(self, outcome: ClientOutcome) {
+        let _ = self.sender.send(ClientResponse {
+            outcome,
+            admitted: self.admitted,
+            shard: self.shard,
+        });
+    }
+
+    /// True if the client has disconnected or has stopped waiting.
+    pub fn is_closed(&self) -> bool {
+        self.sender.is_closed()
+    }
+}
+
+impl ClientResponse {
+    /// Returns the causal metadata for the response. It starts from `sent`, the request's metadata,
+    /// and adds the versions that the client has just read or written. It omits lost writes and the
+    /// writes that all members already have.
+    #[must_use]
+    pub fn updated_metadata(&self, sent: Metadata) -> Metadata {
+        let observed = self.outcome.observed_version().map(AsRef::as_ref);
+        let mut sent = sent;
+        if let ClientOutcome::Listed(page) = &self.outcome {
+            sent.merge(&page.observed);
+        }
+        self.admitted.response_metadata(sent, observed)
+    }
+}
+
+/// An operation that a client can request.
+#[derive(Debug, Clone)]
+pub enum Operation {
+    /// Puts or deletes a key.
+    Write(ClientWrite),
+    /// Reads a key.
+    Get {
+        /// The key to read.
+        key: Key,
+    },
+    /// Lists a page of the keys in this replica's shard.
+    List {
+        /// The prefix, start and size of the page.
+        query: ListQuery,
+        /// The shard range that the caller expects this replica to own. If it owns another one, the
+        /// request is refused with [`ClientRefusal::Moved`].
+        shard_range: ShardRange,
+    },
+    /// Opens a feed of the changes in this replica's shard. The request's metadata must include the
+    /// dependencies of the cursor.
+    OpenFeed(Box<FeedStart>),
+    /// Checks the request's causal dependencies and does nothing else. The service sends this for
+    /// an invalid request, because the HTTP API must report unmet dependencies first.
+    CheckDependencies,
+}
+
+/// The keys that a new feed follows, and the position at which it starts.
+#[derive(Debug, Clone)]
+pub struct FeedStart {
+    /// The keys to follow.
+    pub query: WatchQuery,
+    /// The position of the watch.
+    pub cursor: Cursor,
+    /// The shard range that the caller expects this replica to own. If it owns another one, the
+    /// request is refused with [`ClientRefusal::Moved`].
+    pub shard_range: ShardRange,
+}
+
+/// A client's PUT or DELETE.
+#[derive(Debug, Clone)]
+pub struct ClientWrite {
+    /// The key to write.
+    pub key: Key,
+    /// The new value; `None` deletes the key.
+    pub value: Option<Value>,
+    /// The value's time to live in milliseconds; `None` if it never expires.
+    pub ttl_ms: Option<u64>,
+    /// Makes the write conditional: the key's current version must still have this hash, its
+    /// [`read_token`](crate::core::causality::metadata::read_token). `None` writes unconditionally.
+    pub if_unchanged: Option<u64>,
+}
+
+impl ClientWrite {
+    /// Returns an unconditional DELETE.
+    pub fn delete(key: Key) -> Self {
+        Self {
+            key,
+            value: None,
+            ttl_ms: None,
+            if_unchanged: None,
+        }
+    }
+
+    /// Returns an unconditional PUT of a value that never expires.
+    pub fn put(key: Key, value: Value) -> Self {
+        Self {
+            value: Some(value),
+            ..Self::delete(key)
+        }
+    }
+}
+
+impl Operation {
+    /// Returns the keys that the operation concerns, for use in the dependency check.
+    pub fn subject(&self) -> RequestScope<'_> {
+        match self {
+            Self::Write(ClientWrite { key, .. }) | Self::Get { key } => RequestScope::Key(key),
+            Self::List { .. } | Self::OpenFeed(_) => RequestScope::All,
+            Self::CheckDependencies => RequestScope::Any,
+        }
+    }
+}
+
+/// The result of a [`ClientRequest`]. Most variants hold the version that the client has read or
+/// written. That version becomes one of the client's causal dependencies.
+#[derive(Debug)]
+pub enum ClientOutcome {
+    /// A PUT created the key.
+    Created(Arc<Version>),
+    /// A PUT replaced the key's value.
+    Replaced(Arc<Version>),
+    /// A DELETE removed the key; the version is the new tombstone.
+    Deleted(Arc<Version>),
+    /// A GET found the key.
+    Found(Arc<Version>),
+    /// A GET or DELETE found no value. Holds the tombstone or expired version, if one is stored.
+    Absent(Option<Arc<Version>>),
+    /// A conditional write found that the key has changed since the client read it. Holds the key's
+    /// current version, if any. Nothing was written.
+    Conflict(Option<Arc<Version>>),
+    /// A list request returned this page of keys.
+    Listed(ListResult),
+    /// `Store` has opened this feed.
+    FeedOpened(FeedId),
+    /// The replica cannot continue from the cursor, and has opened no feed.
+    CursorRejected(ResetReason),
+    /// The dependencies of an [`Operation::CheckDependencies`] are met.
+    DependenciesMet,
+    /// The request was refused; nothing was written.
+    Refused(ClientRefusal),
+}
+
+impl ClientOutcome {
+    /// Returns the version that the client has read or written, if there is one.
+    pub fn observed_version(&self) -> Option<&Arc<Version>> {
+        match self {
+            Self::Created(version)
+            | Self::Replaced(version)
+            | Self::Deleted(version)
+            | Self::Found(version)
+            | Self::Absent(Some(version))
+            | Self::Conflict(Some(version)) => Some(version),
+            Self::Absent(None)
+            | Self::Conflict(None)
+            | Self::Listed(_)
+            | Self::FeedOpened(_)
+            | Self::CursorRejected(_)
+            | Self::DependenciesMet
+            | Self::Refused(_) => None,
+        }
+    }
+}
+
+/// Why a request was refused. In every case nothing was written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ClientRefusal {
+    /// The client depends on writes that this replica has not applied.
+    UnmetDependencies {
+        /// The dependencies that are missing.
+        missing: Dependencies,
+        /// True if all of them are on their way over steady links.
+        on_their_way: bool,
+    },
+    /// The replica has not finished its initial copy of the data. A list request also gets this
+    /// refusal during a repair. Lists and feeds get it while the store builds its first key index.
+    Starting,
+    /// An operator has removed this replica from the view (the list of live nodes).
+    Removed,
+    /// The replica is shutting down.
+    Stopping,
+    /// The server process was suspended for longer than the client was willing to wait. The client
+    /// may have given up and written a newer value, which this write must not overwrite.
+    Paused,
+    /// The caller has to route the request again. Either this replica does not own the key, or the
+    /// shard map changed while the request waited for its dependencies.
+    Moved,
+    /// A timestamp in the client's metadata is further ahead of the wall clock than `max-drift-ms`
+    /// allows.
+    ClockSkew {
+        /// How far the client's timestamp is ahead of the wall clock, in milliseconds.
+        ahead_ms: u64,
+    },
+    /// The store has reached its byte limit, or its disk is full. This refusal applies only to
+    /// PUTs.
+    StoreFull,
+    /// The node's disk does not complete its work. This refusal applies only to writes.
+    DiskHung,
+    /// An actor's mailbox is full, the replica has too many feeds, or too many requests are waiting
+    /// while the node checks its wall clock against its peers' clocks.
+    Overloaded,
+}
+
+impl From<AdmitError> for ClientRefusal {
+    fn from(error: AdmitError) -> Self {
+        match error {
+            AdmitError::NotOwner => Self::Moved,
+            AdmitError::Unmet(missing) => Self::UnmetDependencies {
+                missing,
+                on_their_way: false,
+            },
+        }
+    }
+}

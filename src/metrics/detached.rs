@@ -1,0 +1,55 @@
+//! Runs a measurement that may never return, such as one of a disk that hangs.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+/// After this long the caller goes on, and the gauges keep their last values.
+const PATIENCE: Duration = Duration::from_millis(200);
+
+/// Runs one measurement at a time, so a disk that hangs holds one thread.
+#[derive(Debug, Default)]
+pub(super) struct Detached(Arc<Mutex<()>>);
+
+impl Detached {
+    /// Runs `measure` on a new thread, because a runtime waits for its own threads at shutdown.
+    pub(super) async fn run(&self, measure: impl FnOnce() + Send + 'static) {
+        let finished = async {
+            let turn = self.0.clone().lock_owned().await;
+            // If no thread can be started, the closure is dropped, which ends the turn.
+            let _ = thread::Builder::new()
+                .name("measure".to_owned())
+                .spawn(move || {
+                    measure();
+                    drop(turn);
+                });
+            drop(self.0.lock().await);
+        };
+        let _ = timeout(PATIENCE, finished).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_measurement_that_hangs_blocks_no_caller_and_is_not_repeated_meanwhile() {
+        let (detached, (release, released)) = (Detached::default(), channel());
+        let is_run = async || {
+            let (sender, receiver) = channel();
+            detached.run(move || sender.send(()).unwrap()).await;
+            receiver.recv().is_ok()
+        };
+        detached.run(move || released.recv().unwrap()).await;
+        assert!(!is_run().await);
+        release.send(()).unwrap();
+        drop(detached.0.lock().await);
+        assert!(is_run().await);
+    }
+}

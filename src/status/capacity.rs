@@ -1,0 +1,130 @@
+//! Decides from the members' reports whether their data fits into a planned shard map.
+//!
+//! The estimate assumes that the bytes of a shard are spread evenly over its slots.
+
+use std::collections::BTreeMap;
+
+use super::metrics::Metrics;
+use crate::core::id::Address;
+use crate::core::id::writer::{Member, ShardRange};
+use crate::core::sharding::map::ShardMap;
+use crate::core::sharding::slots::SlotSet;
+use crate::prose::format_bytes;
+
+/// A node whose store a planned shard map would fill.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{node} would hold about {}, and its store-max-bytes is {}",
+    format_bytes(*.needed_bytes),
+    format_bytes(*.limit_bytes)
+)]
+pub struct Shortfall {
+    /// The node that lacks the most room.
+    pub node: Address,
+    /// The estimated size of its new shard.
+    pub needed_bytes: u64,
+    /// Its store limit.
+    pub limit_bytes: u64,
+}
+
+/// Returns the worst shortfall of a change from `active` to `planned`, or `None` if the data fits.
+/// A shard without a report counts as empty, and a node without one as having the smallest limit.
+pub(crate) fn shortfall(
+    active: &ShardMap,
+    planned: &ShardMap,
+    reports: &BTreeMap<Address, Metrics>,
+) -> Option<Shortfall> {
+    let sizes = shard_sizes(active, reports);
+    let smallest_limit = reports.values().filter_map(Metrics::store_limit).min()?;
+    let loads = planned.nodes().map(|member| {
+        let (node, slots) = (member.address(), planned.slots_of(member));
+        let shares = sizes
+            .iter()
+            .map(|(range, bytes)| share(*bytes, *range, &slots));
+        let limit = reports.get(&node).and_then(Metrics::store_limit);
+        Shortfall {
+            node,
+            needed_bytes: shares.fold(0, u64::saturating_add),
+            limit_bytes: limit.unwrap_or(smallest_limit),
+        }
+    });
+    let full = loads.filter(|it| it.needed_bytes >= it.limit_bytes);
+    full.max_by_key(|it| it.needed_bytes - it.limit_bytes)
+}
+
+/// Returns the bytes of each shard at its fullest owner. The others may still be copying.
+fn shard_sizes(map: &ShardMap, reports: &BTreeMap<Address, Metrics>) -> BTreeMap<ShardRange, u64> {
+    let mut sizes = BTreeMap::new();
+    for (node, metrics) in reports {
+        if let Some((range, bytes)) = map.range_of(Member::new(*node)).zip(metrics.owned_bytes()) {
+            let size = sizes.entry(range).or_default();
+            *size = bytes.max(*size);
+        }
+    }
+    sizes
+}
+
+/// Returns the part of a shard's `bytes` that lies in `slots`.
+fn share(bytes: u64, shard: ShardRange, slots: &SlotSet) -> u64 {
+    let all = SlotSet::of_range(shard);
+    let count = |slots: &SlotSet| slots.len() as u64;
+    bytes.saturating_mul(count(&all.intersection(slots))) / count(&all).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::sharding::map::MapOrigin;
+    use crate::core::testing::member;
+
+    /// Plans a reshard of six nodes, which own three shards in turn. The first nodes report.
+    fn plan(shards: usize, reports: &[String]) -> Option<Shortfall> {
+        let nodes = || (1..=6).map(member);
+        let active = ShardMap::initial(nodes(), 3).unwrap();
+        let origin = MapOrigin {
+            author: member(1),
+            wall_ms: 1,
+        };
+        let planned = active.resharded(nodes(), shards, origin).unwrap();
+        let reports = reports.iter().cloned().map(Metrics::new);
+        shortfall(
+            &active,
+            &planned,
+            &nodes().map(Member::address).zip(reports).collect(),
+        )
+    }
+
+    fn stored(bytes: u64, limit: u64) -> String {
+        format!("causet_store_bytes {bytes}\ncauset_limit{{name=\"store-max-bytes\"}} {limit}\n")
+    }
+
+    #[test]
+    fn each_shard_counts_once_with_its_fullest_owner() {
+        let reports = |limit| [100, 200, 0, 100, 50, 300].map(|bytes| stored(bytes, limit));
+        assert_eq!(plan(1, &reports(601)), None);
+        assert_eq!(plan(1, &reports(600)).unwrap().needed_bytes, 600);
+    }
+
+    #[test]
+    fn a_large_shard_is_not_hidden_by_the_average() {
+        let reports = |sizes: [u64; 3]| sizes.map(|bytes| stored(bytes, 1_000));
+        assert_eq!(plan(2, &reports([500, 500, 400])), None);
+        assert!(plan(2, &reports([900, 100, 400])).is_some());
+    }
+
+    #[test]
+    fn each_node_is_held_to_its_own_limit() {
+        let reports = [900, 900, 900, 250, 290, 900].map(|limit| stored(100, limit));
+        let expected = format!(
+            "{} would hold about 300 B, and its store-max-bytes is 250 B",
+            member(4)
+        );
+        assert_eq!(plan(1, &reports).unwrap().to_string(), expected);
+    }
+
+    #[test]
+    fn copies_for_other_nodes_do_not_count() {
+        let report = stored(900, 1_000) + "causet_store_owned_bytes 300\n";
+        assert_eq!(plan(1, &vec![report; 6]), None);
+    }
+}

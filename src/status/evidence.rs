@@ -1,0 +1,194 @@
+//! The evidence that each node must give before the cluster counts as well.
+//!
+//! A node must report, have copied every slot, have the writes that its peers had a moment ago,
+//! have room for a write, reach every shard, and advance its watermark. If its release lacks a
+//! gauge, the check uses what that release does report.
+
+use std::collections::BTreeMap;
+
+use super::finding::Finding;
+use super::links::LinkState;
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
+use crate::core::id::Address;
+use crate::prose::{and_list, format_bytes, format_duration, short_list};
+
+/// Returns a finding for each piece of evidence that is missing, except for what follows from the
+/// absence of the members in `lost`.
+pub(super) fn problems(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Finding> {
+    let mut problems = Vec::from_iter(missing_reports(cluster));
+    problems.extend(full_stores(cluster));
+    problems.extend(pending_map(cluster));
+    for replica in cluster
+        .replicas
+        .iter()
+        .filter(|it| !lost.contains(&it.address))
+    {
+        problems.extend(unfinished_copy(cluster, replica).or_else(|| lag(cluster, replica, lost)));
+    }
+    problems.extend(unreachable_shards(cluster, lost));
+    problems
+}
+
+/// Reports a cluster that does not settle. Almost any problem has that effect, so this finding is
+/// useful only if there is no other.
+pub(super) fn standstill(cluster: &ClusterSnapshot) -> Option<Finding> {
+    const NEXT: &str = "check again; if this persists, see causet status --links, and the logs";
+    if let Some(progress) = &cluster.copy_progress {
+        return Some(Finding::new(
+            format!("the shards have not settled: {progress}"),
+            NEXT,
+        ));
+    }
+    let stalled = cluster.replicas.iter().filter(|it| it.is_stalled);
+    let names = short_list(stalled.map(|it| it.address));
+    let what = format!(
+        "the watermark of {names} does not advance, so writes may be missing and tombstones stay"
+    );
+    (!names.is_empty()).then(|| Finding::new(what, NEXT))
+}
+
+fn missing_reports(cluster: &ClusterSnapshot) -> Option<Finding> {
+    // Credentials that fail are a problem of their own.
+    let is_denied = |it: &ReplicaSnapshot| it.denial.as_ref().is_some_and(|it| !it.is_wrong_name);
+    let replicas = cluster.replicas.iter();
+    let mute = replicas.filter(|it| it.state == ReplicaState::UpButUnreachable && !is_denied(it));
+    let names = short_list(mute.map(|it| it.address));
+    (!names.is_empty()).then(|| {
+        Finding::new(
+            format!(
+                "no report from {names}, which {} considers up",
+                cluster.selected
+            ),
+            "check again; if this persists, check for overload, and that new connections get there",
+        )
+    })
+}
+
+fn full_stores(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let full = cluster
+        .replicas
+        .iter()
+        .filter(|it| it.metrics.is_store_full());
+    let names = short_list(full.clone().map(|it| it.address));
+    let metrics = &full.max_by_key(|it| it.metrics.owned_bytes())?.metrics;
+    let [used, limit] = [metrics.owned_bytes(), metrics.store_limit()]
+        .map(|bytes| format_bytes(bytes.unwrap_or_default()));
+    let tombstones = match metrics.value("causet_tombstone_bytes") {
+        Some(bytes @ 1..) => format!(", with {} of tombstones", format_bytes(bytes)),
+        _ => String::new(),
+    };
+    Some(Finding::new(
+        format!("the store of {names} is full ({used} of {limit}{tombstones})"),
+        "delete keys, raise --store-max-bytes, or reshard to more shards; until then, PUTs get 507",
+    ))
+}
+
+fn pending_map(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let progress = cluster.copy_progress.as_ref().filter(|it| it.is_pending)?;
+    let next = if progress.awaited.is_empty() {
+        "it finishes by itself"
+    } else {
+        "start or reconnect them, or run causet forget for those that are gone for good"
+    };
+    Some(Finding::new(
+        format!("a reshard or add-member is pending: {progress}"),
+        format!("{next}; the old shards serve meanwhile"),
+    ))
+}
+
+fn unfinished_copy(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Option<Finding> {
+    let (copied, assigned) = replica.metrics.unfinished_copy()?;
+    let is_resharding = cluster
+        .copy_progress
+        .as_ref()
+        .is_some_and(|it| it.is_pending);
+    // The table of replicas shows each node's part in a reshard.
+    if is_resharding && replica.state == ReplicaState::Up {
+        return None;
+    }
+    let awaited = and_list(replica.metrics.members("causet_member_awaited"));
+    let next = if awaited.is_empty() {
+        "it finishes by itself".to_owned()
+    } else {
+        format!(
+            "it waits for {awaited}: bring them back, or run causet forget to give up their keys"
+        )
+    };
+    let (address, keys) = (replica.address, key_progress(cluster, replica));
+    Some(Finding::new(
+        format!("{address} has copied {copied} of its {assigned} slots{keys}"),
+        format!("{next}; until then, stop or replace no other replica of its shard"),
+    ))
+}
+
+fn lag(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot, lost: &[Address]) -> Option<Finding> {
+    let is_lost = |writer: &String| writer.parse().is_ok_and(|it| lost.contains(&it));
+    let lag = replica
+        .lag
+        .as_ref()
+        .filter(|it| !it.writers.iter().all(is_lost))?;
+    let (writers, duration) = (
+        and_list(&lag.writers),
+        format_duration(lag.seconds(cluster.now_ms)),
+    );
+    let (address, keys) = (replica.address, key_progress(cluster, replica));
+    Some(Finding::new(
+        format!("{address}{keys} is {duration} behind {writers}"),
+        "it catches up by itself as fast as its links allow; until then, stop or replace no other \
+         replica of its shard",
+    ))
+}
+
+/// Compares the replica's keys with those of its shard's fullest owner. Empty if it has as many.
+fn key_progress(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> String {
+    let keys = |it: &ReplicaSnapshot| it.metrics.value("causet_keys");
+    let owners = cluster
+        .replicas
+        .iter()
+        .filter(|it| it.shard == replica.shard);
+    match keys(replica).zip(owners.filter_map(keys).max()) {
+        Some((own, most)) if own < most => format!(" ({own} of {most} keys)"),
+        _ => String::new(),
+    }
+}
+
+/// Reports the nodes that cannot forward to a shard although it has an owner that serves. Nodes
+/// that miss the same shards share a finding.
+fn unreachable_shards(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Finding> {
+    let mut served: BTreeMap<_, _> = shards(cluster).collect();
+    served.retain(|_, owners| {
+        owners.retain(|it| it.state == ReplicaState::Up);
+        !owners.is_empty()
+    });
+    let mut groups: BTreeMap<Vec<&String>, Vec<Address>> = BTreeMap::new();
+    for replica in cluster.serving().filter(|it| !lost.contains(&it.address)) {
+        let missed = served
+            .iter()
+            .filter(|(shard, owners)| !reaches(replica, shard, owners));
+        let missed: Vec<_> = missed.map(|(shard, _)| shard).collect();
+        if !missed.is_empty() {
+            groups.entry(missed).or_default().push(replica.address);
+        }
+    }
+    let findings = groups.into_iter().map(|(shards, nodes)| {
+        Finding::new(
+            format!(
+                "{} cannot forward requests to {}",
+                short_list(nodes),
+                short_list(shards)
+            ),
+            "check DNS and the network from there to the replicas; until then, those keys get 503 \
+             there",
+        )
+    });
+    findings.collect()
+}
+
+fn reaches(replica: &ReplicaSnapshot, shard: &str, owners: &[&ReplicaSnapshot]) -> bool {
+    let is_cut_off = |owner: &&ReplicaSnapshot| {
+        let link = replica.links.iter().find(|it| it.peer == owner.address);
+        link.is_some_and(|it| it.state == LinkState::Broken)
+            || replica.unseen_peers.contains(&owner.address)
+    };
+    !owners.iter().all(is_cut_off) && !replica.metrics.unreachable_shards().any(|it| it == shard)
+}

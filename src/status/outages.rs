@@ -1,0 +1,173 @@
+//! Reports the members and zones that the cluster has lost, and what their absence costs.
+//!
+//! One outage is one finding, however many members it affects.
+
+use std::collections::BTreeMap;
+
+use super::finding::Finding;
+use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
+use crate::core::id::Address;
+use crate::prose::{and_list, format_duration, short_list};
+
+const AWAY_NOTE: &str = "the others stopped waiting for it, and merge its data when it returns";
+
+pub(super) fn problems(cluster: &ClusterSnapshot) -> Vec<Finding> {
+    let mut problems: Vec<_> = cluster.replicas.iter().filter_map(hung_disk).collect();
+    let zones = lost_zones(cluster);
+    problems.extend(
+        zones
+            .iter()
+            .map(|(zone, members)| lost_zone(cluster, zone, members)),
+    );
+    let is_in_lost_zone = |it: &ReplicaSnapshot| {
+        it.zone
+            .as_deref()
+            .is_some_and(|zone| zones.contains_key(zone))
+    };
+    let down = cluster
+        .replicas
+        .iter()
+        .filter(|it| it.is_down() && !is_in_lost_zone(it));
+    problems.extend(down_replicas(cluster, &down.collect::<Vec<_>>()));
+    problems.extend(crowding_tombstones(cluster));
+    problems
+}
+
+/// Returns the members that [`problems`] names. Their lag and their links are only symptoms.
+pub(super) fn lost_members(cluster: &ClusterSnapshot) -> Vec<Address> {
+    let single = cluster
+        .replicas
+        .iter()
+        .filter(|it| it.is_down() || it.is_disk_hung());
+    let in_zones = lost_zones(cluster).into_values().flatten();
+    single.chain(in_zones).map(|it| it.address).collect()
+}
+
+fn hung_disk(replica: &ReplicaSnapshot) -> Option<Finding> {
+    replica.is_disk_hung().then(|| {
+        let path = replica.metrics.info("causet_directory_info", "path");
+        let path = path.map(|path| format!(" ({path})")).unwrap_or_default();
+        Finding::new(
+            format!("the disk of {}{path} does not respond", replica.address),
+            "check its volume and the kernel log; the node takes no writes, and returns when the \
+             disk does",
+        )
+    })
+}
+
+/// Returns the zones of which the selected node has lost every member.
+fn lost_zones(cluster: &ClusterSnapshot) -> BTreeMap<&str, Vec<&ReplicaSnapshot>> {
+    let mut zones: BTreeMap<&str, Vec<&ReplicaSnapshot>> = BTreeMap::new();
+    for replica in &cluster.replicas {
+        if let Some(zone) = &replica.zone {
+            zones.entry(zone).or_default().push(replica);
+        }
+    }
+    // A node that serves no clients loses sight of its peers by its own fault.
+    let selected = cluster.serving().find(|it| it.address == cluster.selected);
+    let is_cut_off = |address| selected.is_some_and(|it| it.unseen_peers.contains(&address));
+    zones.retain(|_, members| {
+        members
+            .iter()
+            .all(|it| it.is_down() || is_cut_off(it.address))
+    });
+    zones
+}
+
+fn lost_zone(cluster: &ClusterSnapshot, zone: &str, members: &[&ReplicaSnapshot]) -> Finding {
+    let (state, remedy) = if members.iter().all(|it| it.state == ReplicaState::Down) {
+        ("down".to_owned(), "restore its nodes or its network")
+    } else {
+        (
+            format!("cut off from {}", cluster.selected),
+            "restore the network between them",
+        )
+    };
+    let (absence, note) = if members.iter().any(|it| it.is_away) {
+        (" and away".to_owned(), format!("{AWAY_NOTE}; "))
+    } else {
+        let seconds = members.iter().filter_map(|it| it.missing_for_s).min();
+        (missing_for(seconds), String::new())
+    };
+    let (count, all) = (members.len(), cluster.replicas.len());
+    let names = short_list(members.iter().map(|it| it.address));
+    Finding::new(
+        format!("zone {zone} is {state}{absence} ({count} of {all} replicas: {names})"),
+        format!(
+            "{note}{remedy}, or if it is gone for good, run causet forget for each of its nodes"
+        ),
+    )
+}
+
+fn missing_for(seconds: Option<u64>) -> String {
+    let text = seconds.map(|seconds| format!(", missing for {}", format_duration(seconds)));
+    text.unwrap_or_default()
+}
+
+fn down_replicas(cluster: &ClusterSnapshot, down: &[&ReplicaSnapshot]) -> Option<Finding> {
+    let first = down.first()?;
+    let names = and_list(down.iter().map(|replica| {
+        if replica.is_away {
+            format!("{} (away)", replica.address)
+        } else {
+            format!("{}{}", replica.address, missing_for(replica.missing_for_s))
+        }
+    }));
+    let remedy = if first.is_away {
+        &format!("{AWAY_NOTE}; start or reconnect it")
+    } else {
+        "start it again"
+    };
+    let (count, all) = (down.len(), cluster.replicas.len());
+    let verb = if count == 1 { "is" } else { "are" };
+    Some(Finding::new(
+        format!("{count} of {all} replicas {verb} down: {names}"),
+        format!(
+            "{remedy}, or if it is gone for good: causet forget {}",
+            first.address
+        ),
+    ))
+}
+
+/// Reports tombstones beyond their budget, and names the members for which they are kept. During a
+/// partition each side waits for the other, so the advice is for the side of one node.
+fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let crowded = || cluster.flagged("causet_tombstones_crowded");
+    let selected = crowded().find(|it| it.address == cluster.selected);
+    let node = selected.or_else(|| crowded().next())?;
+    let missed = node
+        .metrics
+        .members("causet_member_missed_timestamp_seconds");
+    let (names, missed) = (short_list(crowded().map(|it| it.address)), and_list(missed));
+    (!missed.is_empty()).then(|| {
+        Finding::new(
+            format!("tombstones for members that are down are filling the store of {names}"),
+            format!(
+                "only a majority frees them by itself: bring back {missed}, or run causet forget \
+                 for each with --node {}",
+                node.address
+            ),
+        )
+    })
+}
+
+/// Warns that the return of a member that is away can undo deletes.
+pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let names = short_list(
+        cluster
+            .flagged("causet_deletes_dropped")
+            .map(|it| it.address),
+    );
+    let away = cluster.replicas.iter().filter(|it| it.is_away);
+    let away = and_list(away.map(|it| it.address));
+    let next = if away.is_empty() {
+        "if a member has returned from being away, check for deleted keys that are back".to_owned()
+    } else {
+        format!(
+            "a deleted key can return with a write that only {away} took; starting them empty \
+             prevents that, and discards all such writes"
+        )
+    };
+    let what = format!("{names} dropped the oldest deletes for lack of room");
+    (!names.is_empty()).then(|| Finding::new(what, next))
+}

@@ -1,0 +1,30 @@
+//! The node that the user has selected for a command.
+
+use super::{AdminClient, AdminError, Credentials, Endpoint};
+
+/// The advice to print after an error if the command cannot use the node that the user selected.
+pub(crate) const NODE_HINT: &str =
+    "name a running replica with --node or CAUSET_NODE, or start some with causet cluster";
+
+/// The node that a command talks to, and the credentials for it.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) node: Endpoint,
+    pub(crate) credentials: Credentials,
+}
+
+impl Target {
+    /// Returns a client with the credentials. It must stay within the current runtime.
+    pub(crate) fn client(&self) -> AdminClient {
+        AdminClient::with_credentials(&self.credentials)
+    }
+}
+
+/// Returns the message of `error`, followed by advice on how to select another node. A denial has
+/// its own advice.
+pub(crate) fn with_hint(error: &AdminError) -> String {
+    match error.denial() {
+        Some(_) => error.to_string(),
+        None => format!("{error}; {NODE_HINT}"),
+    }
+}

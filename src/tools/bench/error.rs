@@ -1,0 +1,29 @@
+//! The reasons why a run cannot start or continue. Each displays as one line.
+
+use super::keys::NUMBER_DIGITS;
+use crate::tools::admin::{AdminError, Endpoint};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BenchError {
+    /// A node did not respond, or denied the credentials.
+    #[error(transparent)]
+    Request(#[from] AdminError),
+    /// A request that the run depends on got an error response.
+    #[error("{node} responded with {summary}")]
+    Rejected { node: Endpoint, summary: String },
+    /// A node's first responses do not fit the API. Nothing was written.
+    #[error("{node} responded with {summary}; check --node and --api")]
+    Unusable { node: Endpoint, summary: String },
+    /// A node does not accept keys of this length. Nothing was written.
+    #[error(
+        "the prefix is too long for {node}: with {NUMBER_DIGITS} digits, a key has {key_chars} \
+         characters; shorten --prefix"
+    )]
+    PrefixTooLong { node: Endpoint, key_chars: usize },
+    /// The prefix may hold a user's data. Nothing was written.
+    #[error(
+        "{node} already has keys that start with {prefix:?}; choose another --prefix, or add \
+         --no-fill if they are from an earlier run"
+    )]
+    PrefixInUse { node: Endpoint, prefix: String },
+}

@@ -1,0 +1,138 @@
+//! A phase of random reads and writes: the warm-up, or the measurement.
+//!
+//! In a closed loop, each session sends its next request as soon as it has a response. In an open
+//! loop, a [`Schedule`] releases the requests, and the session that has been idle longest takes one.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::connection::REQUEST_TIMEOUT;
+use super::error::BenchError;
+use super::keys::Workload;
+use super::schedule::{Schedule, TIMER_LAG_MAX};
+use super::session::{FAILURE_PAUSE, Reply, Session};
+use super::settings::Settings;
+use super::statistics::Statistics;
+use crate::tools::admin::RequestError;
+
+/// A request that has no response this long after the end of its phase has failed. The phase thus
+/// ends on time even if a server is frozen.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The longest time until a phase notices that the run was stopped.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Debug)]
+pub(super) struct Load {
+    start: Instant,
+    end: Instant,
+    workload: RefCell<Workload>,
+    /// `None` in a closed loop.
+    schedule: Option<RefCell<Schedule>>,
+    /// Has a permit for each request in the schedule's backlog. It is closed when the phase ends.
+    backlog: Semaphore,
+    pub(super) statistics: RefCell<Statistics>,
+}
+
+impl Load {
+    /// Starts a phase that lasts for `length`.
+    pub(super) fn start(settings: &Settings, length: Duration) -> Self {
+        let Settings {
+            keys,
+            distribution,
+            read_percent,
+            rate,
+            ..
+        } = *settings;
+        let workload = Workload::new(keys, distribution, read_percent, rand::random());
+        let start = Instant::now();
+        Self {
+            start,
+            end: start + length,
+            workload: RefCell::new(workload),
+            schedule: rate.map(|rate| RefCell::new(Schedule::new(rate, length))),
+            backlog: Semaphore::new(0),
+            statistics: RefCell::default(),
+        }
+    }
+
+    /// Releases requests until the time is up or `is_stopped` is set, and then ends the phase.
+    pub(super) async fn pace(&self, is_stopped: &Cell<bool>) {
+        let mut now = Instant::now();
+        loop {
+            let next_due = self.release(now).unwrap_or(self.end);
+            if now >= self.end || is_stopped.get() {
+                break;
+            }
+            sleep_until(next_due.min(now + STOP_CHECK_INTERVAL)).await;
+            now = Instant::now();
+        }
+        if self.schedule.is_some() {
+            // The requests of the last tick get as much time to start as those of any other.
+            sleep(TIMER_LAG_MAX).await;
+        }
+        self.backlog.close();
+        let mut statistics = self.statistics.borrow_mut();
+        statistics.elapsed = now.min(self.end) - self.start;
+        statistics.unsent = self.schedule.as_ref().map_or(0, |it| it.borrow().backlog());
+    }
+
+    /// Sends requests through `session` until the phase ends. Only a denial is an error.
+    pub(super) async fn drive(&self, session: &mut Session) -> Result<(), BenchError> {
+        while let Some((start, now)) = self.next_start().await {
+            let (operation, key) = self.workload.borrow_mut().choose();
+            let deadline = (now + REQUEST_TIMEOUT).min(self.end + GRACE);
+            let reply = match session.send(operation, key, deadline).await {
+                Ok(reply) => reply,
+                Err(denial @ RequestError::Denied(_)) => return Err(session.error(denial)),
+                Err(cause) => {
+                    self.record_silence(session, cause);
+                    sleep(FAILURE_PAUSE).await;
+                    continue;
+                }
+            };
+            let mut statistics = self.statistics.borrow_mut();
+            statistics.record_status(session.status());
+            match reply {
+                Reply::Served => statistics.record_success(operation, start.elapsed()),
+                Reply::Refused => statistics.refusals.record(start.elapsed()),
+                Reply::Rejected => statistics.record_failure(session.response().summary()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases the requests that are due, and returns when the next one is.
+    fn release(&self, now: Instant) -> Option<Instant> {
+        let mut schedule = self.schedule.as_ref()?.borrow_mut();
+        let released = usize::try_from(schedule.release(now - self.start)).unwrap_or(usize::MAX);
+        let room = Semaphore::MAX_PERMITS - self.backlog.available_permits();
+        self.backlog.add_permits(released.min(room));
+        Some(self.start + schedule.next_due()?)
+    }
+
+    /// Waits for a request to send. Returns the time from which its latency counts and the present
+    /// time, or `None` once the phase has ended.
+    async fn next_start(&self) -> Option<(Instant, Instant)> {
+        let Some(schedule) = &self.schedule else {
+            let now = Instant::now();
+            return (now < self.end && !self.backlog.is_closed()).then_some((now, now));
+        };
+        self.backlog.acquire().await.ok()?.forget();
+        Some((self.start + schedule.borrow_mut().take(), Instant::now()))
+    }
+
+    fn record_silence(&self, session: &Session, cause: RequestError) {
+        let reason = match cause {
+            // The end of the phase may have shortened the time limit that the error names.
+            RequestError::TimedOut(_) | RequestError::ConnectTimedOut(_) => {
+                format!("no response from {} in time", session.node.endpoint)
+            }
+            cause => session.error(cause).to_string(),
+        };
+        self.statistics.borrow_mut().record_failure(reason);
+    }
+}

@@ -1,0 +1,213 @@
+//! Takes all sessions through the phases of a run.
+//!
+//! The clean-up deletes a key through every node that accepted a write of it. A delete through
+//! another node could arrive before that write, and leave the key behind.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use fixedbitset::FixedBitSet;
+use rand::distr::{Alphanumeric, SampleString};
+
+use super::api::Requests;
+use super::checks::check_and_connect;
+use super::error::BenchError;
+use super::keys::Operation;
+use super::load::Load;
+use super::session::{Node, Session};
+use super::settings::Settings;
+use super::statistics::Statistics;
+use crate::tools::admin::Credentials;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Connect,
+    Fill,
+    WarmUp,
+    Measure,
+    CleanUp,
+}
+
+/// The result of a run.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    /// `None` if the run was stopped before the measurement.
+    pub(crate) measured: Result<Option<Statistics>, BenchError>,
+    pub(crate) cleaned_up: Result<(), BenchError>,
+}
+
+/// One run. It must be used inside a `LocalSet`, as that of `actix_rt::System`.
+#[derive(Debug)]
+pub(crate) struct Bench {
+    settings: Settings,
+    nodes: Vec<Rc<Node>>,
+    phase: Cell<Phase>,
+    /// The number of keys that the fill or the clean-up has started on.
+    keys_started: Cell<usize>,
+    load: RefCell<Option<Rc<Load>>>,
+    is_stopped: Cell<bool>,
+    stop_signal: tokio::sync::Notify,
+}
+
+impl Bench {
+    pub(crate) fn new(settings: Settings, credentials: &Credentials) -> Rc<Self> {
+        let node = |endpoint| Rc::new(Node::new(endpoint, credentials, settings.keys));
+        Rc::new(Self {
+            nodes: settings.nodes.iter().map(node).collect(),
+            settings,
+            phase: Cell::new(Phase::Connect),
+            keys_started: Cell::new(0),
+            load: RefCell::new(None),
+            is_stopped: Cell::new(false),
+            stop_signal: tokio::sync::Notify::new(),
+        })
+    }
+
+    pub(crate) async fn run(self: &Rc<Self>) -> Outcome {
+        let mut sessions = self.sessions();
+        let measured = self.prepare_and_measure(&mut sessions).await;
+        let mut cleaned_up = Ok(());
+        if self.settings.cleans_up && self.keys_remaining() > 0 {
+            cleaned_up = self.clean_up(&mut sessions).await;
+        }
+        Outcome {
+            measured,
+            cleaned_up,
+        }
+    }
+
+    /// Makes the run skip to the clean-up, once the requests in flight have ended.
+    pub(crate) fn stop(&self) {
+        self.is_stopped.set(true);
+        self.stop_signal.notify_one();
+    }
+
+    /// Returns the phase, and the number of its requests so far.
+    pub(crate) fn progress(&self) -> (Phase, u64) {
+        let requests = match &*self.load.borrow() {
+            Some(load) => load.statistics.borrow().requests(),
+            None => self.keys_started.get() as u64,
+        };
+        (self.phase.get(), requests)
+    }
+
+    /// Returns the number of keys that the run may have written, and has not deleted.
+    pub(crate) fn keys_remaining(&self) -> usize {
+        let mut keys = FixedBitSet::new();
+        for node in &self.nodes {
+            keys.union_with(&node.written.borrow());
+        }
+        keys.count_ones(..)
+    }
+
+    fn sessions(&self) -> Vec<Session> {
+        let settings = &self.settings;
+        let value = Alphanumeric.sample_string(&mut rand::rng(), settings.value_bytes);
+        let requests = Rc::new(Requests::new(settings.api, &settings.prefix, value));
+        let nodes = self.nodes.iter().cycle().take(settings.connections);
+        nodes
+            .map(|node| Session::new(node, &requests, settings))
+            .collect()
+    }
+
+    async fn prepare_and_measure(
+        self: &Rc<Self>,
+        sessions: &mut Vec<Session>,
+    ) -> Result<Option<Statistics>, BenchError> {
+        let settings = &self.settings;
+        tokio::select! {
+            checked = check_and_connect(sessions, settings) => checked?,
+            () = self.stop_signal.notified() => return Ok(None),
+        }
+        if settings.fills {
+            self.fill(sessions).await?;
+        }
+        self.apply_load(sessions, Phase::WarmUp, settings.warmup)
+            .await?;
+        self.apply_load(sessions, Phase::Measure, settings.duration)
+            .await
+    }
+
+    async fn fill(self: &Rc<Self>, sessions: &mut Vec<Session>) -> Result<(), BenchError> {
+        self.enter(Phase::Fill, None);
+        let bench = Rc::clone(self);
+        in_each(sessions, async move |session| {
+            while bench.keys_started.get() < bench.settings.keys && !bench.is_stopped.get() {
+                let written = session.insist(Operation::Write, bench.start_key()).await;
+                written.inspect_err(|_| bench.stop())?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns `None` if the run has already been stopped.
+    async fn apply_load(
+        self: &Rc<Self>,
+        sessions: &mut Vec<Session>,
+        phase: Phase,
+        length: Duration,
+    ) -> Result<Option<Statistics>, BenchError> {
+        if self.is_stopped.get() {
+            return Ok(None);
+        }
+        if length.is_zero() {
+            return Ok(Some(Statistics::default()));
+        }
+        let load = Rc::new(Load::start(&self.settings, length));
+        self.enter(phase, Some(Rc::clone(&load)));
+        let (bench, shared) = (Rc::clone(self), Rc::clone(&load));
+        let driven = in_each(sessions, async move |session| {
+            shared.drive(session).await.inspect_err(|_| bench.stop())
+        });
+        let (driven, ()) = tokio::join!(driven, load.pace(&self.is_stopped));
+        driven.map(|()| Some(load.statistics.take()))
+    }
+
+    async fn clean_up(self: &Rc<Self>, sessions: &mut Vec<Session>) -> Result<(), BenchError> {
+        self.enter(Phase::CleanUp, None);
+        let bench = Rc::clone(self);
+        let cleaned_up = in_each(sessions, async move |session| {
+            // A session ends at its first error, and the sessions of other nodes carry on.
+            while let Some(key) = session.node.next_to_delete() {
+                bench.start_key();
+                session.insist(Operation::Delete, key).await?;
+            }
+            Ok(())
+        });
+        cleaned_up.await
+    }
+
+    fn enter(&self, phase: Phase, load: Option<Rc<Load>>) {
+        self.phase.set(phase);
+        self.keys_started.set(0);
+        self.load.replace(load);
+    }
+
+    /// Counts a key as started, and returns the count before it.
+    fn start_key(&self) -> usize {
+        self.keys_started.replace(self.keys_started.get() + 1)
+    }
+}
+
+/// Runs `work` for all sessions at once, and returns the first error when all have ended. Each
+/// session gets a task, because the runtime limits the I/O of one task in each turn.
+async fn in_each(
+    sessions: &mut Vec<Session>,
+    work: impl AsyncFn(&mut Session) -> Result<(), BenchError> + 'static,
+) -> Result<(), BenchError> {
+    let work = Rc::new(work);
+    let spawn = |mut session| {
+        let work = Rc::clone(&work);
+        tokio::task::spawn_local(async move { (work(&mut session).await, session) })
+    };
+    let tasks: Vec<_> = sessions.drain(..).map(spawn).collect();
+    let mut result = Ok(());
+    for task in tasks {
+        let (outcome, session) = task.await.expect("a session neither panics nor is aborted");
+        result = result.and(outcome);
+        sessions.push(session);
+    }
+    result
+}

@@ -1,0 +1,46 @@
+//! The description of a run.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::tools::admin::Endpoint;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    /// Never empty. Connection `i` goes to node `i` modulo their number.
+    pub(crate) nodes: Vec<Endpoint>,
+    pub(crate) api: Api,
+    pub(crate) connections: usize,
+    pub(crate) warmup: Duration,
+    pub(crate) duration: Duration,
+    /// Requests per second of an open loop. `None` is a closed loop.
+    pub(crate) rate: Option<u64>,
+    pub(crate) read_percent: u32,
+    /// At least 1.
+    pub(crate) keys: usize,
+    pub(crate) distribution: Distribution,
+    pub(crate) value_bytes: usize,
+    pub(crate) carries_metadata: bool,
+    pub(crate) prefix: String,
+    /// If false, the run uses the keys that the prefix already has.
+    pub(crate) fills: bool,
+    pub(crate) cleans_up: bool,
+}
+
+/// The protocol of the servers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Api {
+    Causet,
+    Webdis,
+    Etcd,
+}
+
+/// How often each key is chosen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Distribution {
+    Uniform,
+    Zipf,
+}

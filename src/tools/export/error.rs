@@ -1,0 +1,81 @@
+//! The reasons why an export fails.
+
+use std::io;
+
+use crate::tools::admin::{AdminError, Endpoint, RequestError, with_hint};
+
+/// The reason why an export failed. The output may already hold part of the export.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExportError {
+    #[error("{0}")]
+    Usage(String),
+    #[error("{}", with_hint(.0))]
+    Query(#[from] AdminError),
+    #[error(
+        "no response from {0}, which the cluster considers up, so keys may be missing; see causet \
+         status"
+    )]
+    Silent(String),
+    #[error("keys may be missing: {0}")]
+    MemberDenied(AdminError),
+    #[error("shard {0} is missing: {1}")]
+    ShardDenied(String, AdminError),
+    #[error("no replica of shard {0} is up")]
+    ShardDown(String),
+    #[error(
+        "shard {0} is missing: {1}. Run this command where all replicas are reachable, such as in \
+         one of their containers"
+    )]
+    ShardUnreachable(String, Refusal),
+    #[error("no replica of shard {0} can give a complete export: {1}; see causet status")]
+    ShardBehind(String, Refusal),
+    #[error("the export from {0} was interrupted: {1}")]
+    Interrupted(Endpoint, RequestError),
+    #[error("the shards changed during the export, so keys may be missing; export again")]
+    Resharded,
+    #[error("the export was stopped by {0}")]
+    Signal(&'static str),
+    #[error("cannot write to {0}: {1}")]
+    Output(String, io::Error),
+}
+
+/// The reason why one replica is no source for its shard. None of its keys was written.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    #[error(transparent)]
+    Failed(AdminError),
+    #[error("{0} is not a member of this cluster")]
+    Foreign(Endpoint),
+    #[error("{0} is not ready: {1}")]
+    NotReady(Endpoint, String),
+    #[error(
+        "{0} has not copied all keys from {1}; bring them back, or run causet forget for each to \
+         give up the missing keys"
+    )]
+    Incomplete(Endpoint, String),
+    #[error("{0} uses another shard map")]
+    OtherMap(Endpoint),
+    #[error("{0} lacks writes of {1}")]
+    Behind(Endpoint, String),
+}
+
+impl Refusal {
+    /// True if the replica may become a source by itself.
+    pub(super) fn is_transient(&self) -> bool {
+        !matches!(
+            self,
+            Self::Failed(_) | Self::Foreign(_) | Self::Incomplete(..)
+        )
+    }
+}
+
+impl From<AdminError> for Refusal {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Unexpected { node, response } if response.status == 503 => {
+                Self::NotReady(node, response.summary())
+            }
+            error => Self::Failed(error),
+        }
+    }
+}

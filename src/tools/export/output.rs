@@ -1,0 +1,155 @@
+//! Writes the lines of an export, so that an incomplete export never looks complete.
+//!
+//! A failure ends the output with a marker. A killed process cannot write one, so the end of the
+//! latest line is always held back: the output then stops in the middle of a line, which `import`
+//! refuses too.
+//!
+//! The writes run on a thread of their own. A paused reader blocks them, and must not keep the
+//! command from handling a signal.
+
+use std::io;
+use std::path::Path;
+use std::sync::mpsc;
+
+use tokio::sync::oneshot;
+
+use super::destination::Destination;
+use super::error::ExportError;
+use crate::terminal::progress::KeyCounter;
+use crate::tools::export_format::{Checksum, FORMAT, Marker};
+
+/// The closing brace and the line break.
+const HELD_BACK_BYTES: usize = 2;
+
+/// The output of one export.
+pub(crate) struct Output {
+    /// The destination, as an error message calls it.
+    name: String,
+    is_shared_with_stderr: bool,
+    commands: mpsc::Sender<(Command, oneshot::Sender<io::Result<()>>)>,
+}
+
+enum Command {
+    Comment(String),
+    Lines(Vec<u8>),
+    Commit,
+    Fail(String),
+}
+
+impl Output {
+    /// Opens the argument of `--output`, or else standard output. Only the former gets the markers
+    /// of a complete export.
+    pub(crate) fn open(path: Option<&Path>) -> Result<Self, ExportError> {
+        let name = path.filter(|path| *path != "-");
+        let name = name.map_or("standard output".to_owned(), |it| it.display().to_string());
+        let destination = path.map_or_else(Destination::stdout, Destination::open);
+        let destination = destination.map_err(|error| ExportError::Output(name.clone(), error))?;
+        let is_shared_with_stderr = destination.is_shared_with_stderr();
+        let writer = Writer::new(destination, path.is_some());
+        let (commands, received) = mpsc::channel();
+        std::thread::spawn(move || writer.serve(&received));
+        Ok(Self {
+            name,
+            is_shared_with_stderr,
+            commands,
+        })
+    }
+
+    /// True if a message on standard error would land in the data.
+    pub(crate) fn is_shared_with_stderr(&self) -> bool {
+        self.is_shared_with_stderr
+    }
+
+    /// Shows a warning, as a comment if it lands in the data. Call it before the first key.
+    pub(super) async fn warn(&self, warning: String) -> Result<(), ExportError> {
+        if self.is_shared_with_stderr {
+            return self.run(Command::Comment(warning)).await;
+        }
+        KeyCounter::overwrite(&warning);
+        Ok(())
+    }
+
+    /// Writes one or more key lines, each with its line break.
+    pub(super) async fn write(&self, lines: Vec<u8>) -> Result<(), ExportError> {
+        self.run(Command::Lines(lines)).await
+    }
+
+    /// Ends the output as a complete export.
+    pub(crate) async fn commit(&self) -> Result<(), ExportError> {
+        self.run(Command::Commit).await
+    }
+
+    /// Ends the output as a failed export, after any write that is still in progress.
+    pub(crate) async fn fail(&self, error: &ExportError) -> Result<(), ExportError> {
+        self.run(Command::Fail(error.to_string())).await
+    }
+
+    async fn run(&self, command: Command) -> Result<(), ExportError> {
+        let (reply, result) = oneshot::channel();
+        // If the thread has ended, this drops `reply`, which the next line reports.
+        let _ = self.commands.send((command, reply));
+        let result = result.await.unwrap_or_else(|it| Err(io::Error::other(it)));
+        result.map_err(|error| ExportError::Output(self.name.clone(), error))
+    }
+}
+
+/// The blocking half of an [`Output`].
+struct Writer {
+    destination: Destination,
+    /// `None` if the export has no begin and end markers.
+    checksum: Option<Checksum>,
+    /// The bytes to write before the next line: the begin marker, or the end of the previous line.
+    pending: Vec<u8>,
+}
+
+impl Writer {
+    fn new(destination: Destination, has_markers: bool) -> Self {
+        let begin = has_markers.then(|| Marker::Begin { format: FORMAT }.to_line());
+        Self {
+            destination,
+            checksum: has_markers.then(Checksum::default),
+            pending: begin.unwrap_or_default().into_bytes(),
+        }
+    }
+
+    fn serve(mut self, commands: &mpsc::Receiver<(Command, oneshot::Sender<io::Result<()>>)>) {
+        // The last reply follows the drop of the destination, which removes a temporary file.
+        while let Ok((command, reply)) = commands.recv() {
+            let result = match command {
+                Command::Comment(text) => self.destination.write(format!("# {text}\n").as_bytes()),
+                Command::Lines(lines) => self.write(&lines),
+                Command::Commit => return drop(reply.send(self.commit())),
+                Command::Fail(error) => return drop(reply.send(self.fail(error))),
+            };
+            let _ = reply.send(result);
+        }
+    }
+
+    fn write(&mut self, lines: &[u8]) -> io::Result<()> {
+        if let Some(checksum) = &mut self.checksum {
+            let lines = lines.split_inclusive(|byte| *byte == b'\n');
+            lines.for_each(|line| checksum.add_line(line));
+        }
+        // A failed write may stop anywhere, and the failure marker needs a line of its own.
+        let mut bytes = std::mem::replace(&mut self.pending, b"\n".to_vec());
+        bytes.extend(lines);
+        let held_back = bytes.split_off(bytes.len().saturating_sub(HELD_BACK_BYTES));
+        self.destination.write(&bytes)?;
+        self.pending = held_back;
+        Ok(())
+    }
+
+    fn commit(mut self) -> io::Result<()> {
+        if let Some(checksum) = &self.checksum {
+            self.pending.extend(checksum.end_marker().to_line().bytes());
+        }
+        self.destination.write(&self.pending)?;
+        self.destination.commit()
+    }
+
+    fn fail(mut self, error: String) -> io::Result<()> {
+        let marker = Marker::Failed { error }.to_line();
+        self.pending.extend(marker.bytes());
+        self.destination.write(&self.pending)
+    }
+}

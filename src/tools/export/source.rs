@@ -1,0 +1,142 @@
+//! Chooses the replica that a shard is read from: the first whose snapshot covers the survey.
+
+use super::error::{ExportError, Refusal};
+use super::patience::Patience;
+use crate::core::id::Address;
+use crate::core::id::writer::ShardRange;
+use crate::core::replication::survey::{NodeReport, Survey};
+use crate::core::sharding::slots::SlotSet;
+use crate::prose::and_list;
+use crate::status::report::ClusterStatus;
+use crate::tools::admin::{AdminClient, AdminError, Endpoint, ExportStream};
+
+/// The replicas of a cluster under one shard map.
+pub(super) struct Sources<'a> {
+    pub(super) client: &'a AdminClient,
+    /// The node that the user selected.
+    pub(super) node: &'a Endpoint,
+    /// The status of `node`. Its shard map defines the shards of the export.
+    pub(super) status: ClusterStatus,
+    pub(super) survey: &'a Survey,
+}
+
+impl Sources<'_> {
+    /// Starts the export of one shard, and returns the replica that sends it. Waits while the
+    /// replicas that respond are catching up.
+    pub(super) async fn open(
+        &self,
+        range: ShardRange,
+        mut patience: Patience,
+    ) -> Result<(Endpoint, ExportStream), ExportError> {
+        let (shard, slots) = (range.shard().to_string(), SlotSet::of_range(range));
+        let mut owners = self.owners(&shard);
+        loop {
+            let (mut transient, mut denied, mut permanent) = (None, None, None);
+            for owner in std::mem::take(&mut owners) {
+                match self.try_owner(owner, &slots).await {
+                    Ok(stream) => return Ok((self.endpoint(owner), stream)),
+                    Err(refusal) if refusal.is_transient() => {
+                        owners.push(owner);
+                        transient.get_or_insert(refusal);
+                    }
+                    Err(Refusal::Failed(error @ AdminError::Denied { .. })) => denied = Some(error),
+                    Err(refusal) => permanent = Some(refusal),
+                }
+            }
+            if !self
+                .client
+                .status(self.node)
+                .await?
+                .has_same_map(&self.status)
+            {
+                return Err(ExportError::Resharded);
+            }
+            let waited = match (transient, denied, permanent) {
+                (Some(refusal), ..) => patience.wait(refusal).await,
+                (None, Some(error), _) => return Err(ExportError::ShardDenied(shard, error)),
+                (None, None, Some(refusal @ Refusal::Incomplete(..))) => Err(refusal),
+                (None, None, Some(refusal)) => {
+                    return Err(ExportError::ShardUnreachable(shard, refusal));
+                }
+                (None, None, None) => return Err(ExportError::ShardDown(shard)),
+            };
+            waited.map_err(|refusal| ExportError::ShardBehind(shard.clone(), refusal))?;
+        }
+    }
+
+    /// Returns the owners of `shard` that took part in the survey, the selected node first.
+    fn owners(&self, shard: &str) -> Vec<Address> {
+        let silent = self.survey.silent();
+        let members = self.status.members.iter();
+        let owners = members.filter(|it| it.shard_id.as_deref() == Some(shard));
+        let mut owners: Vec<Address> = owners.map(|it| it.address).collect();
+        owners.retain(|owner| !silent.contains(owner));
+        owners.sort_by_key(|owner| !self.is_selected(*owner));
+        owners
+    }
+
+    fn is_selected(&self, member: Address) -> bool {
+        member == self.status.own_address()
+    }
+
+    /// The selected node's own address may lead nowhere from here, as with a published port.
+    fn endpoint(&self, member: Address) -> Endpoint {
+        if self.is_selected(member) {
+            self.node.clone()
+        } else {
+            self.node.of_member(member)
+        }
+    }
+
+    async fn try_owner(&self, owner: Address, slots: &SlotSet) -> Result<ExportStream, Refusal> {
+        let endpoint = self.endpoint(owner);
+        // The node takes its snapshot between the two checks, and therefore under the same map.
+        let status = self.check_map(&endpoint).await?;
+        let export = self.client.export(&endpoint).await;
+        let (report, stream) = export.map_err(|error| self.explain(error.into(), &status))?;
+        self.check_map(&endpoint).await?;
+        if let Some(report) = report {
+            self.check_report(owner, &report, slots)?;
+        }
+        Ok(stream)
+    }
+
+    /// Names the cause if a replica is not ready because its copy waits for members that are down.
+    fn explain(&self, refusal: Refusal, status: &ClusterStatus) -> Refusal {
+        let silent = self.survey.silent();
+        let awaited = and_list(status.awaited().filter(|it| silent.contains(it)));
+        match refusal {
+            Refusal::NotReady(node, _) if !awaited.is_empty() && !status.pending => {
+                Refusal::Incomplete(node, awaited)
+            }
+            refusal => refusal,
+        }
+    }
+
+    async fn check_map(&self, endpoint: &Endpoint) -> Result<ClusterStatus, Refusal> {
+        let status = self.client.status(endpoint).await?;
+        status
+            .has_same_map(&self.status)
+            .then_some(status)
+            .ok_or_else(|| Refusal::OtherMap(endpoint.clone()))
+    }
+
+    fn check_report(
+        &self,
+        owner: Address,
+        report: &NodeReport,
+        slots: &SlotSet,
+    ) -> Result<(), Refusal> {
+        let (endpoint, missing) = (self.endpoint(owner), self.survey.missing_at(report));
+        // The selected node may be a load balancer, behind which any member responds.
+        if !self.is_selected(owner) && !self.survey.is_peer(owner, &report.identity) {
+            Err(Refusal::Foreign(endpoint))
+        } else if report.owned_slots != *slots {
+            Err(Refusal::OtherMap(endpoint))
+        } else if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(Refusal::Behind(endpoint, and_list(missing)))
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Finds out which writes an export must hold (protocol §17).
+//!
+//! The selected node asks the other members, so the command works where it reaches only that node.
+//! The command itself asks the members that the node cannot reach, so it also works through a node
+//! that is cut off.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+
+use super::error::ExportError;
+use super::patience::Patience;
+use crate::core::id::Address;
+use crate::core::replication::survey::{Members, Survey};
+use crate::core::wire::envelope::EnvelopeIdentity;
+use crate::prose::and_list;
+use crate::status::report::ClusterStatus;
+use crate::tools::admin::{AdminClient, AdminError, Endpoint};
+
+/// The members that the command had to ask itself, and that denied it. They are not down.
+pub(super) type Denials = BTreeMap<Address, AdminError>;
+
+/// Surveys the cluster of `node`, until each member has either responded or is down.
+pub(super) async fn take(
+    client: &AdminClient,
+    node: &Endpoint,
+    mut patience: Patience,
+) -> Result<(Survey, Denials), ExportError> {
+    let (mut unreachable, mut denials) = (BTreeSet::new(), Denials::new());
+    loop {
+        let mut survey = survey_at(client, node).await?;
+        denials.extend(ask_silent_members(client, node, &mut survey, &mut unreachable).await);
+        let silent = survey.silent_but_up();
+        if silent.is_empty() {
+            return Ok((survey, denials));
+        }
+        // The selected node may yet reach a member that denies this command.
+        let names = and_list(&silent);
+        let waited = patience.wait(format!("no response from {names}")).await;
+        waited.map_err(|_| match silent.iter().find_map(|it| denials.remove(it)) {
+            Some(error) => ExportError::MemberDenied(error),
+            None => ExportError::Silent(names),
+        })?;
+    }
+}
+
+/// Returns a line for each reason why the export may lack writes although it succeeds.
+pub(super) fn warnings(survey: &Survey, denials: &Denials) -> Vec<String> {
+    let down = |member| match denials.get(&member) {
+        Some(error) => format!("writes that only {member} has are not in this export: {error}"),
+        None => format!("{member} is down: writes that only it has are not in this export"),
+    };
+    let outdated = |member| {
+        format!("{member} runs an earlier version: its latest writes may not be in this export")
+    };
+    let warnings = survey.silent_members().into_iter().map(down);
+    warnings
+        .chain(survey.outdated().iter().map(outdated))
+        .collect()
+}
+
+/// Adds the surveys of the silent members, and of the members that only those know. Skips the
+/// members in `unreachable`, and adds those that stay silent to it.
+async fn ask_silent_members(
+    client: &AdminClient,
+    node: &Endpoint,
+    survey: &mut Survey,
+    unreachable: &mut BTreeSet<Address>,
+) -> Denials {
+    let mut denials = Denials::new();
+    loop {
+        let asked = &survey.silent() - unreachable;
+        if asked.is_empty() {
+            return denials;
+        }
+        let ask =
+            async |&member: &Address| (member, survey_at(client, &node.of_member(member)).await);
+        for (member, response) in join_all(asked.iter().map(ask)).await {
+            match response {
+                Ok(theirs) => survey.merge(member, &theirs),
+                Err(error @ AdminError::Denied { .. }) => drop(denials.insert(member, error)),
+                Err(_) => {}
+            }
+        }
+        unreachable.extend(&asked & &survey.silent());
+    }
+}
+
+async fn survey_at(client: &AdminClient, node: &Endpoint) -> Result<Survey, AdminError> {
+    // A survey may take long. This request has a short limit, so it detects a frozen node sooner.
+    let status = client.status(node).await?;
+    let survey = client.survey(node).await?;
+    Ok(survey.unwrap_or_else(|| survey_of_outdated(&status)))
+}
+
+/// Returns all that is known of a cluster whose version has no surveys.
+fn survey_of_outdated(status: &ClusterStatus) -> Survey {
+    let members = Members {
+        all: status.members.iter().map(|it| it.address).collect(),
+        ..Members::default()
+    };
+    let mut survey = Survey::new(EnvelopeIdentity::new(None, status.own_address()), members);
+    let up = status.members.iter().filter(|it| it.up);
+    for member in up.map(|it| it.address).chain([status.own_address()]) {
+        survey.record_outdated(member);
+    }
+    survey
+}

@@ -1,0 +1,149 @@
+//! The marker lines that tell a complete export from an incomplete one.
+//!
+//! An export is JSON lines, one `{"key": KEY, "value": VALUE}` for each key. A marker is a line
+//! with a `"causet-export"` member and no `"key"`, so an import that predates markers refuses it.
+//!
+//! | export | first line | last line |
+//! |---|---|---|
+//! | to standard output | a key | a key |
+//! | with `--output` | [`Marker::Begin`] | [`Marker::End`] |
+//! | failed | either of the above, if any | [`Marker::Failed`] |
+//!
+//! `Begin` promises an `End`, so a file that was cut off at a line break is detected too.
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3;
+
+/// The format number that this version writes, and the highest that it reads.
+pub(super) const FORMAT: u32 = 1;
+
+/// A line that describes the export instead of a key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "causet-export", rename_all = "lowercase")]
+pub(super) enum Marker {
+    /// The key lines that follow are complete only if a matching `End` follows them.
+    Begin { format: u32 },
+    /// The number of key lines since `Begin`, and their [`Checksum`] as 32 lower-case hex digits.
+    End { keys: u64, xxh3: String },
+    /// The export failed with `error`, so keys are missing.
+    Failed { error: String },
+}
+
+impl Marker {
+    /// Returns the marker as a line of JSON, with its line break.
+    pub(super) fn to_line(&self) -> String {
+        let json = serde_json::to_string(self).expect("strings and integers serialize");
+        crate::terminal::escape::json(&json) + "\n"
+    }
+
+    /// Returns the marker in `line`, or `None` if the line is not a marker. Fails if the line is a
+    /// marker of an unknown kind, or lacks a member.
+    pub(super) fn recognize(line: &str) -> Result<Option<Self>, serde_json::Error> {
+        #[derive(Deserialize)]
+        struct Members {
+            #[serde(rename = "causet-export")]
+            _kind: IgnoredAny,
+            key: Option<IgnoredAny>,
+        }
+        // The search spares nearly all key lines a second parse.
+        let is_marker = line.contains("\"causet-export\"")
+            && line.trim_start().starts_with('{')
+            && serde_json::from_str(line).is_ok_and(|members: Members| members.key.is_none());
+        is_marker.then(|| serde_json::from_str(line)).transpose()
+    }
+}
+
+/// The running count and XXH3-128 hash of an export's key lines.
+///
+/// Each line is hashed with exactly one `\n` at its end and no `\r` before it, so a file still
+/// verifies after a terminal or an editor has changed its line ends.
+#[derive(Clone, Default)]
+pub(super) struct Checksum {
+    hasher: Xxh3,
+    keys: u64,
+}
+
+impl Checksum {
+    /// Adds one key line, which may have a line end.
+    pub(super) fn add_line(&mut self, mut line: &[u8]) {
+        while let [rest @ .., b'\r' | b'\n'] = line {
+            line = rest;
+        }
+        self.hasher.update(line);
+        self.hasher.update(b"\n");
+        self.keys += 1;
+    }
+
+    /// Returns the number of lines added so far.
+    pub(super) fn keys(&self) -> u64 {
+        self.keys
+    }
+
+    /// Returns the `End` marker for the lines added so far.
+    pub(super) fn end_marker(&self) -> Marker {
+        Marker::End {
+            keys: self.keys,
+            xxh3: format!("{:032x}", self.hasher.digest128()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn end_marker(lines: &[&str]) -> Marker {
+        let mut checksum = Checksum::default();
+        for line in lines {
+            checksum.add_line(line.as_bytes());
+        }
+        checksum.end_marker()
+    }
+
+    #[test]
+    fn markers_keep_their_stored_form() {
+        let error = "no\nreplica".to_owned();
+        for (marker, line) in [
+            (
+                Marker::Begin { format: FORMAT },
+                r#"{"causet-export":"begin","format":1}"#,
+            ),
+            (
+                end_marker(&[]),
+                r#"{"causet-export":"end","keys":0,"xxh3":"99aa06d3014798d86001c324468d497f"}"#,
+            ),
+            (
+                Marker::Failed { error },
+                r#"{"causet-export":"failed","error":"no\nreplica"}"#,
+            ),
+        ] {
+            assert_eq!(marker.to_line(), format!("{line}\n"));
+            assert_eq!(Marker::recognize(line).unwrap(), Some(marker));
+        }
+    }
+
+    #[test]
+    fn a_key_line_is_never_a_marker() {
+        for line in [
+            r#"{"key":"causet-export","value":{"causet-export":"failed","error":""}}"#,
+            r#"{"causet-export":"begin","format":1,"key":"k","value":1}"#,
+            r#"["causet-export",null]"#,
+        ] {
+            assert_eq!(Marker::recognize(line).unwrap(), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_or_incomplete_marker_is_an_error() {
+        assert!(Marker::recognize(r#"{"causet-export":"middle"}"#).is_err());
+        assert!(Marker::recognize(r#"{"causet-export":"end","keys":3}"#).is_err());
+    }
+
+    #[test]
+    fn the_checksum_ignores_line_ends_but_not_line_breaks() {
+        let expected = end_marker(&["a\n", "b\n"]);
+        assert_eq!(end_marker(&["a\r\r\n", "b"]), expected);
+        assert_ne!(end_marker(&["ab\n", "\n"]), expected);
+    }
+}

@@ -1,0 +1,220 @@
+//! Interprets one record: as an entry of causet, etcd or Consul, or as a description of the export.
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use serde::de::IgnoredAny;
+
+use super::members::Members;
+use super::records::Record;
+use crate::core::causality::write::Value;
+use crate::core::id::Key;
+use crate::encoding::{EncodingError, check_utf8};
+use crate::tools::export_format::Marker;
+
+/// The longest time to live that a replica accepts, in seconds: 100 years.
+pub(super) const TTL_MAX_S: f64 = 100.0 * 365.25 * 86_400.0;
+
+/// The program whose entries the input holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    /// {"key": KEY, "value": VALUE}; nothing is decoded
+    #[value(aliases = ["json", "jsonl"])]
+    Causet,
+    /// The output of `etcdctl get --prefix -w json`; keys and values are base64
+    Etcd,
+    /// The output of `consul kv export`; values are base64
+    Consul,
+}
+
+#[derive(Debug)]
+pub(super) enum Item {
+    Entry(Entry),
+    Refused(Refusal),
+    NotUtf8(EncodingError),
+    Marker(Result<Marker, serde_json::Error>),
+    /// The members of an etcd response other than its entries.
+    EtcdResponse {
+        /// True if etcd left out keys because of `--limit`.
+        has_more: bool,
+        /// True if the range has keys, even if the response lists none.
+        counts_keys: bool,
+    },
+}
+
+/// A key to write.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Entry {
+    pub(super) key: String,
+    /// The value as JSON text.
+    pub(super) value: String,
+    /// The deadline, in seconds since the Unix epoch.
+    pub(super) expires: Option<f64>,
+    /// The time to live from the moment of the write, in seconds.
+    pub(super) ttl: Option<f64>,
+    /// True if the entry has no `value` member, which is how etcd writes an empty value.
+    pub(super) is_value_omitted: bool,
+    /// The members that carry information for which causet has no place, such as `flags 42`.
+    pub(super) dropped: Vec<String>,
+}
+
+/// The reason why a record cannot be written.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Refusal {
+    /// `None` if the record is not recognizable as an entry.
+    pub(super) key: Option<String>,
+    pub(super) reason: String,
+}
+
+/// Interprets `record`. Without a `format`, the members of an entry decide its format.
+pub(super) fn parse(record: &Record, format: Option<Format>) -> Item {
+    let text = match check_utf8(&record.bytes) {
+        Ok(text) => text,
+        Err(_) if is_cut_within_a_character(&record.bytes) => {
+            return unrecognized("the line is cut off within a character".to_owned());
+        }
+        Err(error) => return Item::NotUtf8(error),
+    };
+    if let Some(marker) = Marker::recognize(text).transpose() {
+        return Item::Marker(marker);
+    }
+    let members = match Members::parse(text) {
+        Ok(members) => members,
+        Err(reason) => return unrecognized(reason),
+    };
+    if members.is_etcd_response() {
+        return etcd_response(&members);
+    }
+    let format = match format {
+        None | Some(Format::Etcd) if record.is_in_etcd_response => Format::Etcd,
+        Some(_) if record.is_in_etcd_response => {
+            return unrecognized("this is etcd's format, but --format names another".to_owned());
+        }
+        _ => format.unwrap_or_else(|| recognize_format(&members)),
+    };
+    match decode_key(&members, format) {
+        Err(reason) => unrecognized(reason),
+        Ok(key) => entry(key, &members, format).map_or_else(Item::Refused, Item::Entry),
+    }
+}
+
+fn unrecognized(reason: String) -> Item {
+    Item::Refused(Refusal { key: None, reason })
+}
+
+fn is_cut_within_a_character(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"{") && str::from_utf8(bytes).is_err_and(|it| it.error_len().is_none())
+}
+
+fn etcd_response(members: &Members<'_>) -> Item {
+    let entries = members.optional::<Vec<IgnoredAny>>("kvs", "an array");
+    if !entries.is_ok_and(|entries| entries.is_none_or(|it| it.is_empty())) {
+        let reason = "the etcd response is inside an array, or has \"kvs\" before \"header\"; \
+                      extract its entries with: jq -c '.. | .kvs? // empty | .[]'";
+        return unrecognized(reason.to_owned());
+    }
+    Item::EtcdResponse {
+        has_more: members.is_set("more"),
+        counts_keys: members.is_set("count"),
+    }
+}
+
+fn entry(key: Vec<u8>, members: &Members<'_>, format: Format) -> Result<Entry, Refusal> {
+    let key = String::from_utf8(key).map_err(|error| Refusal {
+        key: Some(error.as_bytes().escape_ascii().to_string()),
+        reason: "the key is binary data, not UTF-8 text".to_owned(),
+    })?;
+    match content(&key, members, format) {
+        Ok(content) => Ok(Entry { key, ..content }),
+        Err(reason) => Err(Refusal {
+            key: Some(key),
+            reason,
+        }),
+    }
+}
+
+/// Checks `key`, and returns the rest of its entry.
+fn content(key: &str, members: &Members<'_>, format: Format) -> Result<Entry, String> {
+    if Key::new(key).is_none() {
+        return Err(format!("a key has 1 to {} characters", Key::MAX_CHARS));
+    }
+    // Without its lease, a lock or a registration would stay for ever.
+    if format == Format::Etcd && members.is_set("lease") {
+        return Err(
+            "the key has a lease, whose remaining time is not in the input; \
+                    remove \"lease\" to import the key without expiry"
+                .to_owned(),
+        );
+    }
+    let ttl = members.optional("ttl", "a number of seconds")?;
+    if ttl.is_some_and(|ttl: f64| ttl <= 0.0 || ttl > TTL_MAX_S) {
+        return Err("\"ttl\" must be above 0 and at most 100 years; \
+                    remove it for a key that does not expire"
+            .to_owned());
+    }
+    let is_dropped = |name: &&str| format == Format::Consul && members.is_set(name);
+    let dropped = ["flags", "namespace", "partition"]
+        .into_iter()
+        .filter(is_dropped);
+    Ok(Entry {
+        key: String::new(),
+        value: decode_value(members, format)?,
+        expires: members.optional("expires", "a number of seconds since 1970")?,
+        ttl,
+        is_value_omitted: members.get("value")?.is_none(),
+        dropped: dropped.map(|name| members.describe(name)).collect(),
+    })
+}
+
+/// Recognizes the entries of etcd and Consul by exactly their members.
+fn recognize_format(members: &Members<'_>) -> Format {
+    let etcd = ["key", "create_revision", "mod_revision", "version"];
+    let is_number = |json: &str| json.trim_matches('"').parse::<f64>().is_ok();
+    let has_string = || members.find("value").all(|json| json.starts_with('"'));
+    if members.has_exactly(&etcd, &["value", "lease"]) && has_string() {
+        Format::Etcd
+    } else if members.has_exactly(&["key", "flags", "value"], &["namespace", "partition"])
+        && members.find("flags").all(is_number)
+        && has_string()
+    {
+        Format::Consul
+    } else {
+        Format::Causet
+    }
+}
+
+fn decode_key(members: &Members<'_>, format: Format) -> Result<Vec<u8>, String> {
+    let key: Option<String> = members.optional("key", "a string")?;
+    let key = key.ok_or_else(|| members.missing("key"))?;
+    match format {
+        Format::Etcd => decode_base64("key", &key),
+        Format::Causet | Format::Consul => Ok(key.into_bytes()),
+    }
+}
+
+/// Returns the value as JSON text. The bytes of etcd and Consul become a string even if they
+/// look like JSON, so that a reader gets exactly those bytes.
+fn decode_value(members: &Members<'_>, format: Format) -> Result<String, String> {
+    let json = members.get("value")?;
+    if json.is_none() && format != Format::Etcd {
+        return Err(members.missing("value"));
+    }
+    if let (Some(json), Format::Causet) = (json, format) {
+        let too_deep = || format!("the value is nested deeper than {}", Value::MAX_DEPTH);
+        return Value::new(json)
+            .map(|_| json.to_owned())
+            .ok_or_else(too_deep);
+    }
+    let encoded: Option<String> = members.optional("value", "a base64 string")?;
+    let text = String::from_utf8(decode_base64("value", &encoded.unwrap_or_default())?);
+    let text = text.map_err(|_| "the value is binary data, not UTF-8 text")?;
+    Ok(serde_json::Value::String(text).to_string())
+}
+
+fn decode_base64(name: &str, text: &str) -> Result<Vec<u8>, String> {
+    BASE64_STANDARD.decode(text).map_err(|_| {
+        format!(
+            "the {name} is not base64, as etcd and Consul write it; \
+             --format causet imports it as it stands"
+        )
+    })
+}

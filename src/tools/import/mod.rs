@@ -1,0 +1,94 @@
+//! Writes the keys of an export into a running cluster.
+//!
+//! The import reads its input twice. The first pass ([`check`]) refuses an incomplete export or a
+//! foreign format before any key is written, and finds repeated keys. The second pass ([`mod@write`])
+//! sends one PUT for each key. Both passes stream through the same stages:
+//!
+//! | stage | turns | into |
+//! |---|---|---|
+//! | [`input`] | a file or pipe, perhaps gzip or UTF-16 | UTF-8 text |
+//! | [`records`] | lines, arrays and etcd responses | single JSON objects |
+//! | [`entry`] | an object of causet, etcd or Consul | a key and its value, or a refusal |
+
+mod check;
+mod completeness;
+mod dry_run;
+mod entry;
+mod foreign;
+mod grants;
+mod input;
+mod limit;
+mod members;
+mod pending;
+mod probe;
+mod records;
+mod repeats;
+mod report;
+mod ticker;
+mod write;
+
+use std::fs::File;
+
+pub(crate) use self::entry::Format;
+use self::input::Input;
+pub(crate) use self::input::open;
+use self::pending::Pending;
+use self::report::Report;
+use crate::tools::admin::{AdminError, Target, with_hint};
+
+/// The user's choices for one import.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ImportOptions {
+    /// `None` if each entry's members tell its format.
+    pub(crate) format: Option<Format>,
+    /// True if the import only reports what it would refuse.
+    pub(crate) dry_run: bool,
+    /// True if an export that failed, is cut off or was altered is imported anyway.
+    pub(crate) allow_incomplete: bool,
+}
+
+/// Imports `file`, and reports progress and refused entries on standard error. Fails unless every
+/// entry was written.
+pub(crate) async fn import(
+    target: &Target,
+    file: File,
+    options: ImportOptions,
+) -> Result<(), String> {
+    let mut report = Report::default();
+    let result = run_passes(target, file, options, &mut report).await;
+    report.print_totals(options.dry_run);
+    result.and_then(|()| report.verdict(options.dry_run))
+}
+
+async fn run_passes(
+    target: &Target,
+    file: File,
+    options: ImportOptions,
+    report: &mut Report,
+) -> Result<(), String> {
+    // Without this check, a wrong address would only be reported after all retries.
+    let absence = match check_access(target).await {
+        Ok(()) => None,
+        Err(error) if options.dry_run && error.denial().is_none() => Some(error),
+        Err(error) => return Err(with_hint(&error)),
+    };
+    let mut input = Input::new(file)?;
+    let plan = check::check(&mut input, options)?;
+    if plan.is_blank {
+        return Err("the input has no lines".to_owned());
+    }
+    let pending = Pending::new(input.records()?, &plan, options.format);
+    if options.dry_run {
+        dry_run::predict_all(target, absence, pending, report).await?;
+    } else {
+        write::write_all(target, pending, report).await?;
+    }
+    input.check_unchanged()
+}
+
+/// Checks that the node is a replica and knows the token, before a pipe has been consumed.
+async fn check_access(target: &Target) -> Result<(), AdminError> {
+    let (client, node) = (target.client(), &target.node);
+    client.check_is_replica(node).await?;
+    client.check_credentials(node).await
+}

@@ -1,0 +1,93 @@
+//! Counts the outcomes of an import, and lists the records that it did not write in full.
+
+use super::entry::Refusal;
+use super::records::Place;
+use crate::prose::{and_list, pluralize};
+use crate::terminal::progress::KeyCounter;
+
+/// The maximum number of lines without a key that are listed. Every refused key is listed.
+const LISTED_LINES_MAX: u64 = 10;
+
+/// The outcome of one entry, or of a line that should have been one.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Created,
+    Replaced,
+    /// The key has already expired. Nothing was written.
+    Expired,
+    /// The record is invalid, or exceeds a limit of the replica. Nothing was written.
+    Refused(Refusal),
+}
+
+#[derive(Default)]
+pub(super) struct Report {
+    created: u64,
+    replaced: u64,
+    expired: u64,
+    refused: u64,
+    /// The number of refused lines that have no key.
+    unrecognized: u64,
+    /// The number of entries with members that were dropped.
+    reduced: u64,
+    counter: KeyCounter,
+}
+
+impl Report {
+    pub(super) fn add(&mut self, place: Place, outcome: Outcome) {
+        match outcome {
+            Outcome::Created => self.created += 1,
+            Outcome::Replaced => self.replaced += 1,
+            Outcome::Expired => self.expired += 1,
+            Outcome::Refused(refusal) => self.add_refusal(place, refusal),
+        }
+        self.counter.update(self.created + self.replaced);
+    }
+
+    fn add_refusal(&mut self, place: Place, Refusal { key, reason }: Refusal) {
+        self.refused += 1;
+        if let Some(key) = key {
+            return KeyCounter::overwrite(&format!("{place}: key {key:?}: {reason}"));
+        }
+        self.unrecognized += 1;
+        if self.unrecognized <= LISTED_LINES_MAX {
+            KeyCounter::overwrite(&format!("{place}: {reason}"));
+        }
+    }
+
+    /// Lists the `members` of an entry for which causet has no place.
+    pub(super) fn add_dropped(&mut self, place: Place, key: &str, members: &[String]) {
+        self.reduced += 1;
+        let members = and_list(members);
+        KeyCounter::overwrite(&format!(
+            "{place}: key {key:?}: only the value is imported, without {members}"
+        ));
+    }
+
+    pub(super) fn print_totals(&self, is_dry_run: bool) {
+        let (created, replaced, refused) = (self.created, self.replaced, self.refused);
+        if self.unrecognized > LISTED_LINES_MAX {
+            let unlisted = pluralize(self.unrecognized - LISTED_LINES_MAX, "more line");
+            KeyCounter::overwrite(&format!("{unlisted} without a key"));
+        }
+        let written = if is_dry_run {
+            format!("dry run: {created} keys would be written")
+        } else {
+            format!("{created} keys created, {replaced} replaced")
+        };
+        let expired = match self.expired {
+            0 => String::new(),
+            expired => format!(", {expired} had expired"),
+        };
+        KeyCounter::overwrite(&format!("{written}, {refused} lines refused{expired}"));
+    }
+
+    /// Fails if any part of the input was left out.
+    pub(super) fn verdict(&self, is_dry_run: bool) -> Result<(), String> {
+        let were = if is_dry_run { "would be" } else { "were" };
+        match (self.refused, self.reduced) {
+            (0, 0) => Ok(()),
+            (0, _) => Err(format!("not all members {were} written")),
+            _ => Err(format!("not all lines {were} written")),
+        }
+    }
+}

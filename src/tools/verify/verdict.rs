@@ -1,0 +1,230 @@
+//! The result of a run, and the report that `causet verify` prints.
+
+use std::fmt;
+
+use super::final_checks::FinalReads;
+use super::load::RequestCounts;
+use super::refusals;
+use crate::checker::{Guarantee, History, Kind, Report, Violation};
+use crate::tools::admin::Endpoint;
+
+/// The result of a run. Its `Display` implementation prints the full report.
+#[derive(Debug)]
+pub struct Verdict {
+    /// The name of the run, which is the prefix of all its keys.
+    pub name: String,
+    /// The plan's seed.
+    pub seed: u64,
+    /// The number of nodes in the plan.
+    pub nodes: usize,
+    /// The nodes whose final state could not be read.
+    pub unread: Vec<Endpoint>,
+    /// The recorded histories. Each holds all operations on its keys.
+    pub histories: Vec<History>,
+    /// The checker's report for each history, in the same order.
+    pub reports: Vec<Report>,
+    /// The results of the clients' requests.
+    pub requests: RequestCounts,
+    /// The results of the final reads, which test that every node serves every client.
+    pub final_reads: FinalReads,
+    /// The message for the denial that cut the run short, if there was one.
+    pub denial: Option<String>,
+}
+
+/// One line of the report: the name of a property, and a function that is true for the violations
+/// of that property.
+type Claim = (&'static str, fn(&Violation) -> bool);
+
+const AGREEMENT: &str = "replicas converged";
+
+const CLAIMS: &[Claim] = &[
+    ("causal convergence", is_causal),
+    ("  read your writes", |v| {
+        v.guarantee == Some(Guarantee::ReadYourWrites)
+    }),
+    ("  monotonic reads", |v| {
+        v.guarantee == Some(Guarantee::MonotonicReads)
+    }),
+    ("  monotonic writes", |v| {
+        v.guarantee == Some(Guarantee::MonotonicWrites)
+    }),
+    ("  writes follow reads", |v| {
+        v.guarantee == Some(Guarantee::WritesFollowReads)
+    }),
+    ("  no resurrection", |v| v.kind == Kind::Resurrection),
+    ("  no thin-air reads", |v| {
+        matches!(v.kind, Kind::ThinAirRead | Kind::ForeignRead)
+    }),
+    (AGREEMENT, |v| {
+        matches!(v.kind, Kind::Divergence | Kind::ThinAirFinal)
+    }),
+];
+
+fn is_causal(violation: &Violation) -> bool {
+    use Kind::{
+        CyclicCf, CyclicCo, ForeignRead, Resurrection, ThinAirRead, WriteCoInitRead, WriteCoRead,
+    };
+    let causal = [
+        CyclicCo,
+        ThinAirRead,
+        WriteCoInitRead,
+        WriteCoRead,
+        Resurrection,
+        CyclicCf,
+        ForeignRead,
+    ];
+    causal.contains(&violation.kind)
+}
+
+impl Verdict {
+    /// True if the run was complete and conclusive, and [found no fault](Self::has_faults).
+    pub fn holds(&self, allow_lost: bool) -> bool {
+        !self.has_faults(allow_lost) && self.is_conclusive() && self.denial.is_none()
+    }
+
+    /// True if the run found a fault. With `allow_lost`, it tolerates lost writes. It then also
+    /// tolerates clients that depend on lost writes and are refused at every node.
+    pub fn has_faults(&self, allow_lost: bool) -> bool {
+        let lost = self.lost() > 0 || self.final_reads.stranded > 0;
+        !self.requests.unexpected.is_empty()
+            || self.final_reads.unexpected > 0
+            || self.final_reads.behind > 0
+            || self.broken() > 0
+            || (lost && !allow_lost)
+    }
+
+    /// True if at least one write was acknowledged and one value was read. Otherwise the run proves
+    /// nothing.
+    pub fn is_conclusive(&self) -> bool {
+        let any = |count: fn(&Report) -> u64| self.reports.iter().any(|report| count(report) > 0);
+        any(|r| r.counts.puts) && any(|r| r.counts.reads_from)
+    }
+
+    fn violations(&self) -> impl Iterator<Item = &Violation> {
+        self.reports.iter().flat_map(|report| &report.violations)
+    }
+
+    /// Returns the number of violations other than lost writes.
+    fn broken(&self) -> usize {
+        self.violations()
+            .filter(|v| v.kind != Kind::LostWrite)
+            .count()
+    }
+
+    /// Returns the number of lost-write violations. Each is one key at one replica whose final
+    /// value lacks a write that a client had made or read.
+    fn lost(&self) -> usize {
+        self.violations()
+            .filter(|v| v.kind == Kind::LostWrite)
+            .count()
+    }
+
+    /// Returns the number of final values that were compared.
+    fn final_states(&self) -> u64 {
+        self.reports
+            .iter()
+            .map(|report| report.counts.final_cells)
+            .sum()
+    }
+
+    fn write_claims(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, is_violated_by) in CLAIMS {
+            let broken = self.violations().filter(|v| is_violated_by(v)).count();
+            let is_tested = self.is_conclusive() && (*name != AGREEMENT || self.final_states() > 0);
+            match broken {
+                0 if is_tested => writeln!(f, "{name:24} held")?,
+                0 => writeln!(f, "{name:24} not tested")?,
+                broken => writeln!(f, "{name:24} BROKEN, {broken} times")?,
+            }
+        }
+        self.write_catch_up_claim(f)?;
+        self.write_loss_claim(f)
+    }
+
+    fn write_catch_up_claim(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = "every node caught up";
+        match self.final_reads.behind {
+            0 if self.final_reads.served == 0 => writeln!(f, "{name:24} not tested"),
+            0 => writeln!(f, "{name:24} held"),
+            behind => writeln!(
+                f,
+                "{name:24} BROKEN: {behind} final reads were refused, though another node served \
+                 the same client: the writes exist, but did not reach every node"
+            ),
+        }
+    }
+
+    fn write_loss_claim(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = "no write lost";
+        match (self.lost(), self.final_reads.stranded) {
+            (0, 0) if self.final_states() == 0 => writeln!(f, "{name:24} not tested"),
+            (0, 0) => writeln!(f, "{name:24} held"),
+            (lost, stranded) => writeln!(
+                f,
+                "{name:24} BROKEN: {lost} final values lack a write that was acknowledged or read; \
+                 {stranded} clients are refused by every node, because writes that they saw no \
+                 longer exist. A killed replica can lose writes that it has not replicated yet; if \
+                 you killed one, pass --allow-lost."
+            ),
+        }
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unread: Vec<String> = self.unread.iter().map(Endpoint::to_string).collect();
+        let unread = match unread.len() {
+            0 => String::new(),
+            _ => format!(" (without a final state: {})", unread.join(", ")),
+        };
+        writeln!(
+            f,
+            "{} nodes{unread}; keys {}-…; seed {}",
+            self.nodes, self.name, self.seed
+        )?;
+        writeln!(f, "clients: {}", self.requests)?;
+        let refused_ms = refusals::longest_ms(&self.histories);
+        writeln!(
+            f,
+            "longest time that one client was refused one key: {refused_ms} ms"
+        )?;
+        for (number, (history, report)) in self.histories.iter().zip(&self.reports).enumerate() {
+            let (number, of) = (number + 1, self.reports.len());
+            if history.operations.is_empty() {
+                continue;
+            }
+            writeln!(f, "history {number} of {of}: {report}")?;
+        }
+        let end = &self.final_reads;
+        let refused = end.reads - end.served - end.no_response - end.unexpected;
+        write!(
+            f,
+            "final reads: {} with the clients' newest metadata: {} served, {refused} refused, \
+             {} without an answer",
+            end.reads, end.served, end.no_response
+        )?;
+        match end.unexpected {
+            0 => writeln!(f)?,
+            times => writeln!(f, ", {times} answered with an unexpected status")?,
+        }
+        self.write_claims(f)
+    }
+}
+
+impl fmt::Display for RequestCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} requests: {} answered ({} after waiting), {} refused, {} not sent for want of a \
+             connection, {} without an answer",
+            self.total, self.succeeded, self.waited, self.refused, self.not_sent, self.no_response
+        )?;
+        if self.denied > 0 {
+            write!(f, ", {} denied", self.denied)?;
+        }
+        for (status, times) in &self.unexpected {
+            write!(f, ", {times} answered with an unexpected {status}")?;
+        }
+        Ok(())
+    }
+}

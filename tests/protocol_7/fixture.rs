@@ -1,0 +1,100 @@
+//! Compares messages with their fixtures, and checks that no variant of an enum lacks one.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::fs;
+
+use causet::core::wire;
+use serde::de::{self, DeserializeOwned, Visitor};
+use serde::{Deserializer, Serialize, forward_to_deserialize_any};
+
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/protocol-7");
+
+pub(crate) fn read(file: &str) -> String {
+    fs::read_to_string(format!("{DIRECTORY}/{file}")).unwrap()
+}
+
+/// Asserts that the lines of `NAME.hex` decode to `messages`, and are their encodings.
+#[track_caller]
+pub(crate) fn assert_pinned<M: Debug + PartialEq>(
+    name: &str,
+    messages: &[M],
+    encode: impl Fn(&M) -> Vec<u8>,
+    decode: impl Fn(&[u8]) -> M,
+) {
+    let text = read(&format!("{name}.hex"));
+    assert_eq!(text.lines().count(), messages.len(), "messages in {name}");
+    for (line, message) in text.lines().zip(messages) {
+        assert_eq!(hex::encode(encode(message)), line, "{name}: {message:?}");
+        assert_eq!(decode(&hex::decode(line).unwrap()), *message, "{name}");
+    }
+}
+
+/// Like [`assert_pinned`], with the encoding of a call's request or response.
+#[track_caller]
+pub(crate) fn assert_call<M>(name: &str, messages: &[M])
+where
+    M: Debug + PartialEq + Serialize + DeserializeOwned,
+{
+    assert_pinned(name, messages, wire::encode, |it| wire::decode(it).unwrap());
+}
+
+/// Asserts that `NAME.json` decodes to `message`, and is its encoding.
+#[track_caller]
+pub(crate) fn assert_json<M>(name: &str, message: &M)
+where
+    M: Debug + PartialEq + Serialize + DeserializeOwned,
+{
+    let text = read(&format!("{name}.json"));
+    assert_eq!(serde_json::to_string(message).unwrap(), text);
+    assert_eq!(serde_json::from_str::<M>(&text).unwrap(), *message);
+}
+
+/// Returns `values` after asserting that they include every variant of their enum.
+#[track_caller]
+pub(crate) fn every_variant<E: Serialize + DeserializeOwned>(
+    values: impl IntoIterator<Item = E>,
+) -> std::vec::IntoIter<E> {
+    let values: Vec<E> = values.into_iter().collect();
+    let mut names = VariantNames(&[]);
+    assert!(E::deserialize(&mut names).is_err() && !names.0.is_empty());
+    // In postcard format, an enum starts with the index of its variant.
+    let index = |value| postcard::to_stdvec(value).unwrap()[0];
+    let present: BTreeSet<u8> = values.iter().map(index).collect();
+    for (index, name) in (0..).zip(names.0) {
+        assert!(present.contains(&index), "{name} has no fixture");
+    }
+    values.into_iter()
+}
+
+/// A deserializer that records the variants of the enum that it is asked for, and then fails.
+struct VariantNames(&'static [&'static str]);
+
+impl<'de> Deserializer<'de> for &mut VariantNames {
+    type Error = de::value::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Self::Error> {
+        Err(de::Error::custom("there is no input"))
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        self.0 = variants;
+        self.deserialize_any(visitor)
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple tuple_struct map struct identifier ignored_any
+    }
+}
+
+#[test]
+#[should_panic(expected = "Busy has no fixture")]
+fn a_variant_without_a_fixture_is_named() {
+    every_variant([wire::RepairRefusal::UnknownClock]);
+}
