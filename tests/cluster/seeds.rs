@@ -198,6 +198,14 @@ fn a_reshard_is_judged_by_the_maps_on_its_own_side_of_a_partition() {
 }
 
 #[test]
+fn a_buffered_write_that_no_push_will_release_is_repaired() {
+    for seed in [62_000_472, 62_000_862] {
+        let batch = run_watched(seed..seed + 1, |seed| Plan::from_seed(seed).with_outages());
+        assert_occur(&batch, &["relayed_keys", "repairs result=\"failed\""]);
+    }
+}
+
+#[test]
 fn the_same_plan_gives_the_same_events_twice() {
     let distant = Plan::from_seed(3).at_distance();
     for plan in [

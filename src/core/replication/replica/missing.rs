@@ -5,7 +5,7 @@
 //!
 //! - its writer's link has announced that the write is delayed;
 //! - it is in flight on its writer's steady link, and a nearer peer has reported it first; or
-//! - its writer's next write is in the causal buffer and waits only for writes that are on their
+//! - its writer's next write is in the causal buffer and waits for writes that are all on their
 //!   way.
 //!
 //! A wrong guess only delays a repair or causes a needless one. The watermark does not use these
@@ -81,7 +81,10 @@ impl Replica {
             let is_coming = |cause: WriteId| {
                 delayed.contains(&cause.writer) || self.is_in_flight(own, cause, now)
             };
-            if awaited_causes(own, &head.write).all(is_coming) {
+            // A write that awaits nothing is behind a write that other slots lack, or the watermark
+            // has passed its cause. No push need ever come to release it.
+            let mut causes = awaited_causes(own, &head.write).peekable();
+            if causes.peek().is_some() && causes.all(is_coming) {
                 delayed.insert(head.write.id().writer);
             }
         }

@@ -93,6 +93,18 @@ fn buffered_writes_are_awaited_only_while_their_causes_are_on_their_way() {
 }
 
 #[test]
+fn a_buffered_write_whose_cause_the_watermark_has_passed_is_repaired() {
+    let mut replica = receiver();
+    replica.deliver(batch(0, vec![write_after(2, 60, &[write_id(3, 5)])]));
+    for range_state in replica.range_states.iter_mut() {
+        let watermark = &mut range_state.coverage.watermark;
+        watermark.raise(member(3), Timestamp::from_ms(10));
+    }
+    report(&mut replica, 2, 900, &[write_id(2, 60)]);
+    assert!(is_repair_due(&mut replica));
+}
+
+#[test]
 fn a_delayed_write_holds_the_closed_timestamp_back_and_is_applied() {
     let mut replica = receiver();
     announce(&mut replica, 0);
