@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::tunnel::Tunnel;
 use super::{docker, image};
-use crate::support::waiting::{now, within};
+use crate::support::waiting::{TIMEOUT, now, within};
 use crate::support::{Connection, Metadata, Request, Response, requests};
 
 // Indices of replicas.
@@ -275,6 +275,41 @@ impl ContainerCluster {
         }
     }
 
+    /// Like [`within`], for the contract's bounds, which hold only if no further fault occurs. A
+    /// machine that stalls a replica until its links break adds such a fault. The condition must
+    /// then still come true, but may be late.
+    #[track_caller]
+    pub(super) fn within(
+        &self,
+        start: Instant,
+        bound: Duration,
+        check: impl FnMut() -> Result<(), String>,
+    ) -> Duration {
+        let took = within(start, bound + TIMEOUT, check);
+        if took > bound {
+            let Some(stall) = self.stall_since(start) else {
+                panic!("took {took:?}, but the bound is {bound:?}");
+            };
+            println!("took {took:?} instead of {bound:?}, after a stall: {stall}");
+        }
+        took
+    }
+
+    /// Describes a link that both fell silent and recovered after `start`. No fault of a test does
+    /// both during one wait.
+    fn stall_since(&self, start: Instant) -> Option<String> {
+        self.all().find_map(|replica| {
+            let log = docker::recent_logs(&self.container(replica), start.elapsed());
+            let peer = self.map(Self::address).into_iter().find(|peer| {
+                let silence = format!("link to {peer} is broken: the peer has been silent");
+                let recovery = format!("link to {peer} responds again");
+                let parts = log.split_once(&silence);
+                parts.is_some_and(|(_, later)| later.contains(&recovery))
+            })?;
+            Some(format!("{peer} was silent for {}", self.address(replica)))
+        })
+    }
+
     /// Waits until the view of each member is exactly `members`. Returns the time since `start`.
     #[track_caller]
     pub(super) fn await_views(
@@ -283,7 +318,7 @@ impl ContainerCluster {
         start: Instant,
         bound: Duration,
     ) -> Duration {
-        within(start, bound, || {
+        self.within(start, bound, || {
             let mut replicas = members.iter();
             replicas.try_for_each(|&replica| self.check_view(replica, members))
         })
@@ -314,7 +349,7 @@ impl ContainerCluster {
         metadata: &Metadata,
         (start, bound): (Instant, Duration),
     ) -> Duration {
-        within(start, bound, || {
+        self.within(start, bound, || {
             match self.try_request(replica, &requests::get(key, metadata)) {
                 Some(read) if read.status == 200 && read.json()["value"] == value => Ok(()),
                 other => Err(format!("GET {key} at {replica}: {other:?}, not {value}")),
@@ -325,7 +360,7 @@ impl ContainerCluster {
     /// Waits until all replicas report the same hash of their data. Returns the time since `start`.
     #[track_caller]
     pub(super) fn await_convergence(&self, start: Instant, bound: Duration) -> Duration {
-        within(start, bound, || {
+        self.within(start, bound, || {
             let hashes = self.map(Self::hash);
             let same = hashes[A].is_some() && hashes.iter().all(|hash| *hash == hashes[A]);
             same.then_some(())

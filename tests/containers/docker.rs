@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 /// The label on every Docker object that a test creates. Its value is `HOST/PID`.
 const LABEL: &str = "causet.test.owner";
@@ -39,7 +40,16 @@ pub(crate) fn run(arguments: &[&str]) -> String {
 
 /// Returns the last 40 lines of a container's standard output and standard error.
 pub(crate) fn logs(container: &str) -> String {
-    let output = command(&["logs", "--tail", "40", container]).output();
+    selected_logs(container, "--tail=40")
+}
+
+/// Returns the lines that a container has logged during the last `span`.
+pub(super) fn recent_logs(container: &str, span: Duration) -> String {
+    selected_logs(container, &format!("--since={}ms", span.as_millis()))
+}
+
+fn selected_logs(container: &str, selection: &str) -> String {
+    let output = command(&["logs", selection, container]).output();
     output.map_or_else(
         |error| error.to_string(),
         |output| String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),

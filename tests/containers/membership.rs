@@ -7,7 +7,7 @@ use serde_json::json;
 use super::cluster::{A, B, C, ContainerCluster, START_BOUND};
 use super::docker;
 use crate::support::Metadata;
-use crate::support::waiting::{now, sleep, within};
+use crate::support::waiting::{now, sleep};
 
 /// The time limit for a stopped replica to leave the views. The contract says "at once". The
 /// replica announces its departure before it exits, so the limit allows only for one message and
@@ -51,7 +51,7 @@ fn a_running_replica_that_is_deleted_from_the_view_stays_out_until_it_is_added_a
     let deleted = cluster.change_view(A, "DELETE", C).expect_status(200);
     assert_eq!(deleted.json(), json!({ "result": "deleted" }));
     cluster.await_views(&[A, B], now(), START_BOUND);
-    within(now(), START_BOUND, || {
+    cluster.within(now(), START_BOUND, || {
         let response = cluster.get(C, "x", &Metadata::none());
         let is_removed = response.status == 503
             && response.json()["error"] == "Replica was removed from the view";

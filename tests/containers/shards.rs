@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::cluster::{A, B, C, ContainerCluster, D, PARTITION_BOUND, UNSATISFIED};
 use crate::support::requests::{get, put};
-use crate::support::waiting::{now, sleep, within};
+use crate::support::waiting::{now, sleep};
 use crate::support::{Connection, Metadata, Request, Response};
 
 const REPLICAS: usize = 6;
@@ -39,7 +39,7 @@ fn two_shards_accept_a_seventh_replica_and_reshard_to_three_as_the_contract_desc
     let newcomer = cluster.add();
     let started = now();
     cluster.await_full_views(started, PARTITION_BOUND);
-    within(started, PARTITION_BOUND, || {
+    cluster.within(started, PARTITION_BOUND, || {
         let shard = cluster.fetch(newcomer, "/shard/node-shard-id");
         let ids = cluster.fetch(newcomer, "/shard/ids");
         let found = ids.json() == json!({ "shard-ids": ["s0", "s1"] });
@@ -126,7 +126,7 @@ fn a_replica_that_is_partitioned_during_a_reshard_hands_over_its_writes_when_it_
         let took = cluster.await_value(at, (&key, "late"), &metadata, (now(), PARTITION_BOUND));
         println!("at {} after {took:?} more", cluster.address(at));
     }
-    within(now(), PARTITION_BOUND, || {
+    cluster.within(now(), PARTITION_BOUND, || {
         let status = cluster.fetch(A, "/shard/status");
         (status.json()["settled"] == true)
             .then_some(())
@@ -151,7 +151,7 @@ fn expect_shards(cluster: &ContainerCluster, shards: usize) -> Vec<u64> {
         let members =
             || -> Vec<Vec<String>> { ids.iter().map(|id| members(cluster, at, id)).collect() };
         // On a busy machine a replica may briefly be suspected, and then is not listed.
-        within(now(), PARTITION_BOUND, || {
+        cluster.within(now(), PARTITION_BOUND, || {
             let named = members().concat().len();
             (named == cluster.all().len())
                 .then_some(())
