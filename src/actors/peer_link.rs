@@ -12,7 +12,6 @@
 //!
 //! [`Link`] judges outages, and [`LinkSession`] is the protocol on one connection.
 
-mod call_timeout;
 mod calls;
 mod carrier;
 mod connection;
@@ -28,7 +27,6 @@ use std::time::Duration;
 
 use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler, SpawnHandle};
 
-use self::call_timeout::CallTimeout;
 use self::carrier::Carrier;
 use self::connection::{Connection, Ending};
 use self::connector::{ConnectFailure, Connector};
@@ -114,7 +112,7 @@ pub struct PeerLink {
     connection: Option<Connection>,
     /// The latest heartbeat. A new connection sends it at once.
     announcement: Announcement,
-    call_timeout: CallTimeout,
+    call_timeout: tokio::sync::watch::Sender<Duration>,
     /// The start and the call of each repair in progress, by the request's generation and number.
     pending_repairs: BTreeMap<(Generation, u64), (Millis, SpawnHandle)>,
     /// True once this node has said goodbye. The link then opens and accepts no connection.
@@ -135,7 +133,7 @@ impl PeerLink {
             connector: Connector::new(peer, parts.transport.clone(), parts.sender.clone()),
             connection: None,
             announcement,
-            call_timeout: CallTimeout::default(),
+            call_timeout: tokio::sync::watch::Sender::default(),
             pending_repairs: BTreeMap::new(),
             has_left: false,
             goodbye: None,

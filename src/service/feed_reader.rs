@@ -192,7 +192,7 @@ async fn send_poll(
     let is_cut_off = |topology: &Topology| topology.is_removed() || !topology.is_reachable(node);
     let response = tokio::select! {
         biased;
-        response = transport.call(node, Call::Feeds, body.into(), timeout) => response,
+        response = transport.call(node, Call::Feeds, body.into(), timeout.into()) => response,
         () = handle.await_topology(is_cut_off) => return None,
     };
     let response = response.inspect_err(|error| log::debug!("polling {node} failed: {error}"));

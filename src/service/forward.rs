@@ -296,7 +296,7 @@ impl Forwarder {
         });
         let call = self
             .transport
-            .call(owner, Call::Forward, body.into(), timeout);
+            .call(owner, Call::Forward, body.into(), timeout.into());
         let result = tokio::select! {
             biased;
             result = call => result,

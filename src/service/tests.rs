@@ -49,7 +49,7 @@ use crate::messages::store::PollFeeds;
 use crate::messages::view::{ChangeMap, MapLearned, MapOutcome, SharedTopology};
 use crate::metrics::Metrics;
 use crate::time::Uptime;
-use crate::transport::{Call, CallError, LinkStream, PeerTransport};
+use crate::transport::{Call, CallError, CallTimeout, LinkStream, PeerTransport};
 
 const LOCAL: ShardId = ShardId(0);
 const REMOTE: ShardId = ShardId(1);
@@ -195,8 +195,9 @@ impl PeerTransport for FakePeers {
         to: Address,
         call: Call,
         body: Bytes,
-        timeout: Duration,
+        timeout: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
+        let timeout = timeout.current();
         if call == Call::Feeds {
             return std::future::pending().boxed_local();
         }

@@ -29,7 +29,7 @@ use super::dial::{Dialer, SharedPeer};
 use super::handshake::HandshakeError;
 use super::progress::Progress;
 use super::stream::Stream;
-use super::{Call, CallError, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport, tls};
+use super::{Call, CallError, CallTimeout, LinkStream, POOL_IDLE_TIMEOUT, PeerTransport, tls};
 use crate::core::id::Address;
 use crate::core::replication::link::BULK_RESPONSE_BYTES;
 use crate::core::wire::envelope::Rejection;
@@ -171,7 +171,7 @@ fn client_over(open: impl AsyncFn() -> io::Result<Stream> + 'static) -> awc::Cli
         .limit(0);
     awc::Client::builder()
         .connector(connector)
-        // `Progress` enforces the timeout of a call.
+        // `CallTimeout` limits a call.
         .disable_timeout()
         .disable_redirects()
         .no_default_headers()
@@ -260,7 +260,7 @@ impl PeerTransport for HttpTransport {
         to: Address,
         call: Call,
         body: Bytes,
-        timeout: Duration,
+        timeout: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         let (mut pool, url) = (self.pool(to), format!("http://{to}{}", path(call)));
         // A repair page holds at least one slot, however large that is, and a report whole clocks.
@@ -280,12 +280,12 @@ impl PeerTransport for HttpTransport {
             let _slot = (pooled, transient.map_err(no_slot)?);
             let progress = Progress::starting();
             let exchange = pool.post(url, body, max_bytes, &progress);
-            let result = progress.watch(timeout, exchange).await;
-            result.unwrap_or_else(|| {
+            let result = timeout.watch(|| progress.last(), exchange).await;
+            if matches!(result, Err(CallError::TimedOut(_))) {
                 // If the host has vanished, each pooled connection would cost another timeout.
                 pool.peer.lock().pool_epoch += 1;
-                Err(CallError::TimedOut(timeout))
-            })
+            }
+            result
         })
     }
 

@@ -13,6 +13,7 @@ mod progress;
 pub mod sealed;
 pub mod stream;
 pub mod tcp;
+mod timeout;
 pub mod tls;
 
 use std::task::{Context, Poll};
@@ -25,6 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
 use self::handshake::HandshakeError;
+pub use self::timeout::CallTimeout;
 use crate::core::id::Address;
 use crate::core::wire::envelope::Rejection;
 pub use crate::core::wire::link::LINK_FIRST_BYTE;
@@ -158,7 +160,7 @@ pub trait PeerTransport: fmt::Debug {
         to: Address,
         call: Call,
         body: Bytes,
-        timeout: Duration,
+        timeout: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>>;
 
     /// Opens a connection for a link to `to`. The future has no deadline; drop it to give up.

@@ -1,4 +1,4 @@
-//! The deadline of a call, which moves whenever the call sends or receives bytes.
+//! The last progress of a call, from which its timeout counts.
 //!
 //! A received byte is certain progress. A sent byte has only reached the kernel, and may still wait
 //! in a queue in front of a slow link. No portable interface reports when it arrives. An upload
@@ -6,14 +6,14 @@
 
 use std::cell::Cell;
 use std::convert::Infallible;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use awc::body::{BodySize, MessageBody};
 use bytes::Bytes;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 /// An upload reports progress after each piece of this size.
 const PIECE_BYTES: usize = 64 << 10;
@@ -33,6 +33,10 @@ impl Progress {
         Self(Rc::new(Cell::new(Instant::now())))
     }
 
+    pub(super) fn last(&self) -> Instant {
+        self.0.get()
+    }
+
     /// Records that bytes of the response have arrived, and returns the current time.
     pub(super) fn record_received(&self) -> Instant {
         self.0.set(Instant::now());
@@ -50,24 +54,6 @@ impl Progress {
             total_bytes: body.len(),
             remaining: body,
             progress: self.clone(),
-        }
-    }
-
-    /// Runs `work`. Returns `None` once it has made no progress for `timeout`.
-    pub(super) async fn watch<T>(
-        &self,
-        timeout: Duration,
-        work: impl Future<Output = T>,
-    ) -> Option<T> {
-        let mut work = pin!(work);
-        loop {
-            // The start of the response can move the deadline backwards, hence the minimum.
-            let check = self.0.get().min(Instant::now()) + timeout;
-            match timeout_at(check, &mut work).await {
-                Ok(output) => return Some(output),
-                Err(_) if self.0.get() + timeout <= Instant::now() => return None,
-                Err(_) => {}
-            }
         }
     }
 }
@@ -102,10 +88,12 @@ impl MessageBody for Upload {
 #[cfg(test)]
 mod tests {
     use std::future::{pending, poll_fn};
+    use std::pin::pin;
 
     use tokio::time::sleep;
 
     use super::*;
+    use crate::transport::{CallError, CallTimeout};
 
     const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -120,9 +108,10 @@ mod tests {
         let (start, progress) = (Instant::now(), Progress::starting());
         let stalling = async {
             work(&progress).await;
-            pending::<()>().await;
+            pending::<Result<(), _>>().await
         };
-        assert_eq!(progress.watch(TIMEOUT, stalling).await, None);
+        let call = CallTimeout::Fixed(TIMEOUT).watch(|| progress.last(), stalling);
+        assert_eq!(call.await, Err(CallError::TimedOut(TIMEOUT)));
         start.elapsed()
     }
 

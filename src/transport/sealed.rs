@@ -1,7 +1,6 @@
 //! A transport that puts every outgoing call into an envelope.
 
 use std::rc::Rc;
-use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use futures::{FutureExt, TryFutureExt};
 use tokio::time::Instant;
 
 use super::handshake::HandshakeError;
-use super::{Call, CallError, LinkStream, PeerTransport};
+use super::{Call, CallError, CallTimeout, LinkStream, PeerTransport};
 use crate::core::id::Address;
 use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
 
@@ -48,7 +47,7 @@ impl PeerTransport for SealedTransport {
         to: Address,
         call: Call,
         body: Bytes,
-        timeout: Duration,
+        timeout: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         let response = self.inner.call(to, call, self.seal(to, &body), timeout);
         let transport = self.clone();

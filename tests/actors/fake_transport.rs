@@ -2,13 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use causet::core::id::Address;
 use causet::core::wire;
 use causet::transport::handshake::{HandshakeError, SecretMismatch};
-use causet::transport::{Call, CallError, LinkStream, PeerTransport};
+use causet::transport::{Call, CallError, CallTimeout, LinkStream, PeerTransport};
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,7 +23,7 @@ type DialResult = io::Result<Box<dyn LinkStream>>;
 #[derive(Debug, Default)]
 pub(crate) struct FakeTransport {
     pub(crate) disconnects: RefCell<Vec<Address>>,
-    pub(crate) last_response_bytes: Cell<Option<Instant>>,
+    pub(crate) last_response_bytes: Rc<Cell<Option<Instant>>>,
     pub(crate) is_causet_node: Cell<bool>,
     /// The time that the TLS handshake of a link takes.
     pub(crate) securing_time: Cell<Duration>,
@@ -112,7 +113,7 @@ impl PeerTransport for FakeTransport {
         to: Address,
         kind: Call,
         body: Bytes,
-        timeout: Duration,
+        timeout: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         let (response, receiver) = oneshot::channel();
         let call = PendingCall {
@@ -122,13 +123,14 @@ impl PeerTransport for FakeTransport {
             response,
         };
         self.pending.borrow_mut().push(call);
-        let result = tokio::time::timeout(timeout, async {
+        let (sent_at, received_at) = (Instant::now(), self.last_response_bytes.clone());
+        let last_progress = move || received_at.get().map_or(sent_at, |at| at.max(sent_at));
+        Box::pin(timeout.watch(last_progress, async {
             match receiver.await {
                 Ok(result) => result,
                 Err(_) => std::future::pending().await,
             }
-        });
-        Box::pin(async move { result.await.unwrap_or(Err(CallError::TimedOut(timeout))) })
+        }))
     }
 
     fn connect(&self, _: Address) -> LocalBoxFuture<'static, DialResult> {

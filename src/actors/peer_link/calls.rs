@@ -1,6 +1,7 @@
 //! The calls that a link makes beside its connection: for repair pages, and for large writes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use actix::fut::ActorFutureExt;
 use actix::{AsyncContext, Context, Handler, WrapFuture};
@@ -15,7 +16,7 @@ use crate::core::wire::{self, RepairResponse, WireError, WriteRequest, large_wri
 use crate::messages::causality::RepairFetched;
 use crate::messages::mailbox::Mail;
 use crate::messages::peers::{FetchRepair, ReadLargeWrite};
-use crate::transport::Call;
+use crate::transport::{Call, CallTimeout};
 
 const LONG_OUTAGE: &str = "the link had a long outage during the request";
 
@@ -28,8 +29,9 @@ impl PeerLink {
         decode: fn(&Bytes) -> Result<A, WireError>,
     ) -> impl Future<Output = Result<A, String>> + use<M, A> {
         self.update_call_timeout();
-        let request = (call, wire::encode(message).into());
-        let response = self.call_timeout.call(&self.parts, self.peer, request);
+        let timeout = CallTimeout::Following(self.call_timeout.subscribe());
+        let body = wire::encode(message).into();
+        let response = self.parts.transport.call(self.peer, call, body, timeout);
         let metrics = self.parts.metrics.clone();
         async move {
             let bytes = response.await.map_err(|error| error.to_string())?;
@@ -41,9 +43,11 @@ impl PeerLink {
         }
     }
 
+    /// Adapts the timeout of all calls, including those in progress, to the round trip.
     pub(super) fn update_call_timeout(&self) {
-        let base = self.parts.config.call_timeout;
-        self.call_timeout.update(base, self.link.round_trip());
+        let allowance = Duration::from_millis(self.link.round_trip().allowance_ms());
+        let timeout = self.parts.config.call_timeout + allowance;
+        (self.call_timeout).send_if_modified(|old| std::mem::replace(old, timeout) != timeout);
     }
 
     /// Fetches a large write that the peer has announced. `from` is this node's address.

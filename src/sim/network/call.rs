@@ -18,7 +18,7 @@ use crate::core::id::Address;
 use crate::core::replication::link::BULK_RESPONSE_BYTES;
 use crate::node::Node;
 use crate::service::{PeerError, peer};
-use crate::transport::{Call, CallError};
+use crate::transport::{Call, CallError, CallTimeout};
 
 /// The longest delay of a slow repair page. It stays below the request's timeout.
 const PAGE_DELAY_MAX_MS: u64 = 1_000;
@@ -36,18 +36,10 @@ pub(super) struct Exchange {
 
 impl Exchange {
     /// Makes the call. Fails once no bytes have moved for `timeout`.
-    pub(super) async fn run(self, timeout: Duration) -> Result<Bytes, CallError> {
+    pub(super) async fn run(self, timeout: CallTimeout) -> Result<Bytes, CallError> {
         let progressed = Cell::new(Instant::now());
-        let stalled = async {
-            while progressed.get().elapsed() < timeout {
-                sleep_until(progressed.get() + timeout).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            result = self.complete(&progressed) => result,
-            () = stalled => Err(CallError::TimedOut(timeout)),
-        }
+        let call = self.complete(&progressed);
+        timeout.watch(|| progressed.get(), call).await
     }
 
     async fn complete(&self, progressed: &Cell<Instant>) -> Result<Bytes, CallError> {

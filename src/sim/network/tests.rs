@@ -170,7 +170,7 @@ async fn a_slow_call_outlasts_its_timeout_and_shares_the_route_with_a_link() {
     let (a, b, started) = (node_address(0), node_address(1), Instant::now());
     let (_, [mut near, mut far]) = cluster.network.open(a, b);
     let body = Bytes::from(vec![0; 1_000_000]);
-    let call = transport.call(b, Call::Join, body, Duration::from_secs(1));
+    let call = transport.call(b, Call::Join, body, Duration::from_secs(1).into());
     let link = async {
         near.write_all(&vec![0; 250_000]).await.unwrap();
         far.read_exact(&mut vec![0; 250_000]).await.unwrap();
@@ -187,7 +187,7 @@ async fn a_call_times_out_once_its_bytes_stop_moving() {
     let (cluster, transport) = distant_nodes(Some(2_000));
     let (a, b, limit) = (node_address(0), node_address(1), Duration::from_secs(1));
     let started = Instant::now();
-    let call = transport.call(b, Call::Join, Bytes::from(vec![0; 1_000_000]), limit);
+    let call = transport.call(b, Call::Join, Bytes::from(vec![0; 1_000_000]), limit.into());
     let (response, ()) = futures::join!(call, async {
         sleep(Duration::from_secs(2)).await;
         cluster.network.block(a, b);

@@ -1,7 +1,6 @@
 //! The transport that connects one node process to the simulated network.
 
 use std::io;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -11,7 +10,7 @@ use tokio::time::Instant;
 use super::Network;
 use super::call::Exchange;
 use crate::core::id::Address;
-use crate::transport::{Call, CallError, LinkStream, PeerTransport};
+use crate::transport::{Call, CallError, CallTimeout, LinkStream, PeerTransport};
 
 #[derive(Debug, Clone)]
 pub(super) struct SimTransport {
@@ -41,7 +40,7 @@ impl PeerTransport for SimTransport {
         to: Address,
         call: Call,
         body: Bytes,
-        timeout: Duration,
+        timeout: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         if self.has_stopped() {
             return std::future::pending().boxed_local();

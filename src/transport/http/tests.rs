@@ -23,7 +23,14 @@ fn no_call_is_lost_on_a_connection_that_the_peer_has_closed_while_it_was_idle() 
             (peer, stream)
         };
         let transport = HttpTransport::new(Dialer::default(), 10);
-        let call = || transport.call(to, Call::Forward, Bytes::new(), Duration::from_secs(30));
+        let call = || {
+            transport.call(
+                to,
+                Call::Forward,
+                Bytes::new(),
+                Duration::from_secs(30).into(),
+            )
+        };
         let first = std::thread::spawn(answers_once);
         assert_eq!(call().await.unwrap(), "ok");
         let (peer, stream) = first.join().unwrap();
@@ -57,7 +64,7 @@ fn a_peer_to_whom_no_connection_can_be_made_has_not_acted_on_the_call() {
         let transport =
             HttpTransport::new(Dialer::default(), 1).with_connect_timeout(move |_| patience);
         let (to, limit) = (Address::try_from(to).unwrap(), Duration::from_secs(30));
-        let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit);
+        let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit.into());
         let error = call.await.unwrap_err();
         assert!(!error.may_have_acted(), "{error}");
     });
@@ -76,7 +83,7 @@ fn a_peer_that_hangs_up_without_an_answer_may_have_acted_on_the_call() {
         };
         let transport = HttpTransport::new(Dialer::default(), 1);
         let limit = Duration::from_secs(30);
-        let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit);
+        let call = transport.call(to, Call::Forward, Bytes::from_static(b"a"), limit.into());
         let (answer, ()) = futures::join!(call, hangs_up);
         let error = answer.unwrap_err();
         assert!(error.may_have_acted(), "{error}");
@@ -122,7 +129,7 @@ async fn a_response_that_keeps_arriving_may_take_longer_than_the_timeout() {
     let transport = HttpTransport::new(Dialer::default(), 30_000);
     assert_eq!(transport.last_response_bytes(to), None);
     let start = Instant::now();
-    let call = transport.call(to, Call::Forward, Bytes::new(), TIMEOUT);
+    let call = transport.call(to, Call::Forward, Bytes::new(), TIMEOUT.into());
     assert_eq!(futures::join!(call, trickle).0.unwrap().len(), 30_000);
     assert!(transport.last_response_bytes(to) > Some(start + TIMEOUT));
 }
@@ -144,7 +151,7 @@ async fn a_request_that_keeps_leaving_may_take_longer_than_the_timeout() {
         stream.write_all(ok("ok").as_bytes()).await.unwrap();
     };
     let transport = HttpTransport::new(Dialer::default(), 2);
-    let call = transport.call(to, Call::Forward, body.into(), TIMEOUT);
+    let call = transport.call(to, Call::Forward, body.into(), TIMEOUT.into());
     assert_eq!(futures::join!(call, read_at_two_megabits).0.unwrap(), "ok");
 }
 
@@ -152,7 +159,7 @@ async fn a_request_that_keeps_leaving_may_take_longer_than_the_timeout() {
 async fn a_call_to_a_silent_peer_times_out() {
     let (_peer, to) = listening().await;
     let (transport, timeout) = (HttpTransport::new(Dialer::default(), 1), TIMEOUT / 20);
-    let call = transport.call(to, Call::Forward, Bytes::new(), timeout);
+    let call = transport.call(to, Call::Forward, Bytes::new(), timeout.into());
     assert_eq!(call.await, Err(CallError::TimedOut(timeout)));
 }
 
@@ -161,7 +168,7 @@ async fn a_response_beyond_the_size_limit_is_an_error() {
     let (peer, to) = listening().await;
     let serve = async { respond(&mut peer.accept().await.unwrap().0, &ok("abc")).await };
     let transport = HttpTransport::new(Dialer::default(), 2);
-    let call = transport.call(to, Call::Forward, Bytes::new(), TIMEOUT * 15);
+    let call = transport.call(to, Call::Forward, Bytes::new(), (TIMEOUT * 15).into());
     let (result, ()) = futures::join!(call, serve);
     assert!(matches!(result, Err(CallError::BrokenOff(_))), "{result:?}");
 }
@@ -178,7 +185,7 @@ async fn a_connection_is_reused_until_any_transport_of_the_process_disconnects()
     let dialer = Dialer::default();
     let [worker, actors] = [dialer.clone(), dialer].map(|it| HttpTransport::new(it, 1));
     let calls = async {
-        let call = || worker.call(to, Call::Forward, Bytes::new(), TIMEOUT * 15);
+        let call = || worker.call(to, Call::Forward, Bytes::new(), (TIMEOUT * 15).into());
         assert_eq!(call().await.unwrap(), "1");
         assert_eq!(call().await.unwrap(), "1");
         assert_eq!(actors.last_response_bytes(to), None, "only small responses");
@@ -214,7 +221,14 @@ fn a_call_beyond_the_pooled_slots_closes_its_connection_and_one_beyond_all_is_no
         let transport = HttpTransport::new(Dialer::default(), 10)
             .with_slots(CallSlots::new(1))
             .with_connect_timeout(|_| Duration::from_secs(1));
-        let call = || transport.call(to, Call::Forward, Bytes::new(), Duration::from_secs(30));
+        let call = || {
+            transport.call(
+                to,
+                Call::Forward,
+                Bytes::new(),
+                Duration::from_secs(30).into(),
+            )
+        };
         let serve = async {
             let (mut stream, _) = peer.accept().await.unwrap();
             assert!(stream.read(&mut [0; 1_024]).await.unwrap() > 0);

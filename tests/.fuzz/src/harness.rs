@@ -16,7 +16,7 @@ use causet::core::wire::envelope::{EnvelopeIdentity, OpenedPacket};
 use causet::core::wire::{self, ForwardRequest, RepairRequest, WriteRequest};
 use causet::node::{Environment, Node};
 use causet::time::WallClock;
-use causet::transport::{Call, CallError, LinkStream, PeerTransport};
+use causet::transport::{Call, CallError, CallTimeout, LinkStream, PeerTransport};
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
@@ -79,7 +79,7 @@ impl PeerTransport for ScriptedPeers {
         to: Address,
         call: Call,
         body: Bytes,
-        _: Duration,
+        _: CallTimeout,
     ) -> LocalBoxFuture<'static, Result<Bytes, CallError>> {
         check_sent(call, payload(to, &body));
         let response = self.0.borrow_mut()[call as usize].pop_front();

@@ -1,0 +1,94 @@
+//! The time for which a call may make no progress.
+//!
+//! The timeout of a link's calls follows its round trip. A new connection has only one sample, from
+//! its handshake, which a pause or a partition can inflate to seconds. The first repair starts
+//! before the next sample arrives, and would keep a timeout of up to 40 s if that could not change.
+
+use std::future::pending;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+use super::CallError;
+
+/// The timeout of one call.
+#[derive(Debug, Clone)]
+pub enum CallTimeout {
+    /// The timeout does not change.
+    Fixed(Duration),
+    /// The latest value applies, also to a call in progress.
+    Following(watch::Receiver<Duration>),
+}
+
+impl From<Duration> for CallTimeout {
+    fn from(timeout: Duration) -> Self {
+        Self::Fixed(timeout)
+    }
+}
+
+impl CallTimeout {
+    /// Returns the timeout as it is now.
+    pub fn current(&self) -> Duration {
+        match self {
+            Self::Fixed(timeout) => *timeout,
+            Self::Following(timeout) => *timeout.borrow(),
+        }
+    }
+
+    /// Runs `work` until the timeout has passed since `last_progress`, which may be in the future.
+    ///
+    /// # Errors
+    /// [`CallError::TimedOut`], or the error of `work`.
+    pub async fn watch<T>(
+        mut self,
+        last_progress: impl Fn() -> Instant,
+        work: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let stalled = async {
+            while last_progress() + self.current() > Instant::now() {
+                // The start of a response can move a future time backwards, hence the minimum.
+                let check = last_progress().min(Instant::now()) + self.current();
+                let _ = timeout_at(check, self.changed()).await;
+            }
+            self.current()
+        };
+        tokio::select! {
+            biased;
+            result = work => result,
+            timeout = stalled => Err(CallError::TimedOut(timeout)),
+        }
+    }
+
+    async fn changed(&mut self) {
+        if let Self::Following(timeout) = self
+            && timeout.changed().await.is_ok()
+        {
+            return;
+        }
+        pending::<()>().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_in_progress_follows_its_timeout() {
+        for (changed_s, ends_s) in [(1, 3), (5, 5), (20, 20)] {
+            let (sender, receiver) = watch::channel(Duration::from_secs(10));
+            let (start, changed) = (Instant::now(), Duration::from_secs(changed_s));
+            let work = async {
+                sleep(Duration::from_secs(3)).await;
+                sender.send_replace(changed);
+                pending::<Result<(), _>>().await
+            };
+            let result = CallTimeout::Following(receiver).watch(|| start, work).await;
+            assert_eq!(result, Err(CallError::TimedOut(changed)));
+            assert_eq!(start.elapsed().as_secs(), ends_s);
+        }
+    }
+}
