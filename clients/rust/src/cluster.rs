@@ -9,8 +9,8 @@ use tokio::time::Instant;
 
 use crate::Error;
 use crate::access_token::TokenSource;
-use crate::connection::{Connection, Endpoint, Failure, FailureKind, RawResponse, Request};
-use crate::dialer::Dialer;
+use crate::connection::{Connection, Failure, FailureKind, RawResponse, Request};
+use crate::endpoint::Endpoint;
 use crate::lock::lock;
 use crate::nodes::{Address, NodeSelector};
 use crate::patience::Limits;
@@ -28,6 +28,7 @@ pub(crate) struct Cluster {
 
 #[derive(Debug)]
 struct Node {
+    address: Address,
     endpoint: Endpoint,
     idle: Mutex<Vec<Connection>>,
     echoes: Mutex<Option<bool>>,
@@ -49,11 +50,8 @@ impl Cluster {
         let uses_tls = addresses.iter().any(|address| address.is_https);
         let tls = uses_tls.then(|| TlsConnector::new(ca_file)).transpose()?;
         let node = |address: Address| Node {
-            endpoint: Endpoint {
-                dialer: Dialer::new(address.as_str()),
-                tls: tls.clone().filter(|_| address.is_https),
-                address,
-            },
+            endpoint: Endpoint::new(address.as_str(), tls.clone().filter(|_| address.is_https)),
+            address,
             idle: Mutex::default(),
             echoes: Mutex::default(),
         };
@@ -74,7 +72,7 @@ impl Cluster {
     }
 
     pub(crate) fn address(&self, node: usize) -> &Address {
-        &self.nodes[node].endpoint.address
+        &self.nodes[node].address
     }
 
     /// Returns the eligible node to try next and the earliest time to try it.
@@ -153,7 +151,7 @@ impl Cluster {
         let was_pooled = pooled.is_some();
         let mut connection = match pooled {
             Some(pooled) => pooled,
-            None => Connection::open(endpoint, limits).await?,
+            None => Connection::over(endpoint.connect(limits).await?).await?,
         };
         let result = connection.send(request, limits).await;
         if connection.is_streaming() {

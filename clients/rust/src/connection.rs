@@ -1,34 +1,31 @@
 //! An HTTP/1 connection to one node.
 //!
 //! No background task drives the connection: it makes progress only while the caller awaits a
-//! request or the next part of an event stream. Cancelling the request drops the connection.
+//! request or the next part of a response. Cancelling the request drops the connection.
 
 use std::error::Error;
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
-use std::{fmt, io};
 
 use http_body_util::{BodyExt, Full};
-use hyper::StatusCode;
 use hyper::body::{Body, Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{AGE, CONNECTION, CONTENT_TYPE, HeaderMap, RETRY_AFTER};
+use hyper::{Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::Instant;
 
 use crate::Fate;
-use crate::dialer::Dialer;
-use crate::metered::{Metered, Traffic};
-use crate::nodes::Address;
-use crate::patience::{Limits, Patience};
-use crate::tls::TlsConnector;
+use crate::endpoint::{Socket, Stream};
+use crate::metered::Traffic;
+use crate::patience::Limits;
 
-pub(crate) type Request = hyper::Request<Full<Bytes>>;
+/// A request with its whole body.
+pub type Request = hyper::Request<Full<Bytes>>;
 
 /// The header that carries metadata tokens, separated by commas.
 pub(crate) const CAUSAL_METADATA: &str = "causal-metadata";
@@ -55,29 +52,21 @@ pub(crate) struct RawResponse {
     pub(crate) stream: Option<Box<Connection>>,
 }
 
-/// A node's address, and the means to connect to it.
-#[derive(Debug)]
-pub(crate) struct Endpoint {
-    pub(crate) address: Address,
-    pub(crate) dialer: Dialer,
-    /// `None` for an `http://` address.
-    pub(crate) tls: Option<TlsConnector>,
+/// A connection that carries one request at a time.
+pub struct Connection {
+    sender: SendRequest<Full<Bytes>>,
+    driver: Driver,
+    /// The body of the response, if the caller reads it in parts.
+    body: Option<Incoming>,
 }
 
-/// A TCP stream, with or without TLS.
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+type HyperConnection = http1::Connection<TokioIo<Box<dyn Stream>>, Full<Bytes>>;
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-/// A connection that carries one request at a time.
-pub(crate) struct Connection {
-    sender: SendRequest<Full<Bytes>>,
-    driver: http1::Connection<TokioIo<Box<dyn Stream>>, Full<Bytes>>,
-    /// True once `driver` has completed.
-    has_ended: bool,
+/// Moves the bytes of a connection.
+struct Driver {
+    /// `None` once the connection has ended. Dropping it fails the requests that it has not taken.
+    open: Option<HyperConnection>,
     traffic: Arc<Traffic>,
-    /// The body of the response, if that is an event stream.
-    events: Option<Incoming>,
 }
 
 // The buffers of the stream stay out, because they may hold an access token.
@@ -89,16 +78,18 @@ impl fmt::Debug for Connection {
 
 /// A request that got no complete response.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub struct Failure {
     /// If the request was a write, whether it may have taken effect.
-    pub(crate) write: Fate,
-    pub(crate) reason: String,
-    pub(crate) kind: FailureKind,
+    pub write: Fate,
+    /// The cause, as one line.
+    pub reason: String,
+    /// The class of the cause.
+    pub kind: FailureKind,
 }
 
 /// How a request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FailureKind {
+pub enum FailureKind {
     /// The node did not respond before the deadline.
     Timeout,
     /// The node refused or broke the connection.
@@ -111,7 +102,7 @@ pub(crate) enum FailureKind {
 }
 
 impl Failure {
-    fn timeout(write: Fate) -> Self {
+    pub(crate) fn timeout(write: Fate) -> Self {
         Self {
             write,
             reason: "no answer in time".to_owned(),
@@ -119,7 +110,7 @@ impl Failure {
         }
     }
 
-    fn broken(write: Fate, error: &dyn Error) -> Self {
+    pub(crate) fn broken(write: Fate, error: &dyn Error) -> Self {
         let reason = match error.source() {
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),
@@ -134,34 +125,23 @@ impl Failure {
 }
 
 impl Connection {
-    /// Opens a connection. Connecting may take one step, and the TLS handshake another.
-    pub(crate) async fn open(endpoint: &Endpoint, limits: Limits) -> Result<Self, Failure> {
-        let stream = within_step(limits, connect(&endpoint.dialer)).await?;
-        // The meter is beneath TLS, so that a part of a record counts as progress.
-        let (stream, traffic) = Metered::new(stream);
-        let stream: Box<dyn Stream> = match &endpoint.tls {
-            Some(tls) => {
-                let handshake = tls.connect(endpoint.address.host(), stream);
-                Box::new(within_step(limits, handshake).await?)
-            }
-            None => Box::new(stream),
-        };
-        // The bytes of the handshake are no progress of the first request.
-        traffic.take();
-        let opened = http1::handshake(TokioIo::new(stream)).await;
-        let (sender, driver) =
-            opened.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
+    /// Starts HTTP on `socket`.
+    ///
+    /// # Errors
+    /// If the socket has already failed.
+    pub async fn over(socket: Socket) -> Result<Self, Failure> {
+        let opened = http1::handshake(TokioIo::new(socket.stream)).await;
+        let (sender, open) = opened.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
+        let (open, traffic) = (Some(open), socket.traffic);
         Ok(Self {
             sender,
-            driver,
-            has_ended: false,
-            traffic,
-            events: None,
+            driver: Driver { open, traffic },
+            body: None,
         })
     }
 
-    /// Sends a request and waits for the whole response, for as long as [`Patience`] allows. Of an
-    /// event stream, it awaits only the head.
+    /// Sends a request and waits for the whole response, for as long as `limits` allow. Of an event
+    /// stream, it awaits only the head.
     pub(crate) async fn send(
         &mut self,
         request: Request,
@@ -171,74 +151,97 @@ impl Connection {
             return Err(Failure::timeout(Fate::DidNotHappen));
         }
         let has_succeeded = AtomicBool::new(false);
-        let (sender, events) = (&mut self.sender, &mut self.events);
-        let mut exchange = pin!(exchange(sender, request, &has_succeeded, events));
-        let (mut driver, traffic) = (Some(&mut self.driver), &self.traffic);
-        let mut patience = Patience::new(limits, Instant::now());
-        let mut timer = pin!(sleep_until(patience.expires()));
-        poll_fn(|context| {
-            driver.take_if(|open| Pin::new(&mut **open).poll(context).is_ready());
-            self.has_ended = driver.is_none();
-            let (sent, received) = traffic.take();
-            if let Poll::Ready(result) = exchange.as_mut().poll(context) {
-                return Poll::Ready(result);
-            }
-            patience.sent(sent, Instant::now());
-            patience.received(received, Instant::now());
-            timer.as_mut().reset(patience.expires());
-            let timed_out = |()| Err(Failure::timeout(fate_once_sent(&has_succeeded)));
-            timer.as_mut().poll(context).map(timed_out)
-        })
-        .await
+        let exchange = exchange(&mut self.sender, request, &has_succeeded, &mut self.body);
+        let result = self.driver.run(limits, exchange).await;
+        result.unwrap_or_else(|| Err(Failure::timeout(fate_once_sent(&has_succeeded))))
+    }
+
+    /// Sends a request and waits for the head of the response. [`Self::next_chunk`] reads its body.
+    ///
+    /// # Errors
+    /// If the connection breaks, or the node stalls.
+    pub async fn begin(&mut self, request: Request, limits: Limits) -> Result<StatusCode, Failure> {
+        let response = self
+            .driver
+            .run(limits, head(&mut self.sender, request))
+            .await;
+        let response = response.ok_or_else(|| Failure::timeout(Fate::MayHaveHappened))??;
+        let status = response.status();
+        self.body = Some(response.into_body());
+        Ok(status)
+    }
+
+    /// Returns the next bytes of the body, or `None` at its end.
+    ///
+    /// # Errors
+    /// If the connection breaks before the end, or the node stalls during this call.
+    pub async fn next_chunk(&mut self, limits: Limits) -> Result<Option<Bytes>, Failure> {
+        let Some(body) = &mut self.body else {
+            return Ok(None);
+        };
+        let frame = self.driver.run(limits, body.frame()).await;
+        let frame = frame.ok_or_else(|| Failure::timeout(Fate::MayHaveHappened))?;
+        let broken = |error| Failure::broken(Fate::MayHaveHappened, &error);
+        let frame = frame.transpose().map_err(broken)?;
+        Ok(frame.and_then(|frame| frame.into_data().ok()))
     }
 
     /// True if the last response is an event stream. The connection then takes no further request.
     pub(crate) fn is_streaming(&self) -> bool {
-        self.events.is_some()
+        self.body.is_some()
     }
 
     /// Polls for the next bytes of the event stream. Returns `None` at its end, clean or not.
     pub(crate) fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
-        self.has_ended = self.has_ended || Pin::new(&mut self.driver).poll(context).is_ready();
-        let Some(events) = &mut self.events else {
+        self.driver.poll(context);
+        let Some(events) = &mut self.body else {
             return Poll::Ready(None);
         };
         match Pin::new(events).poll_frame(context) {
             Poll::Ready(Some(Ok(frame))) => Poll::Ready(frame.into_data().ok()),
-            Poll::Pending if !self.has_ended => Poll::Pending,
+            Poll::Pending if self.driver.open.is_some() => Poll::Pending,
             _ => Poll::Ready(None),
         }
     }
 
     /// True if any byte has arrived since the last call, even a part of a TLS record.
     pub(crate) fn has_received(&self) -> bool {
-        self.traffic.take().1 > 0
+        self.driver.traffic.take().1 > 0
     }
 }
 
-async fn connect(dialer: &Dialer) -> io::Result<TcpStream> {
-    let stream = dialer.connect().await?;
-    stream.set_nodelay(true)?;
-    // With zero linger, closing resets the connection, so the kernel does not send the rest of an
-    // abandoned request.
-    stream.set_zero_linger()?;
-    Ok(stream)
+impl Driver {
+    fn poll(&mut self, context: &mut Context<'_>) {
+        (self.open).take_if(|open| Pin::new(open).poll(context).is_ready());
+    }
+
+    /// Drives the connection until `work` ends. Returns `None` if `limits` end it first.
+    async fn run<T>(&mut self, limits: Limits, work: impl Future<Output = T>) -> Option<T> {
+        let (mut work, traffic) = (pin!(work), Arc::clone(&self.traffic));
+        let driven = poll_fn(|context| {
+            self.poll(context);
+            work.as_mut().poll(context)
+        });
+        limits.watch(&traffic, driven).await
+    }
 }
 
-/// Awaits one stage of opening a connection, for at most one step.
-async fn within_step<T>(
-    limits: Limits,
-    stage: impl Future<Output = io::Result<T>>,
-) -> Result<T, Failure> {
-    match timeout_at(Patience::new(limits, Instant::now()).expires(), stage).await {
-        Ok(Ok(opened)) => Ok(opened),
-        Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => Err(Failure {
-            kind: FailureKind::Tls,
-            ..Failure::broken(Fate::DidNotHappen, &error)
-        }),
-        Ok(Err(error)) => Err(Failure::broken(Fate::DidNotHappen, &error)),
-        Err(_) => Err(Failure::timeout(Fate::DidNotHappen)),
-    }
+/// Sends a request and waits for the head of its response.
+async fn head(
+    sender: &mut SendRequest<Full<Bytes>>,
+    request: Request,
+) -> Result<Response<Incoming>, Failure> {
+    let ready = sender.ready().await;
+    ready.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
+    sender.send_request(request).await.map_err(|error| {
+        // hyper reports a request that it never sent as canceled.
+        let write = if error.is_canceled() {
+            Fate::DidNotHappen
+        } else {
+            Fate::MayHaveHappened
+        };
+        Failure::broken(write, &error)
+    })
 }
 
 fn fate_once_sent(has_succeeded: &AtomicBool) -> Fate {
@@ -257,18 +260,7 @@ async fn exchange(
     has_succeeded: &AtomicBool,
     events: &mut Option<Incoming>,
 ) -> Result<RawResponse, Failure> {
-    let ready = sender.ready().await;
-    ready.map_err(|error| Failure::broken(Fate::DidNotHappen, &error))?;
-    let response = sender.send_request(request).await.map_err(|error| {
-        // hyper reports a request that it never sent as canceled.
-        let write = if error.is_canceled() {
-            Fate::DidNotHappen
-        } else {
-            Fate::MayHaveHappened
-        };
-        Failure::broken(write, &error)
-    })?;
-    let (head, body) = response.into_parts();
+    let (head, body) = head(sender, request).await?.into_parts();
     has_succeeded.store(head.status.is_success(), Ordering::Relaxed);
     let body = if head.status == StatusCode::OK && is_event_stream(&head.headers) {
         *events = Some(body);

@@ -26,7 +26,7 @@ type Lookup = watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>;
 
 /// Opens connections to one `HOST:PORT`.
 #[derive(Debug)]
-pub struct Dialer {
+pub(crate) struct Dialer {
     target: String,
     /// The lookup whose result no attempt has used yet.
     pending: Mutex<Option<Lookup>>,
@@ -34,7 +34,7 @@ pub struct Dialer {
 
 impl Dialer {
     /// Returns a dialer for `target`, which is `HOST:PORT` or `IP:PORT`.
-    pub fn new(target: &str) -> Self {
+    pub(crate) fn new(target: &str) -> Self {
         Self {
             target: target.to_owned(),
             pending: Mutex::default(),
@@ -45,7 +45,7 @@ impl Dialer {
     ///
     /// # Errors
     /// If the lookup fails, or the attempts at all addresses do.
-    pub async fn connect(&self) -> io::Result<TcpStream> {
+    pub(crate) async fn connect(&self) -> io::Result<TcpStream> {
         let addresses = match self.target.parse() {
             Ok(address) => vec![address],
             Err(_) => self.resolve().await?,

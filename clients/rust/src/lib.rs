@@ -85,6 +85,7 @@ mod connection;
 mod context;
 mod credential_file;
 mod dialer;
+mod endpoint;
 mod entry;
 mod error;
 mod failures;
@@ -115,8 +116,16 @@ pub use watch::{Event, Update, Watch};
 pub use write::{Delete, Put};
 
 // Shared with the `causet` command; not part of the supported API.
+#[doc(hidden)]
+pub use access_token::TokenSource;
 #[cfg(feature = "tls")]
 #[doc(hidden)]
-pub use tls::{TlsConnector, TlsStream};
+pub use tls::TlsConnector;
+
+/// The connections that the `causet` command shares; not part of the supported API.
 #[doc(hidden)]
-pub use {access_token::TokenSource, dialer::Dialer};
+pub mod internal {
+    pub use crate::connection::{Connection, Failure, FailureKind, Request};
+    pub use crate::endpoint::{Endpoint, Socket, Stream};
+    pub use crate::patience::Limits;
+}

@@ -1,4 +1,4 @@
-//! A TCP stream that counts the bytes that it moves.
+//! A stream that counts the bytes that it moves.
 
 use std::io;
 use std::pin::Pin;
@@ -7,13 +7,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+
+/// Counts the signs that a node is alive, on all connections to it: bytes arrive from it, or it takes
+/// bytes that had to wait. Bytes that merely fit into a buffer do not count, because the kernel of a
+/// frozen process accepts those too.
+pub(crate) type NodeProgress = Arc<AtomicUsize>;
 
 /// The counters of a [`Metered`] stream. They are shared, because hyper owns the stream.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     sent: AtomicUsize,
     received: AtomicUsize,
+    /// `None` if only this stream's own bytes count as its progress.
+    node: Option<NodeProgress>,
 }
 
 impl Traffic {
@@ -22,27 +28,43 @@ impl Traffic {
         let take = |counter: &AtomicUsize| counter.swap(0, Ordering::Relaxed);
         (take(&self.sent), take(&self.received))
     }
-}
 
-#[derive(Debug)]
-pub(crate) struct Metered {
-    stream: TcpStream,
-    traffic: Arc<Traffic>,
-}
+    /// Returns a number that changes whenever the node makes progress that this stream shares.
+    pub(crate) fn shared_progress(&self) -> usize {
+        let node = self.node.as_ref();
+        node.map_or(0, |count| count.load(Ordering::Relaxed))
+    }
 
-impl Metered {
-    pub(crate) fn new(stream: TcpStream) -> (Self, Arc<Traffic>) {
-        // The kernel would otherwise accept megabytes at once, even for a frozen node, and the count
-        // would say nothing about progress. The stream works without the option too.
-        #[cfg(target_os = "linux")]
-        let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(64 << 10);
-        let traffic = Arc::<Traffic>::default();
-        let shared = Arc::clone(&traffic);
-        (Self { stream, traffic }, shared)
+    fn share_progress(&self, bytes: usize) {
+        if let Some(count) = &self.node {
+            count.fetch_add(bytes, Ordering::Relaxed);
+        }
     }
 }
 
-impl AsyncRead for Metered {
+#[derive(Debug)]
+pub(crate) struct Metered<S> {
+    stream: S,
+    traffic: Arc<Traffic>,
+    is_write_blocked: bool,
+}
+
+impl<S> Metered<S> {
+    pub(crate) fn new(stream: S, node: Option<NodeProgress>) -> (Self, Arc<Traffic>) {
+        let traffic = Arc::new(Traffic {
+            node,
+            ..Traffic::default()
+        });
+        let metered = Self {
+            stream,
+            traffic: Arc::clone(&traffic),
+            is_write_blocked: false,
+        };
+        (metered, traffic)
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -52,17 +74,23 @@ impl AsyncRead for Metered {
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         let bytes = buffer.filled().len() - before;
         self.traffic.received.fetch_add(bytes, Ordering::Relaxed);
+        self.traffic.share_progress(bytes);
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Metered {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let bytes = ready!(Pin::new(&mut self.stream).poll_write(context, buffer))?;
+        let written = Pin::new(&mut self.stream).poll_write(context, buffer);
+        let was_blocked = std::mem::replace(&mut self.is_write_blocked, written.is_pending());
+        let bytes = ready!(written)?;
+        if was_blocked {
+            self.traffic.share_progress(bytes);
+        }
         self.traffic.sent.fetch_add(bytes, Ordering::Relaxed);
         Poll::Ready(Ok(bytes))
     }

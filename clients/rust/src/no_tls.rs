@@ -8,7 +8,7 @@ use crate::Error;
 
 /// A connector that cannot exist.
 #[derive(Debug, Clone)]
-pub(crate) enum TlsConnector {}
+pub enum TlsConnector {}
 
 impl TlsConnector {
     pub(crate) fn new(_ca_file: Option<&Path>) -> Result<Self, Error> {

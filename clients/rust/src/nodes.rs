@@ -29,10 +29,6 @@ impl Address {
     pub(crate) fn as_str(&self) -> &str {
         self.authority.as_str()
     }
-
-    pub(crate) fn host(&self) -> &str {
-        self.authority.host()
-    }
 }
 
 impl fmt::Display for Address {

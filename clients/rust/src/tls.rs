@@ -14,7 +14,7 @@ use std::{fmt, io};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-pub use tokio_rustls::client::TlsStream;
+use tokio_rustls::client::TlsStream;
 
 use self::verifier::Verifier;
 use crate::Error;
@@ -56,7 +56,7 @@ impl TlsConnector {
     /// # Errors
     /// An error whose text says what to do. Its kind is [`io::ErrorKind::InvalidData`] if another
     /// attempt would fail in the same way.
-    pub async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
+    pub(crate) async fn connect<S>(&self, host: &str, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use awc::http::Method;
+use hyper::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::time::sleep;

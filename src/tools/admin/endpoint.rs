@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
-use awc::http::Uri;
+use hyper::Uri;
 
 use crate::core::id::Address;
 
@@ -14,7 +14,7 @@ use crate::core::id::Address;
 ///
 /// The replica's peers may know it by a different address, for example when it runs in a container
 /// with a published port.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Endpoint {
     authority: String,
     uses_tls: bool,

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use awc::error::{ConnectError, SendRequestError};
+use causet_client::Fate;
+use causet_client::internal::{Failure, FailureKind};
 
 use super::denial::Denial;
 use super::endpoint::Endpoint;
+use super::node::STALL_TIMEOUT;
 use super::response::Response;
 
 /// The reason why a request was denied, or got no complete response.
@@ -29,36 +31,20 @@ pub(crate) enum RequestError {
     Denied(#[from] Denial),
 }
 
+impl From<Failure> for RequestError {
+    fn from(failure: Failure) -> Self {
+        let is_unsent = failure.write == Fate::DidNotHappen;
+        match failure.kind {
+            FailureKind::Tls => Self::Denied(Denial::of_handshake(&failure.reason)),
+            FailureKind::Timeout if is_unsent => Self::ConnectTimedOut(STALL_TIMEOUT),
+            FailureKind::Timeout => Self::TimedOut(STALL_TIMEOUT),
+            _ if is_unsent => Self::ConnectFailed(failure.reason),
+            _ => Self::Interrupted(failure.reason),
+        }
+    }
+}
+
 impl RequestError {
-    /// Converts an error of the awc HTTP client. The resulting variant tells whether the request
-    /// may have been sent.
-    pub(super) fn classify(error: SendRequestError, connect_timeout: Duration) -> Self {
-        match error {
-            // awc reports this as a connect error, although the request has already been sent.
-            SendRequestError::Connect(ConnectError::Disconnected) => {
-                Self::Interrupted("the connection was closed".to_owned())
-            }
-            SendRequestError::Connect(ConnectError::Timeout) => {
-                Self::ConnectTimedOut(connect_timeout)
-            }
-            SendRequestError::Connect(ConnectError::Io(error)) => Self::of_connecting(error),
-            SendRequestError::Connect(error) => Self::ConnectFailed(error.to_string()),
-            SendRequestError::Url(error) => Self::ConnectFailed(error.to_string()),
-            SendRequestError::Response(error) => {
-                Self::Interrupted(format!("cannot read an HTTP response: {error}"))
-            }
-            error => Self::Interrupted(error.to_string()),
-        }
-    }
-
-    /// Converts an error from opening a connection, which may hold a [`Denial`].
-    pub(super) fn of_connecting(error: std::io::Error) -> Self {
-        match error.downcast() {
-            Ok(denial) => Self::Denied(denial),
-            Err(error) => Self::ConnectFailed(error.to_string()),
-        }
-    }
-
     /// True if the replica may have received the request and acted on it.
     pub(crate) fn may_have_taken_effect(&self) -> bool {
         matches!(self, Self::Interrupted(_) | Self::TimedOut(_))

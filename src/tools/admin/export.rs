@@ -5,22 +5,19 @@
 
 use std::fmt::Display;
 
-use awc::error::PayloadError;
-use awc::http::Method;
-use bytes::Bytes;
-use futures::stream::{LocalBoxStream, StreamExt};
+use causet_client::internal::Connection;
+use hyper::Method;
 use serde::Deserialize;
 
+use super::AdminClient;
 use super::endpoint::Endpoint;
 use super::error::{AdminError, RequestError};
-use super::progress::Progress;
-use super::{AdminClient, RESPONSE_MAX_BYTES};
+use super::node::limits;
 use crate::core::replication::survey::{NodeReport, Survey};
 
 /// The body of an export, returned in batches of complete lines.
 pub(crate) struct ExportStream {
-    body: LocalBoxStream<'static, Result<Bytes, PayloadError>>,
-    progress: Progress,
+    connection: Connection,
     /// Bytes that were received but not yet returned. The last line is always held back, because it
     /// may be the trailer.
     buffer: Vec<u8>,
@@ -53,27 +50,14 @@ impl AdminClient {
         node: &Endpoint,
     ) -> Result<(Option<NodeReport>, ExportStream), AdminError> {
         let failed = |cause: RequestError| AdminError::at(node, cause);
-        // With `Connection: close`, the replica would hand the end of the export to its kernel,
-        // which does not wait long for a paused reader.
-        let request = self
-            .pools
-            .request(Method::GET, node, "/internal/v1/export?report");
-        let request = self.authorize(request);
-        let progress = self.pools.progress(request.get_uri());
-        let sent = progress.watch(Box::pin(request.send())).await;
-        let mut response = sent
-            .map_err(failed)?
-            .map_err(|error| failed(RequestError::classify(error, self.connect_timeout)))?;
-        let status = response.status().as_u16();
+        let request = self.request(Method::GET, node, "/internal/v1/export?report");
+        let (status, mut connection) = self.begin(node, request, None).await.map_err(failed)?;
         if status != 200 {
-            let body = progress.watch(response.body().limit(RESPONSE_MAX_BYTES));
-            let body = body.await.map_err(failed)?.unwrap_or_default();
-            let response = self.unless_denied(status, &body).map_err(failed)?;
-            return Err(AdminError::unexpected(node, response));
+            let response = self.finish(status, &mut connection).await;
+            return Err(AdminError::unexpected(node, response.map_err(failed)?));
         }
         let mut stream = ExportStream {
-            body: response.boxed_local(),
-            progress,
+            connection,
             buffer: Vec::new(),
             lines: 0,
         };
@@ -128,10 +112,10 @@ impl ExportStream {
 
     /// Appends the next chunk to the buffer. Returns false at the end of the body.
     async fn receive(&mut self) -> Result<bool, RequestError> {
-        let Some(chunk) = self.progress.watch(self.body.next()).await? else {
+        let Some(chunk) = self.connection.next_chunk(limits()).await? else {
             return Ok(false);
         };
-        self.buffer.extend_from_slice(&chunk.map_err(interrupted)?);
+        self.buffer.extend_from_slice(&chunk);
         Ok(true)
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use awc::http::Method;
+use hyper::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -113,15 +113,15 @@ impl AdminClient {
         let path = format!("/kvs/{}", utf8_percent_encode(request.key, ENCODED_IN_KEYS));
         let mut http = self.request(request.method.clone(), node, &path);
         if let Some(metadata) = request.header_metadata {
-            http = http.insert_header(("Causal-Metadata", metadata));
+            http = http.header("causal-metadata", metadata);
         }
         let mut client = self.clone();
         if let Some(seconds) = request.wait_s {
-            http = http.insert_header(("Prefer", format!("wait={seconds}")));
+            http = http.header("prefer", format!("wait={seconds}"));
             let wait = Duration::from_secs(seconds);
             client.timeout = self.timeout.map(|timeout| timeout + wait);
         }
-        Ok(client.send(http, Some(request.body())).await?.into())
+        Ok(client.send(node, http, Some(request.body())).await?.into())
     }
 }
 

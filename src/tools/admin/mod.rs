@@ -1,39 +1,40 @@
 //! The HTTP client behind the operators' commands, such as `status`, `export` and `verify`.
 //!
-//! `AdminClient` has one typed method for each route that these commands call. It is built on
-//! awc, so it reads chunked responses and works through a reverse proxy. It never retries and never
-//! follows redirects: each command has its own retry policy. It must be created and used inside a
-//! running `actix_rt::System`.
+//! `AdminClient` has one typed method for each route that these commands call. It uses the
+//! connections of `causet-client`, without its sessions. It never sends a request twice and never
+//! follows redirects: each command has its own retry policy. It needs a running tokio runtime.
 //!
 //! The client presents its [`Credentials`] on every request. A response with status 401 or 403
 //! never reaches a caller as a response: like a refused certificate, it becomes a `Denial`.
 //!
-//! The key commands (`get`, `put`, `delete` and `list`) use the `causet-client` library instead,
-//! because they need its sessions and its failover.
+//! The key commands (`get`, `put`, `delete` and `list`) use the library's sessions instead, because
+//! they need its failover.
 
 mod cluster;
-mod connector;
 mod credentials;
 mod denial;
 mod endpoint;
 mod error;
 mod export;
 mod keys;
-mod progress;
+mod node;
 mod response;
 mod target;
 #[cfg(test)]
 mod tests;
 
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
 use std::time::Duration;
 
-use awc::ClientRequest;
-use awc::http::Method;
-use awc::http::header::AUTHORIZATION;
+use causet_client::internal::Connection;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::http::request::Builder;
+use hyper::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::cluster::{ForgetOutcome, ViewOutcome};
-pub(crate) use self::connector::{NodeConnector, Stream};
 pub use self::credentials::Credentials;
 pub(crate) use self::credentials::exposure_warning;
 pub(crate) use self::denial::{Denial, DenialKind};
@@ -41,11 +42,11 @@ pub use self::endpoint::{Endpoint, ParseEndpointError};
 pub(crate) use self::error::{AdminError, RequestError};
 pub(crate) use self::export::ExportStream;
 pub(crate) use self::keys::{KeyRequest, KeyResponse};
-pub(crate) use self::progress::STALL_TIMEOUT;
+pub(crate) use self::node::{NodeConnections, STALL_TIMEOUT};
 pub(crate) use self::response::Response;
 pub(crate) use self::target::{NODE_HINT, Target, with_hint};
 use crate::status::digest::Digest;
-use crate::status::metrics::Metrics;
+use crate::status::gauges::Gauges;
 use crate::status::poll::ClusterResponses;
 
 /// The default time limit for a request. A healthy replica responds within milliseconds.
@@ -58,7 +59,7 @@ const RESPONSE_MAX_BYTES: usize = 64 << 20;
 /// Sends operators' requests to any replica. Clones share one connection pool.
 #[derive(Clone)]
 pub(crate) struct AdminClient {
-    pools: connector::Pools,
+    nodes: Rc<RefCell<HashMap<Endpoint, Rc<NodeConnections>>>>,
     credentials: Credentials,
     connect_timeout: Duration,
     /// The time limit for a whole request, from connecting to the end of the response body. `None`
@@ -86,7 +87,7 @@ impl AdminClient {
     /// of connections is not limited. `connect_timeout` includes the TLS handshake.
     pub(crate) fn pooled(connect_timeout: Duration, credentials: &Credentials) -> Self {
         Self {
-            pools: connector::Pools::new(connect_timeout, credentials),
+            nodes: Rc::default(),
             credentials: credentials.clone(),
             connect_timeout,
             timeout: Some(DEFAULT_TIMEOUT),
@@ -115,27 +116,59 @@ impl AdminClient {
         }
     }
 
-    fn request(&self, method: Method, node: &Endpoint, path: &str) -> ClientRequest {
-        let request = self.pools.request(method, node, path);
-        if self.reuses_connections {
-            request
-        } else {
-            request.force_close()
-        }
+    fn connections(&self, node: &Endpoint) -> Rc<NodeConnections> {
+        let new = || Rc::new(NodeConnections::new(node, &self.credentials));
+        let mut nodes = self.nodes.borrow_mut();
+        Rc::clone(nodes.entry(node.clone()).or_insert_with(new))
     }
 
-    /// Adds the token to `request`, if there is one.
-    fn authorize(&self, request: ClientRequest) -> ClientRequest {
+    /// Returns a request with the token, if there is one.
+    fn request(&self, method: Method, node: &Endpoint, path: &str) -> Builder {
+        let request = Builder::new().method(method).uri(path);
+        let request = request.header(HOST, node.to_string());
         match self.credentials.header() {
-            Some(value) => request.insert_header((AUTHORIZATION, value)),
+            Some(value) => request.header(AUTHORIZATION, value),
             None => request,
         }
     }
 
-    /// Returns the response with this status and body, or the denial that it expresses.
-    fn unless_denied(&self, status: u16, body: &[u8]) -> Result<Response, RequestError> {
-        let body = String::from_utf8_lossy(body).into_owned();
-        let response = Response { status, body };
+    /// Sends a request with an optional JSON body, and waits for the head of the response.
+    async fn begin(
+        &self,
+        node: &Endpoint,
+        request: Builder,
+        body: Option<String>,
+    ) -> Result<(StatusCode, Connection), RequestError> {
+        let request = match body {
+            Some(body) => request
+                .header(CONTENT_TYPE, "application/json")
+                .body(body.into()),
+            None => request.body("".into()),
+        };
+        let request = request.map_err(|error| RequestError::ConnectFailed(error.to_string()))?;
+        // Boxed because a handshake's future is large, and every caller's future would contain it.
+        Box::pin(self.connections(node).begin(request, self.connect_timeout)).await
+    }
+
+    /// Reads the body of a response. Returns the response, or the denial that it expresses.
+    async fn finish(
+        &self,
+        status: StatusCode,
+        connection: &mut Connection,
+    ) -> Result<Response, RequestError> {
+        let mut body = Vec::new();
+        while let Some(chunk) = connection.next_chunk(node::limits()).await? {
+            if body.len() + chunk.len() > RESPONSE_MAX_BYTES {
+                return Err(RequestError::Interrupted(
+                    "the response is too long".to_owned(),
+                ));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        let response = Response {
+            status: status.as_u16(),
+            body: String::from_utf8_lossy(&body).into_owned(),
+        };
         match Denial::of_response(&response, self.credentials.token_origin()) {
             Some(denial) => Err(denial.into()),
             None => Ok(response),
@@ -146,26 +179,20 @@ impl AdminClient {
     /// status is not treated as a failure, unless it is a denial.
     async fn send(
         &self,
-        request: ClientRequest,
+        node: &Endpoint,
+        request: Builder,
         body: Option<String>,
     ) -> Result<Response, RequestError> {
-        let request = self.authorize(request);
-        let progress = self.pools.progress(request.get_uri());
-        // Boxed because awc's futures are large, and every caller's future would contain them.
         let exchange = Box::pin(async {
-            let sent = match body {
-                Some(body) => request.content_type("application/json").send_body(body),
-                None => request.send(),
-            };
-            let mut response = sent
-                .await
-                .map_err(|error| RequestError::classify(error, self.connect_timeout))?;
-            let body = response.body().limit(RESPONSE_MAX_BYTES).await;
-            let body = body.map_err(|error| RequestError::Interrupted(error.to_string()))?;
-            self.unless_denied(response.status().as_u16(), &body)
+            let (status, mut connection) = self.begin(node, request, body).await?;
+            let response = self.finish(status, &mut connection).await?;
+            if self.reuses_connections {
+                self.connections(node).keep(connection);
+            }
+            Ok(response)
         });
         match self.timeout {
-            None => progress.watch(exchange).await?,
+            None => exchange.await,
             Some(limit) => tokio::time::timeout(limit, exchange)
                 .await
                 .unwrap_or(Err(RequestError::TimedOut(limit))),
@@ -182,7 +209,7 @@ impl AdminClient {
         body: Option<String>,
     ) -> Result<Response, AdminError> {
         let request = self.request(method, node, path);
-        let response = self.send(request, body).await;
+        let response = self.send(node, request, body).await;
         response.map_err(|cause| AdminError::at(node, cause))
     }
 
@@ -203,9 +230,9 @@ impl AdminClient {
         }
     }
 
-    /// Returns the node's Prometheus metrics.
-    pub(crate) async fn metrics(&self, node: &Endpoint) -> Result<Metrics, AdminError> {
-        Ok(Metrics::new(self.get(node, "/metrics").await?.body))
+    /// Returns the node's gauges, from the route that every release has.
+    pub(crate) async fn gauges(&self, node: &Endpoint) -> Result<Gauges, AdminError> {
+        Ok(Gauges::of_text(&self.get(node, "/metrics").await?.body))
     }
 
     /// Returns the node's summary of the writes and values that it has.

@@ -69,6 +69,26 @@ async fn a_request_may_have_taken_effect_if_the_replica_closes_without_a_respons
 }
 
 #[actix_rt::test]
+async fn a_pooled_connection_is_reused_until_the_replica_closes_it() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let node = listener.local_addr().unwrap().into();
+    actix_rt::spawn(async move {
+        for headers in [&["", "connection: close\r\n"][..], &[""]] {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            for header in headers {
+                assert!(stream.read(&mut [0; 1_024]).await.unwrap() > 0);
+                let response = format!("HTTP/1.1 200 OK\r\n{header}content-length: 2\r\n\r\n{{}}");
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        }
+    });
+    let client = AdminClient::pooled(DEFAULT_TIMEOUT, &Credentials::default());
+    for _ in 0..3 {
+        assert_eq!(client.get(&node, "/").await.unwrap().body, "{}");
+    }
+}
+
+#[actix_rt::test]
 async fn an_export_is_complete_only_with_a_trailer_that_counts_its_lines() {
     for (trailer, is_complete) in [
         ("{\"end\":2}\n", true),

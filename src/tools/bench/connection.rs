@@ -4,11 +4,12 @@ use std::io;
 use std::pin::Pin;
 use std::time::Duration;
 
+use causet_client::internal::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::framing::ResponseParser;
-use crate::tools::admin::{NodeConnector, RequestError, Stream};
+use crate::tools::admin::{NodeConnections, RequestError};
 
 /// The time limit for a request, including the opening of its connection.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,11 +46,11 @@ impl Connection {
     }
 
     /// Opens the connection ahead of its first request.
-    pub(super) async fn open(&mut self, connector: &NodeConnector) -> Result<(), RequestError> {
+    pub(super) async fn open(&mut self, connector: &NodeConnections) -> Result<(), RequestError> {
         if self.wire.idle.is_none() {
             let stream = tokio::time::timeout(REQUEST_TIMEOUT, connector.connect()).await;
             let stream = stream.map_err(|_| RequestError::ConnectTimedOut(REQUEST_TIMEOUT))?;
-            self.wire.idle = Some(stream?);
+            self.wire.idle = Some(stream?.stream);
         }
         Ok(())
     }
@@ -57,7 +58,7 @@ impl Connection {
     /// Sends `request` and reads its [response](Self::response), or gives up at `deadline`.
     pub(super) async fn exchange(
         &mut self,
-        connector: &NodeConnector,
+        connector: &NodeConnections,
         request: &[u8],
         deadline: Instant,
     ) -> Result<(), RequestError> {
@@ -83,7 +84,7 @@ impl Connection {
 impl Wire {
     async fn exchange(
         &mut self,
-        connector: &NodeConnector,
+        connector: &NodeConnections,
         request: &[u8],
     ) -> Result<(), RequestError> {
         self.has_sent = false;
@@ -98,7 +99,7 @@ impl Wire {
         }
         // Boxed because a handshake's future is large, and would be copied for every request.
         match Box::pin(connector.connect()).await {
-            Ok(stream) => self.exchange_on(stream, request).await,
+            Ok(socket) => self.exchange_on(socket.stream, request).await,
             Err(RequestError::ConnectFailed(reason)) if self.has_sent => {
                 Err(RequestError::Interrupted(reason))
             }

@@ -13,7 +13,7 @@ use super::error::BenchError;
 use super::keys::Operation;
 use super::settings::{Api, Settings};
 use crate::tools::admin::{
-    AdminError, Credentials, Denial, Endpoint, NodeConnector, RequestError, Response,
+    AdminError, Credentials, Denial, Endpoint, NodeConnections, RequestError, Response,
 };
 
 /// The pause after a request without a response, and before a retry. Without it, the sessions of a
@@ -31,7 +31,7 @@ pub(super) struct Node {
     pub(super) written: RefCell<FixedBitSet>,
     /// The clean-up has started on all written keys below this number.
     deleting_from: Cell<usize>,
-    connector: NodeConnector,
+    connector: NodeConnections,
     credentials: Credentials,
 }
 
@@ -41,7 +41,7 @@ impl Node {
             endpoint: endpoint.clone(),
             written: RefCell::new(FixedBitSet::with_capacity(keys)),
             deleting_from: Cell::new(0),
-            connector: NodeConnector::new(endpoint, credentials),
+            connector: NodeConnections::new(endpoint, credentials),
             credentials: credentials.clone(),
         }
     }

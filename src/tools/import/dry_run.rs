@@ -1,6 +1,6 @@
 //! The second pass of `--dry-run`: predicts the outcome of each entry, and writes nothing.
 
-use awc::http::Method;
+use hyper::Method;
 
 use super::entry::{Entry, Refusal};
 use super::grants::WriteGrants;

@@ -5,7 +5,7 @@
 //! the import itself needs. The length of a key takes a GET, or without the grant for that, a PUT
 //! whose condition cannot hold.
 
-use awc::http::Method;
+use hyper::Method;
 
 use crate::tools::admin::{
     AdminClient, AdminError, Credentials, DenialKind, Endpoint, KeyRequest, Response,

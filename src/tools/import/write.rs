@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use awc::http::Method;
+use hyper::Method;
 use tokio::task::JoinSet;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep};

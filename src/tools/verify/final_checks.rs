@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use awc::http::Method;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
+use hyper::Method;
 
 use super::Run;
 use super::recorder::{MetadataSource, PlannedRequest, RequestResult, Verb};

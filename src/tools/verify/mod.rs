@@ -23,8 +23,8 @@ mod verdict;
 use std::cell::{OnceCell, RefCell};
 use std::time::Duration;
 
-use awc::http::Method;
 use futures::future::join_all;
+use hyper::Method;
 
 pub use self::final_checks::FinalReads;
 pub use self::load::RequestCounts;

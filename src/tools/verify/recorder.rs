@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use awc::http::Method;
+use hyper::Method;
 
 use crate::checker::{Absence, Action, History, Operation, OperationId, Outcome};
 use crate::tools::admin::{KeyRequest, KeyResponse, RequestError};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use awc::http::Method;
+use hyper::Method;
 use tokio::time::{Instant, sleep};
 
 use super::transcript::{LabelledMetadata, Step, Transcript};
