@@ -11,9 +11,10 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use prometheus::proto::MetricFamily;
 use prometheus::{
-    Encoder, GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
-    IntGaugeVec, Opts, Registry, TextEncoder,
+    GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
+    Registry, TextEncoder,
     core::{Collector, MetricVec, MetricVecBuilder},
 };
 
@@ -394,16 +395,20 @@ impl Metrics {
         drop_series(&self.replica_differs, peer);
     }
 
-    /// Returns all metrics in the Prometheus text format, version 0.0.4.
-    pub fn to_text(&self) -> String {
+    /// Returns the current values of all metrics.
+    pub(crate) fn gather(&self) -> Vec<MetricFamily> {
         for (actor, depth) in self.mailboxes().iter() {
             let gauge = self.mailbox_depth.with_label_values(&[actor]);
             gauge.set(as_gauge(depth.waiting()));
         }
-        let mut text = Vec::new();
-        let encoded = TextEncoder::new().encode(&self.registry.gather(), &mut text);
-        debug_assert!(encoded.is_ok(), "writing to a vector cannot fail");
-        String::from_utf8_lossy(&text).into_owned()
+        self.registry.gather()
+    }
+
+    /// Returns all metrics in the Prometheus text format, version 0.0.4.
+    pub fn to_text(&self) -> String {
+        let encoded = TextEncoder::new().encode_to_string(&self.gather());
+        debug_assert!(encoded.is_ok(), "writing to a string cannot fail");
+        encoded.unwrap_or_default()
     }
 }
 

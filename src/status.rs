@@ -5,8 +5,8 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `metrics`, `digest`, `slot_clocks`, `report` | the data that one member reports |
-//! | `gauges`, `links`, `refusals` | facts that are read from a member's metrics |
+//! | `report`, `gauges`, `links`, `digest`, `slot_clocks` | the data that one member reports |
+//! | `samples` | the metrics from which the gauges are taken |
 //! | `poll` | collects the reports, and again while they disagree |
 //! | `snapshot` | combines them into one description |
 //! | `finding`, `evidence`, `outages`, `security`, `zones` | problems and warnings, with advice |
@@ -19,14 +19,13 @@ pub(crate) mod diagnosis;
 pub(crate) mod digest;
 mod evidence;
 pub(crate) mod finding;
-mod gauges;
+pub(crate) mod gauges;
 pub(crate) mod json;
 pub(crate) mod links;
-pub(crate) mod metrics;
 mod outages;
 pub(crate) mod poll;
-mod refusals;
 pub(crate) mod report;
+mod samples;
 pub(crate) mod security;
 pub(crate) mod slot_clocks;
 pub(crate) mod snapshot;

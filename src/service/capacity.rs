@@ -25,7 +25,7 @@ pub(super) async fn check(source: &PeerSource<'_>, shards: usize) -> Result<(), 
     let round_trip_ms = topology.round_trips_ms.values().copied().max();
     let limit = MEMBER_TIMEOUT + allowance(Duration::from_millis(round_trip_ms.unwrap_or(0)));
     let nodes = topology.view.iter();
-    let reports = nodes.map(async |&node| Some((node, source.report(node, limit).await?.metrics)));
+    let reports = nodes.map(async |&node| Some((node, source.report(node, limit).await?.gauges)));
     let reports: BTreeMap<_, _> = join_all(reports).await.into_iter().flatten().collect();
     for shard in topology.map.shards() {
         let owners = topology.members(shard).unwrap_or_default();

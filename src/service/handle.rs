@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use prometheus::proto::MetricFamily;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::error::ServiceError;
@@ -386,11 +387,20 @@ impl NodeHandle {
 
     /// Returns the node's metrics in the Prometheus text format.
     pub fn metrics_text(&self) -> String {
+        self.update_gauges();
+        self.parts.metrics.to_text()
+    }
+
+    pub(super) fn gather_metrics(&self) -> Vec<MetricFamily> {
+        self.update_gauges();
+        self.parts.metrics.gather()
+    }
+
+    fn update_gauges(&self) {
         let watchers = self.limits().watchers() - self.watchers.available_permits();
         self.parts.metrics.watchers.set(as_gauge(watchers));
         self.identity.update_gauge();
         self.last_probe.update_gauge(&self.parts.metrics);
-        self.parts.metrics.to_text()
     }
 
     /// Counts a peer message of kind `call` that could not be decoded or failed validation.

@@ -16,7 +16,7 @@ use crate::core::id::Address;
 use crate::core::id::writer::WriteId;
 use crate::core::wire::{self, ServingStatus};
 use crate::status::digest::Digest;
-use crate::status::metrics::Metrics;
+use crate::status::gauges::Gauges;
 use crate::status::poll::{ClusterResponses, ReportSource, poll};
 use crate::status::report::{ClusterStatus, MemberStatus, NodeReport, Readiness, RespondingNode};
 use crate::transport::{Call, CallError, PeerTransport};
@@ -65,7 +65,8 @@ pub(super) struct PeerSource<'a> {
 
 impl PeerSource<'_> {
     async fn ask(&self, peer: Address, limit: Duration) -> Option<NodeReport> {
-        let call = || (self.transport).call(peer, Call::Inspect, wire::encode(&()).into(), limit);
+        let call =
+            || (self.transport).call(peer, Call::Inspect, wire::encode(&()).into(), limit.into());
         let mut response = call().await;
         // A pooled connection does not survive a restart of the peer.
         if matches!(response, Err(CallError::BrokenOff(_))) {
@@ -92,11 +93,11 @@ impl PeerSource<'_> {
 impl ReportSource for PeerSource<'_> {
     type Error = ServiceError;
 
-    async fn selected(&self) -> Result<(ClusterStatus, Metrics), ServiceError> {
+    async fn selected(&self) -> Result<(ClusterStatus, Gauges), ServiceError> {
         let status = admin::reshard_status(self.handle).await?;
         Ok((
             (&status).into(),
-            Metrics::condensed(&self.handle.metrics_text()),
+            Gauges::of_registry(&self.handle.gather_metrics()),
         ))
     }
 
@@ -129,7 +130,7 @@ pub(super) async fn own_report(handle: &NodeHandle) -> Result<NodeReport, Servic
             ServingStatus::Stopping => not_ready("is shutting down"),
         },
         digest: admin::replica_digest(handle).await.ok().map(Digest::from),
-        metrics: Metrics::condensed(&handle.metrics_text()),
+        gauges: Gauges::of_registry(&handle.gather_metrics()),
     })
 }
 

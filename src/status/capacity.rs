@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::metrics::Metrics;
+use super::gauges::Gauges;
 use crate::core::id::Address;
 use crate::core::id::writer::{Member, ShardRange};
 use crate::core::sharding::map::ShardMap;
@@ -32,16 +32,16 @@ pub struct Shortfall {
 pub(crate) fn shortfall(
     active: &ShardMap,
     planned: &ShardMap,
-    reports: &BTreeMap<Address, Metrics>,
+    reports: &BTreeMap<Address, Gauges>,
 ) -> Option<Shortfall> {
     let sizes = shard_sizes(active, reports);
-    let smallest_limit = reports.values().filter_map(Metrics::store_limit).min()?;
+    let smallest_limit = reports.values().filter_map(|it| it.store_limit).min()?;
     let loads = planned.nodes().map(|member| {
         let (node, slots) = (member.address(), planned.slots_of(member));
         let shares = sizes
             .iter()
             .map(|(range, bytes)| share(*bytes, *range, &slots));
-        let limit = reports.get(&node).and_then(Metrics::store_limit);
+        let limit = reports.get(&node).and_then(|it| it.store_limit);
         Shortfall {
             node,
             needed_bytes: shares.fold(0, u64::saturating_add),
@@ -53,10 +53,10 @@ pub(crate) fn shortfall(
 }
 
 /// Returns the bytes of each shard at its fullest owner. The others may still be copying.
-fn shard_sizes(map: &ShardMap, reports: &BTreeMap<Address, Metrics>) -> BTreeMap<ShardRange, u64> {
+fn shard_sizes(map: &ShardMap, reports: &BTreeMap<Address, Gauges>) -> BTreeMap<ShardRange, u64> {
     let mut sizes = BTreeMap::new();
-    for (node, metrics) in reports {
-        if let Some((range, bytes)) = map.range_of(Member::new(*node)).zip(metrics.owned_bytes()) {
+    for (node, gauges) in reports {
+        if let Some((range, bytes)) = map.range_of(Member::new(*node)).zip(gauges.owned_bytes) {
             let size = sizes.entry(range).or_default();
             *size = bytes.max(*size);
         }
@@ -86,7 +86,7 @@ mod tests {
             wall_ms: 1,
         };
         let planned = active.resharded(nodes(), shards, origin).unwrap();
-        let reports = reports.iter().cloned().map(Metrics::new);
+        let reports = reports.iter().map(|text| Gauges::of_text(text));
         shortfall(
             &active,
             &planned,

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::finding::Finding;
-use super::refusals::refusals;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState, shards};
 use super::zones::confined_shards;
 use super::{evidence, outages, security};
@@ -12,8 +11,6 @@ use crate::core::sharding::map::REPLICAS_MIN;
 use crate::core::wire::envelope::RejectionReason;
 use crate::prose::{and_list, format_duration, short_list};
 
-/// A replica that lacks the metric `causet_disk_full` refuses PUTs below this much free space.
-const FREE_BYTES_MIN: u64 = 64 << 20;
 /// A replica whose vector clock has more entries than this gets a warning.
 const CLOCK_ENTRIES_WARNED: u64 = 100_000;
 
@@ -109,7 +106,7 @@ fn under_replicated_shards(cluster: &ClusterSnapshot) -> Vec<Finding> {
 fn foreign_clusters(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let mut clusters: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for replica in replicas {
-        for (peer, cluster) in refusals(&replica.metrics, RejectionReason::Cluster) {
+        for (peer, cluster) in replica.gauges.refusals(RejectionReason::Cluster) {
             clusters.entry(cluster).or_default().insert(peer);
         }
     }
@@ -127,12 +124,12 @@ fn foreign_clusters(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
 }
 
 /// Reports peer messages that reached a node other than their intended receiver. Returns one
-/// finding for each pair of peer and unexpected address. The metrics do not say which side sent the
+/// finding for each pair of peer and unexpected address. The reports do not say which side sent the
 /// message, so a finding names both directions.
 fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let mut pairs: BTreeMap<(String, String), Vec<Address>> = BTreeMap::new();
     for replica in replicas {
-        for pair in refusals(&replica.metrics, RejectionReason::Receiver) {
+        for pair in replica.gauges.refusals(RejectionReason::Receiver) {
             pairs.entry(pair).or_default().push(replica.address);
         }
     }
@@ -157,8 +154,7 @@ fn misdirected_messages(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
 fn incompatible_peers(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
     let mut reporters: BTreeMap<Address, BTreeSet<Address>> = BTreeMap::new();
     for replica in replicas {
-        let gauges = replica.metrics.by_peer::<u64>("causet_peer_incompatible");
-        for (peer, _) in gauges.into_iter().filter(|(_, value)| *value == 1) {
+        for &peer in &replica.gauges.incompatible_peers {
             reporters.entry(peer).or_default().insert(replica.address);
         }
     }
@@ -193,11 +189,11 @@ fn silent_replica(replica: &ReplicaSnapshot) -> Option<Finding> {
 /// Returns the problems that one replica reports about itself. The members in `lost` already
 /// have a finding.
 fn replica_problems(replica: &ReplicaSnapshot, lost: &[Address]) -> Vec<Finding> {
-    let (address, metrics) = (replica.address, &replica.metrics);
+    let (address, gauges) = (replica.address, &replica.gauges);
     let mut problems = Vec::new();
     let mut add = |what: String, next: &str| problems.push(Finding::new(what, next));
     let is_copying =
-        |reason: &str| reason.contains("starting") && metrics.unfinished_copy().is_some();
+        |reason: &str| reason.contains("starting") && gauges.unfinished_copy().is_some();
     if let ReplicaState::NotReady(reason) = &replica.state
         && !replica.is_disk_hung()
         && !is_copying(reason)
@@ -223,8 +219,8 @@ fn replica_problems(replica: &ReplicaSnapshot, lost: &[Address]) -> Vec<Finding>
             "if this persists, check that they can connect to each other's TCP port",
         );
     }
-    let overruled = metrics.signed_value("causet_clock_overruled_seconds");
-    if let Some(seconds) = overruled.filter(|seconds| *seconds != 0) {
+    let seconds = gauges.clock_overruled_s;
+    if seconds != 0 {
         let side = if seconds > 0 { "ahead of" } else { "behind" };
         let offset = format_duration(seconds.unsigned_abs());
         add(
@@ -232,9 +228,7 @@ fn replica_problems(replica: &ReplicaSnapshot, lost: &[Address]) -> Vec<Finding>
             "set the clock of that machine, and check its NTP service",
         );
     }
-    let free = metrics.value("causet_directory_free_bytes");
-    let is_full = metrics.value("causet_disk_full").map(|full| full > 0);
-    if is_full.unwrap_or(free.is_some_and(|free| free < FREE_BYTES_MIN)) {
+    if gauges.is_disk_full {
         add(
             format!("the disk of {address} is full"),
             "free some space; until then, PUTs get 507",
@@ -256,10 +250,7 @@ fn diverging_pairs(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
         if let Some(other) = replica.diverges_from {
             pairs.entry(pair(other)).or_insert(UNCONFIRMED);
         }
-        let series = replica
-            .metrics
-            .series_equal_to_one("causet_replica_differs");
-        let peers = series.filter_map(|labels| labels.get("peer")?.parse().ok());
+        let peers = replica.gauges.differing_peers.iter().copied();
         pairs.extend(peers.map(|peer| (pair(peer), REPAIRING)));
     }
     let findings = pairs.into_iter().map(|((one, other), next)| {
@@ -288,7 +279,7 @@ fn uncompared_replicas(replicas: &[ReplicaSnapshot]) -> Vec<Finding> {
 }
 
 fn pending_merge(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let merging = cluster.flagged("causet_merge_pending");
+    let merging = cluster.flagged(|it| it.is_merge_pending);
     let merging: Vec<Address> = merging.map(|replica| replica.address).collect();
     (!merging.is_empty()).then(|| {
         Finding::new(
@@ -326,7 +317,7 @@ fn unassigned_nodes(cluster: &ClusterSnapshot) -> Vec<Finding> {
 }
 
 fn large_clock(replica: &ReplicaSnapshot) -> Option<Finding> {
-    let entries = replica.metrics.value("causet_clock_entries")?;
+    let entries = replica.gauges.clock_entries?;
     (entries > CLOCK_ENTRIES_WARNED).then(|| {
         Finding::new(
             format!(

@@ -65,15 +65,12 @@ fn missing_reports(cluster: &ClusterSnapshot) -> Option<Finding> {
 }
 
 fn full_stores(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let full = cluster
-        .replicas
-        .iter()
-        .filter(|it| it.metrics.is_store_full());
+    let full = cluster.replicas.iter().filter(|it| it.gauges.is_store_full);
     let names = short_list(full.clone().map(|it| it.address));
-    let metrics = &full.max_by_key(|it| it.metrics.owned_bytes())?.metrics;
-    let [used, limit] = [metrics.owned_bytes(), metrics.store_limit()]
+    let gauges = &full.max_by_key(|it| it.gauges.owned_bytes)?.gauges;
+    let [used, limit] = [gauges.owned_bytes, gauges.store_limit]
         .map(|bytes| format_bytes(bytes.unwrap_or_default()));
-    let tombstones = match metrics.value("causet_tombstone_bytes") {
+    let tombstones = match gauges.tombstone_bytes {
         Some(bytes @ 1..) => format!(", with {} of tombstones", format_bytes(bytes)),
         _ => String::new(),
     };
@@ -97,7 +94,7 @@ fn pending_map(cluster: &ClusterSnapshot) -> Option<Finding> {
 }
 
 fn unfinished_copy(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Option<Finding> {
-    let (copied, assigned) = replica.metrics.unfinished_copy()?;
+    let (copied, assigned) = replica.gauges.unfinished_copy()?;
     let is_resharding = cluster
         .copy_progress
         .as_ref()
@@ -106,7 +103,7 @@ fn unfinished_copy(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Opti
     if is_resharding && replica.state == ReplicaState::Up {
         return None;
     }
-    let awaited = and_list(replica.metrics.members("causet_member_awaited"));
+    let awaited = and_list(&replica.gauges.awaited);
     let next = if awaited.is_empty() {
         "it finishes by itself".to_owned()
     } else {
@@ -141,7 +138,7 @@ fn lag(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot, lost: &[Address]) -
 
 /// Compares the replica's keys with those of its shard's fullest owner. Empty if it has as many.
 fn key_progress(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> String {
-    let keys = |it: &ReplicaSnapshot| it.metrics.value("causet_keys");
+    let keys = |it: &ReplicaSnapshot| it.gauges.keys;
     let owners = cluster
         .replicas
         .iter()
@@ -186,9 +183,18 @@ fn unreachable_shards(cluster: &ClusterSnapshot, lost: &[Address]) -> Vec<Findin
 
 fn reaches(replica: &ReplicaSnapshot, shard: &str, owners: &[&ReplicaSnapshot]) -> bool {
     let is_cut_off = |owner: &&ReplicaSnapshot| {
-        let link = replica.links.iter().find(|it| it.peer == owner.address);
+        let link = replica
+            .gauges
+            .links
+            .iter()
+            .find(|it| it.peer == owner.address);
         link.is_some_and(|it| it.state == LinkState::Broken)
             || replica.unseen_peers.contains(&owner.address)
     };
-    !owners.iter().all(is_cut_off) && !replica.metrics.unreachable_shards().any(|it| it == shard)
+    !owners.iter().all(is_cut_off)
+        && !replica
+            .gauges
+            .unreachable_shards
+            .iter()
+            .any(|it| it == shard)
 }

@@ -1,60 +1,292 @@
-//! Reads the state of a node's store, copy and watermark from its metrics, in any release.
+//! The measured state of one node: its store, its copy, its links and its credentials.
+//!
+//! A node of version 0.1 reports only its metrics, as Prometheus text, and reads only such text.
+//! A report therefore carries both forms, and the text is parsed if it comes alone.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::metrics::Metrics;
+use prometheus::TextEncoder;
+use prometheus::proto::MetricFamily;
+use serde::{Deserialize, Serialize};
 
-impl Metrics {
-    pub(crate) fn version(&self) -> Option<String> {
-        self.info("causet_build_info", "version")
+use super::links::{Link, links};
+use super::samples::{Samples, Series};
+use crate::core::id::Address;
+use crate::core::wire::envelope::RejectionReason;
+
+const REQUESTS: &str = "causet_http_requests_total";
+
+/// A node that does not report whether its disk is full refuses PUTs below this much free space.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+
+/// `None` and empty lists mean that the node has no such figure, or has not responded.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
+pub(crate) struct Gauges {
+    pub(crate) version: Option<String>,
+    pub(super) zone: Option<String>,
+    /// The number of clients' requests for keys and lists since the node started.
+    pub(super) key_requests: Option<u64>,
+    pub(super) memory_bytes: Option<u64>,
+
+    pub(super) keys: Option<u64>,
+    pub(super) tombstones: Option<u64>,
+    pub(super) tombstone_bytes: Option<u64>,
+    pub(super) store_bytes: Option<u64>,
+    /// The bytes that count against `store_limit`. Before version 0.2, all bytes do.
+    pub(super) owned_bytes: Option<u64>,
+    pub(super) store_limit: Option<u64>,
+    pub(super) is_store_full: bool,
+    pub(super) are_tombstones_crowded: bool,
+    pub(super) has_dropped_deletes: bool,
+
+    pub(super) directory: Option<String>,
+    pub(super) disk_bytes: Option<u64>,
+    pub(super) disk_free_bytes: Option<u64>,
+    pub(super) is_disk_full: bool,
+    pub(super) is_disk_hung: bool,
+
+    /// The numbers of copied and of assigned slots.
+    pub(super) slots: Option<(u64, u64)>,
+    /// The silent members that the node's copy waits for.
+    pub(super) awaited: Vec<Address>,
+    pub(super) is_merge_pending: bool,
+    pub(super) clock_entries: Option<u64>,
+    pub(super) stable_age_s: Option<u64>,
+    /// How long the node may take to report progress, which it syncs before it sends it.
+    pub(super) report_interval: Duration,
+    /// How far the node's wall clock is ahead of the majority that overrules it; otherwise 0.
+    pub(super) clock_overruled_s: i64,
+
+    /// Sorted by peer.
+    pub(crate) links: Vec<Link>,
+    /// The Unix time, in seconds, at which the node lost contact with each member that it misses.
+    pub(super) missed_since_s: BTreeMap<Address, u64>,
+    /// The shards that did not answer the node's last probe.
+    pub(super) unreachable_shards: Vec<String>,
+    pub(super) differing_peers: Vec<Address>,
+    pub(super) incompatible_peers: Vec<Address>,
+    pub(super) peers_without_common_secret: Vec<Address>,
+    refusals: Vec<Refusal>,
+
+    /// The Unix time, in seconds, at which the node's certificate expires.
+    pub(super) certificate_expiry_s: Option<u64>,
+    /// The kinds of credential files whose current contents are invalid.
+    pub(super) outdated_credentials: Vec<String>,
+
+    /// The same state for readers of version 0.1.
+    #[serde(skip)]
+    pub(super) text: String,
+}
+
+/// A recent peer message that reached the wrong cluster or the wrong node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Refusal {
+    reason: String,
+    peer: String,
+    /// The unexpected cluster name or node address.
+    found: String,
+}
+
+impl Gauges {
+    /// Takes the gauges from this node's own metrics.
+    pub(crate) fn of_registry(families: &[MetricFamily]) -> Self {
+        let text = TextEncoder::new().encode_to_string(families);
+        let text = condensed(&text.unwrap_or_default());
+        Self::new(&Samples::of_registry(families), text)
     }
 
-    fn setting(&self, name: &str) -> Option<u64> {
-        self.labelled_value("causet_limit", "name", name)
+    /// Parses the body of a `GET /metrics` response of any release.
+    pub(crate) fn of_text(text: &str) -> Self {
+        Self::new(&Samples::of_text(text), text.to_owned())
     }
 
-    pub(super) fn store_limit(&self) -> Option<u64> {
-        self.setting("store-max-bytes")
+    fn new(samples: &Samples<'_>, text: String) -> Self {
+        let count = |name| samples.integer::<u64>(name);
+        let is_set = |name| samples.flag(name) == Some(true);
+        let info = |name, label| samples.labels::<String>(name, label).pop();
+        let settings = samples.by_label::<String>("causet_limit", "name");
+        let setting = |name: &str| settings.get(name)?.integer::<u64>();
+        let owned_bytes = count("causet_store_owned_bytes").or(count("causet_store_bytes"));
+        let store_limit = setting("store-max-bytes");
+        let is_at_limit = owned_bytes
+            .zip(store_limit)
+            .is_some_and(|(it, max)| it >= max);
+        let disk_free_bytes = count("causet_directory_free_bytes");
+        let lacks_space = disk_free_bytes.is_some_and(|free| free < FREE_BYTES_MIN);
+        let slots = count("causet_slots_uncopied").zip(count("causet_slots_assigned"));
+        let intervals = ["heartbeat-ms", "sync-interval-ms"].into_iter();
+        let overruled_s = samples.integer("causet_clock_overruled_seconds");
+        Self {
+            version: info("causet_build_info", "version"),
+            zone: info("causet_zone", "zone"),
+            key_requests: (!samples.is_empty()).then(|| key_requests(samples)),
+            memory_bytes: count("process_resident_memory_bytes"),
+            keys: count("causet_keys"),
+            tombstones: count("causet_tombstones"),
+            tombstone_bytes: count("causet_tombstone_bytes"),
+            store_bytes: count("causet_store_bytes"),
+            owned_bytes,
+            store_limit,
+            is_store_full: samples.flag("causet_store_full").unwrap_or(is_at_limit),
+            are_tombstones_crowded: is_set("causet_tombstones_crowded"),
+            has_dropped_deletes: is_set("causet_deletes_dropped"),
+            directory: info("causet_directory_info", "path"),
+            disk_bytes: count("causet_directory_bytes"),
+            disk_free_bytes,
+            is_disk_full: samples.flag("causet_disk_full").unwrap_or(lacks_space),
+            is_disk_hung: is_set("causet_disk_hung"),
+            slots: slots.map(|(uncopied, all)| (all.saturating_sub(uncopied), all)),
+            awaited: samples.labels("causet_member_awaited", "member"),
+            is_merge_pending: is_set("causet_merge_pending"),
+            clock_entries: count("causet_clock_entries"),
+            stable_age_s: count("causet_stable_age_seconds"),
+            report_interval: intervals
+                .filter_map(setting)
+                .map(Duration::from_millis)
+                .sum(),
+            clock_overruled_s: overruled_s.unwrap_or(0),
+            links: links(samples),
+            missed_since_s: missed_since_s(samples),
+            unreachable_shards: samples.labels("causet_shard_unreachable", "shard"),
+            differing_peers: samples.labels("causet_replica_differs", "peer"),
+            incompatible_peers: samples.labels("causet_peer_incompatible", "peer"),
+            peers_without_common_secret: samples.labels("causet_peer_secret_mismatch", "peer"),
+            refusals: refusals(samples),
+            certificate_expiry_s: count("causet_certificate_expiry_timestamp_seconds"),
+            outdated_credentials: samples.labels("causet_credentials_outdated", "kind"),
+            text,
+        }
     }
 
-    /// Returns the bytes that count against the store limit. Before version 0.2, all bytes do.
-    pub(super) fn owned_bytes(&self) -> Option<u64> {
-        let owned = self.value("causet_store_owned_bytes");
-        owned.or_else(|| self.value("causet_store_bytes"))
+    /// True if there is no figure at all, as for a node that did not respond.
+    pub(super) fn is_empty(&self) -> bool {
+        self.key_requests.is_none()
     }
 
-    pub(super) fn is_store_full(&self) -> bool {
-        let sizes = self.owned_bytes().zip(self.store_limit());
-        let is_full = self.value("causet_store_full").map(|full| full > 0);
-        is_full.unwrap_or(sizes.is_some_and(|(bytes, limit)| bytes >= limit))
-    }
-
-    /// Returns the numbers of copied and of assigned slots.
-    pub(super) fn slots(&self) -> Option<(u64, u64)> {
-        let assigned = self.value("causet_slots_assigned")?;
-        Some((
-            assigned.saturating_sub(self.value("causet_slots_uncopied")?),
-            assigned,
-        ))
-    }
-
-    /// Like [`Self::slots`], but returns `None` once all slots are copied.
+    /// Returns the numbers of copied and of assigned slots, unless all are copied.
     pub(crate) fn unfinished_copy(&self) -> Option<(u64, u64)> {
-        self.slots().filter(|(copied, assigned)| copied < assigned)
+        self.slots.filter(|(copied, assigned)| copied < assigned)
     }
 
-    /// Returns the shards that did not answer the node's last probe.
-    pub(super) fn unreachable_shards(&self) -> impl Iterator<Item = String> {
-        let series = self.series_equal_to_one("causet_shard_unreachable");
-        series.filter_map(|mut labels| labels.remove("shard"))
+    /// Returns the peer, and the unexpected cluster name or node address, of each recent rejection
+    /// for `reason`.
+    pub(super) fn refusals(
+        &self,
+        reason: RejectionReason,
+    ) -> impl Iterator<Item = (String, String)> {
+        let refusals = self.refusals.iter();
+        let matching = refusals.filter(move |it| it.reason == reason.label());
+        matching.map(|it| (it.peer.clone(), it.found.clone()))
     }
 
-    /// Returns how long the node may take to report progress, which it syncs before it sends it.
-    pub(super) fn report_interval(&self) -> Duration {
-        let settings = ["heartbeat-ms", "sync-interval-ms"].into_iter();
-        settings
-            .filter_map(|name| self.setting(name))
-            .map(Duration::from_millis)
-            .sum()
+    /// Returns the peers whose addresses now belong to another cluster.
+    pub(super) fn foreign_peers(&self) -> Vec<Address> {
+        let refused = self.refusals(RejectionReason::Cluster);
+        refused.filter_map(|(peer, _)| peer.parse().ok()).collect()
+    }
+}
+
+fn key_requests(samples: &Samples<'_>) -> u64 {
+    let is_for_keys = |series: &&Series<'_>| {
+        let route = series.label::<String>("route");
+        route.is_some_and(|route| route.starts_with("/kvs"))
+    };
+    let series = samples.raised(REQUESTS).filter(is_for_keys);
+    series.filter_map(Series::integer::<u64>).sum()
+}
+
+fn missed_since_s(samples: &Samples<'_>) -> BTreeMap<Address, u64> {
+    let series = samples.raised("causet_member_missed_timestamp_seconds");
+    let times = series.filter_map(|it| it.label("member").zip(it.integer()));
+    times.collect()
+}
+
+fn refusals(samples: &Samples<'_>) -> Vec<Refusal> {
+    let refusals = samples.raised("causet_peer_refused").filter_map(|series| {
+        Some(Refusal {
+            reason: series.label("reason")?,
+            peer: series.label("peer")?,
+            found: series.label("found")?,
+        })
+    });
+    refusals.collect()
+}
+
+/// Returns the metrics without comments, histogram buckets and unused request counters, which are
+/// most of the text and which no diagnosis reads.
+fn condensed(text: &str) -> String {
+    let is_needed = |line: &&str| {
+        let is_unused = line.starts_with(REQUESTS) && line.ends_with(" 0\n");
+        !(line.starts_with('#') || line.contains("_bucket{") || is_unused)
+    };
+    text.split_inclusive('\n').filter(is_needed).collect()
+}
+
+/// Stores [`Gauges`] in two fields of a report: `gauges`, and `metrics` for version 0.1.
+pub(super) mod in_both_forms {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::Gauges;
+
+    #[derive(Serialize, Deserialize)]
+    struct Fields<G, T> {
+        gauges: Option<G>,
+        metrics: T,
+    }
+
+    pub(crate) fn serialize<S: Serializer>(gauges: &Gauges, to: S) -> Result<S::Ok, S::Error> {
+        let (gauges, metrics) = (Some(gauges), &gauges.text);
+        Fields { gauges, metrics }.serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Gauges, D::Error> {
+        let Fields::<Gauges, String> { gauges, metrics } = Fields::deserialize(from)?;
+        Ok(match gauges {
+            Some(gauges) => Gauges {
+                text: metrics,
+                ..gauges
+            },
+            None => Gauges::of_text(&metrics),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{json, value};
+
+    use super::*;
+    use crate::metrics::Metrics;
+
+    #[test]
+    fn condensed_metrics_keep_the_requests_for_keys() {
+        let text = "# HELP a\na_bucket{le=\"1\"} 7\ncauset_keys 0\n\
+                    causet_http_requests_total{route=\"/kvs\",status=\"200\"} 20\n\
+                    causet_http_requests_total{route=\"/kvs\",status=\"503\"} 0\n\
+                    causet_http_requests_total{route=\"/kvs (list)\"} 3\n\
+                    causet_http_requests_total{route=\"forward\"} 400\n";
+        let text = condensed(text);
+        assert_eq!(text.lines().count(), 4);
+        let gauges = Gauges::of_text(&text);
+        assert_eq!((gauges.keys, gauges.key_requests), (Some(0), Some(23)));
+        assert_eq!(Gauges::of_text(""), Gauges::default());
+    }
+
+    #[test]
+    fn a_report_gives_the_same_gauges_in_either_form() {
+        let metrics = Metrics::new();
+        metrics.disk_hung.set(1);
+        metrics.shard_unreachable.with_label_values(&["s1"]).set(1);
+        let gauges = Gauges::of_registry(&metrics.gather());
+        assert!(gauges.is_disk_hung && gauges.unreachable_shards == ["s1"]);
+
+        let both = in_both_forms::serialize(&gauges, value::Serializer).unwrap();
+        let only_text = json!({"metrics": both["metrics"]});
+        for report in [both, only_text] {
+            assert_eq!(in_both_forms::deserialize(report).unwrap(), gauges);
+        }
     }
 }

@@ -5,18 +5,21 @@ use serde_json::{Value, json};
 use super::diagnosis::Diagnosis;
 use super::digest::Digest;
 use super::finding::Finding;
+use super::gauges::Gauges;
 use super::links::Link;
 use super::report::CopyProgress;
 use super::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 
-/// The figures shown for each replica, as (table column, JSON field, metric name).
-pub(crate) const FIGURES: [(&str, &str, &str); 6] = [
-    ("KEYS", "keys", "causet_keys"),
-    ("DELETES", "deletes", "causet_tombstones"),
-    ("STORE", "store-bytes", "causet_store_bytes"),
-    ("MEMORY", "memory-bytes", "process_resident_memory_bytes"),
-    ("DISK", "disk-bytes", "causet_directory_bytes"),
-    ("FREE", "disk-free-bytes", "causet_directory_free_bytes"),
+type Figure = fn(&Gauges) -> Option<u64>;
+
+/// The figures shown for each replica, each with its table column and its JSON field.
+pub(crate) const FIGURES: [(&str, &str, Figure); 6] = [
+    ("KEYS", "keys", |it| it.keys),
+    ("DELETES", "deletes", |it| it.tombstones),
+    ("STORE", "store-bytes", |it| it.store_bytes),
+    ("MEMORY", "memory-bytes", |it| it.memory_bytes),
+    ("DISK", "disk-bytes", |it| it.disk_bytes),
+    ("FREE", "disk-free-bytes", |it| it.disk_free_bytes),
 ];
 
 /// Returns the state of the cluster and the verdict on it.
@@ -56,27 +59,27 @@ fn replica_json(replica: &ReplicaSnapshot, now_ms: u64) -> Value {
         ReplicaState::NotReady(reason) => Some(reason),
         _ => None,
     };
-    let (slots_copied, slots) = replica.metrics.slots().unzip();
+    let (slots_copied, slots) = replica.gauges.slots.unzip();
     let lag = replica.lag.as_ref();
     let mut value = json!({
         "socket-address": replica.address.to_string(),
         "state": state,
         "reason": reason,
         "away": replica.is_away,
-        "version": replica.metrics.version(),
+        "version": replica.gauges.version,
         "slots": slots,
         "slots-copied": slots_copied,
-        "requests": replica.metrics.key_requests(),
+        "requests": replica.gauges.key_requests,
         "clock": replica.digest.as_ref().map(clock_json),
         "shard-id": replica.shard,
         "missed-for-seconds": replica.missing_for_s,
         "behind-seconds": lag.map_or(0, |lag| lag.seconds(now_ms)),
         "behind": lag.map(|lag| &lag.writers),
         "zone": replica.zone,
-        "links": replica.links.iter().map(link_json).collect::<Value>(),
+        "links": replica.gauges.links.iter().map(link_json).collect::<Value>(),
     });
-    for (_, name, family) in FIGURES {
-        value[name] = json!(replica.metrics.value(family));
+    for (_, name, figure) in FIGURES {
+        value[name] = json!(figure(&replica.gauges));
     }
     value
 }

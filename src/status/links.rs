@@ -1,9 +1,10 @@
-//! Reads the state, round trip, replication lag and encryption of a node's links from its metrics.
+//! The state, round trip, replication lag and encryption of a node's links.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::metrics::Metrics;
+use serde::{Deserialize, Serialize};
+
+use super::samples::{Samples, Series};
 use crate::core::id::Address;
 
 /// The time bounds of a fast network grow by this many round trips (contract §3).
@@ -11,7 +12,8 @@ const ROUND_TRIPS_ALLOWED: u32 = 10;
 /// A longer round trip adds no further time, so that a congested link cannot stall a poll.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum LinkState {
     Broken,
     Settling,
@@ -39,7 +41,8 @@ impl LinkState {
 }
 
 /// One node's link to one peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) struct Link {
     pub(crate) peer: Address,
     pub(crate) state: LinkState,
@@ -53,21 +56,22 @@ pub(crate) struct Link {
 }
 
 /// Returns the links in a node's metrics, sorted by peer.
-pub(crate) fn links(metrics: &Metrics) -> Vec<Link> {
-    let states: BTreeMap<Address, u64> = metrics.by_peer("causet_link_state");
-    let round_trips = metrics.by_peer("causet_link_round_trip_seconds");
-    let lags = metrics.by_peer("causet_replication_lag_seconds");
-    let encrypted: BTreeMap<Address, u64> = metrics.by_peer("causet_link_encrypted");
-    let duration = |seconds: Option<&f64>| Duration::try_from_secs_f64(*seconds?).ok();
-    let links = states.into_iter().filter_map(|(peer, state)| {
-        let state = LinkState::from_gauge(state)?;
+pub(super) fn links(samples: &Samples<'_>) -> Vec<Link> {
+    let by_peer = |name| samples.by_label::<Address>(name, "peer");
+    let round_trips = by_peer("causet_link_round_trip_seconds");
+    let lags = by_peer("causet_replication_lag_seconds");
+    let encrypted = by_peer("causet_link_encrypted");
+    let duration = |it: Option<&&Series<'_>>| Duration::try_from_secs_f64(it?.value()).ok();
+    let states = by_peer("causet_link_state").into_iter();
+    let links = states.filter_map(|(peer, state)| {
+        let state = LinkState::from_gauge(state.integer()?)?;
         let encrypted = encrypted.get(&peer).filter(|_| state != LinkState::Broken);
         Some(Link {
             peer,
             state,
             round_trip: duration(round_trips.get(&peer)),
             lag: duration(lags.get(&peer)),
-            is_encrypted: encrypted.map(|gauge| *gauge == 1),
+            is_encrypted: encrypted.map(|gauge| gauge.value() > 0.0),
         })
     });
     links.collect()

@@ -45,7 +45,7 @@ pub(super) fn lost_members(cluster: &ClusterSnapshot) -> Vec<Address> {
 
 fn hung_disk(replica: &ReplicaSnapshot) -> Option<Finding> {
     replica.is_disk_hung().then(|| {
-        let path = replica.metrics.info("causet_directory_info", "path");
+        let path = replica.gauges.directory.as_ref();
         let path = path.map(|path| format!(" ({path})")).unwrap_or_default();
         Finding::new(
             format!("the disk of {}{path} does not respond", replica.address),
@@ -132,12 +132,10 @@ fn down_replicas(cluster: &ClusterSnapshot, down: &[&ReplicaSnapshot]) -> Option
 /// Reports tombstones beyond their budget, and names the members for which they are kept. During a
 /// partition each side waits for the other, so the advice is for the side of one node.
 fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
-    let crowded = || cluster.flagged("causet_tombstones_crowded");
+    let crowded = || cluster.flagged(|it| it.are_tombstones_crowded);
     let selected = crowded().find(|it| it.address == cluster.selected);
     let node = selected.or_else(|| crowded().next())?;
-    let missed = node
-        .metrics
-        .members("causet_member_missed_timestamp_seconds");
+    let missed = node.gauges.missed_since_s.keys();
     let (names, missed) = (short_list(crowded().map(|it| it.address)), and_list(missed));
     (!missed.is_empty()).then(|| {
         Finding::new(
@@ -155,7 +153,7 @@ fn crowding_tombstones(cluster: &ClusterSnapshot) -> Option<Finding> {
 pub(super) fn dropped_deletes(cluster: &ClusterSnapshot) -> Option<Finding> {
     let names = short_list(
         cluster
-            .flagged("causet_deletes_dropped")
+            .flagged(|it| it.has_dropped_deletes)
             .map(|it| it.address),
     );
     let away = cluster.replicas.iter().filter(|it| it.is_away);

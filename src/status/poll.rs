@@ -10,9 +10,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::digest::{Digest, Lag};
-use super::links::{allowance, links, longest_round_trip};
-use super::metrics::Metrics;
-use super::refusals::foreign_peers;
+use super::gauges::Gauges;
+use super::links::{allowance, longest_round_trip};
 use super::report::{ClusterStatus, CredentialFailure, NodeReport};
 use crate::core::id::Address;
 
@@ -36,8 +35,8 @@ const REPORTS_PER_ADVANCE: u32 = 4;
 pub(crate) trait ReportSource {
     type Error;
 
-    /// Returns the selected node's list of members, and its metrics.
-    async fn selected(&self) -> Result<(ClusterStatus, Metrics), Self::Error>;
+    /// Returns the selected node's list of members, and its gauges.
+    async fn selected(&self) -> Result<(ClusterStatus, Gauges), Self::Error>;
 
     /// Returns the report of the node at `member`, or `None` if it sends none within `timeout`.
     async fn report(&self, member: Address, timeout: Duration) -> Option<NodeReport>;
@@ -74,8 +73,8 @@ pub(crate) struct PolledMember {
 /// if the selected node cannot be queried.
 pub(crate) async fn poll<S: ReportSource>(source: &S) -> Result<ClusterResponses, S::Error> {
     let start = Instant::now();
-    let (status, metrics) = source.selected().await?;
-    let among_members = longest_round_trip(&links(&metrics)).unwrap_or_default();
+    let (status, gauges) = source.selected().await?;
+    let among_members = longest_round_trip(&gauges.links).unwrap_or_default();
     // A request on a new connection takes two round trips. No member should be further from the
     // source than by way of the selected node.
     let timeout = MEMBER_TIMEOUT + allowance(start.elapsed() / 2 + among_members);
@@ -118,7 +117,7 @@ impl PolledMember {
         }
     }
 
-    /// Takes over a later report, but keeps the digest and the metrics if it has none.
+    /// Takes over a later report, but keeps the digest and the gauges if it has none.
     fn refresh(&mut self, later: NodeReport) {
         (self.report.status, self.report.readiness) = (later.status, later.readiness);
         if let Some(digest) = later.digest {
@@ -127,8 +126,8 @@ impl PolledMember {
             self.has_advanced |= previous.is_some_and(|old| digest.has_advanced_since(old));
             self.report.digest = Some(digest);
         }
-        if !later.metrics.is_empty() {
-            self.report.metrics = later.metrics;
+        if !later.gauges.is_empty() {
+            self.report.gauges = later.gauges;
         }
     }
 }
@@ -150,22 +149,22 @@ impl ClusterResponses {
     }
 
     /// Discards the responses that came from nodes of another cluster. Such a node may have taken
-    /// over a member's address. The metrics of the selected node name these addresses.
+    /// over a member's address. The gauges of the selected node name these addresses.
     fn discard_foreign(&mut self) {
         let selected = self.status.own_address();
         let report = self.report(selected);
-        let foreign = report.map_or_else(Vec::new, |report| foreign_peers(&report.metrics));
+        let foreign = report.map_or_else(Vec::new, |report| report.gauges.foreign_peers());
         (self.members).retain(|address, _| *address == selected || !foreign.contains(address));
     }
 
     /// Updates which members are up, from a newer response of the selected node. Ignores members
     /// that appear only in that response.
-    fn update_liveness(&mut self, (later, metrics): (ClusterStatus, Metrics)) {
+    fn update_liveness(&mut self, (later, gauges): (ClusterStatus, Gauges)) {
         for member in &mut self.status.members {
             member.up = later.member(member.address).is_some_and(|now| now.up);
         }
         if let Some(selected) = self.members.get_mut(&later.own_address()) {
-            selected.report.metrics = metrics;
+            selected.report.gauges = gauges;
         }
     }
 
@@ -210,10 +209,9 @@ impl ClusterResponses {
     /// True if all members serve, but some have yet to show that they are settled.
     fn expects_evidence(&self) -> bool {
         let is_unsettled = |report: &NodeReport| {
-            let metrics = &report.metrics;
             report.status.pending
-                || metrics.unfinished_copy().is_some()
-                || metrics.unreachable_shards().next().is_some()
+                || report.gauges.unfinished_copy().is_some()
+                || !report.gauges.unreachable_shards.is_empty()
         };
         let mut members = self.status.members.iter();
         members.all(|it| it.up && self.report(it.address).is_some_and(NodeReport::is_serving))
@@ -225,16 +223,16 @@ impl ClusterResponses {
     /// Returns the owners whose watermark is neither recent nor has risen during the poll. Age
     /// alone would not do, because a watermark follows the slowest wall clock.
     pub(super) fn stalled_members(&self) -> Vec<Address> {
-        let metrics = || self.reports().map(|report| &report.metrics);
-        let round_trip = metrics()
-            .filter_map(|it| longest_round_trip(&links(it)))
+        let gauges = || self.reports().map(|report| &report.gauges);
+        let round_trip = gauges()
+            .filter_map(|it| longest_round_trip(&it.links))
             .max();
-        let interval = metrics().map(Metrics::report_interval).max();
+        let interval = gauges().map(|it| it.report_interval).max();
         let advance_time = interval.unwrap_or_default() * REPORTS_PER_ADVANCE;
         let age_max = STABLE_AGE_MAX + advance_time + allowance(round_trip.unwrap_or_default());
         let is_stale = |report: &NodeReport| {
             let digest = report.digest.as_ref().filter(|it| it.domain != "none")?;
-            let age_s = report.metrics.value("causet_stable_age_seconds")?;
+            let age_s = report.gauges.stable_age_s?;
             // The age is 0 until the first advance, which a poll can only await if it comes soon.
             let is_overdue = digest.watermarks.is_empty() && advance_time <= EVIDENCE_TIME;
             Some(is_overdue || age_s > age_max.as_secs())

@@ -9,7 +9,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
-use super::metrics::Metrics;
+use super::gauges::{self, Gauges};
 use crate::core::id::Address;
 use crate::prose::and_list;
 
@@ -20,7 +20,8 @@ pub(crate) struct NodeReport {
     pub(crate) readiness: Readiness,
     /// `None` if the member sent no readable digest.
     pub(crate) digest: Option<Digest>,
-    pub(crate) metrics: Metrics,
+    #[serde(flatten, with = "gauges::in_both_forms")]
+    pub(crate) gauges: Gauges,
 }
 
 impl NodeReport {

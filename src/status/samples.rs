@@ -1,109 +1,116 @@
-//! Looks up samples in a replica's Prometheus metrics.
+//! The values of a node's counters and gauges, from which its [`Gauges`](super::gauges::Gauges) are
+//! taken. They come from the node's own registry, or else from the Prometheus text format.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use serde::{Deserialize, Serialize};
+use prometheus::proto::{MetricFamily, MetricType};
 
-use crate::core::id::Address;
+/// The series of each metric, by its name.
+#[derive(Debug, Default)]
+pub(super) struct Samples<'a>(BTreeMap<&'a str, Vec<Series<'a>>>);
 
-const REQUESTS: &str = "causet_http_requests_total{";
+#[derive(Debug)]
+pub(super) struct Series<'a> {
+    labels: BTreeMap<&'a str, String>,
+    value: f64,
+}
 
-/// The body of a `GET /metrics` response, in the Prometheus text format.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Metrics(String);
-
-impl Metrics {
-    pub(crate) fn new(text: String) -> Self {
-        Self(text)
+impl<'a> Samples<'a> {
+    pub(super) fn of_registry(families: &'a [MetricFamily]) -> Self {
+        let mut samples = Self::default();
+        for family in families {
+            for metric in family.get_metric() {
+                let value = match family.get_field_type() {
+                    MetricType::COUNTER => metric.get_counter().get_value(),
+                    MetricType::GAUGE => metric.get_gauge().get_value(),
+                    _ => continue,
+                };
+                let labels = metric.get_label().iter();
+                let labels = labels.map(|it| (it.name(), it.value().to_owned()));
+                samples.add(family.name(), labels.collect(), value);
+            }
+        }
+        samples
     }
 
-    /// Returns the metrics without comments, histogram buckets and unused request counters, which
-    /// are most of the text and which no diagnosis reads.
-    pub(crate) fn condensed(text: &str) -> Self {
-        let is_needed = |line: &&str| {
-            let is_unused = line.starts_with(REQUESTS) && line.ends_with(" 0\n");
-            !(line.starts_with('#') || line.contains("_bucket{") || is_unused)
-        };
-        Self(text.split_inclusive('\n').filter(is_needed).collect())
+    /// Skips the lines that are no samples.
+    pub(super) fn of_text(text: &'a str) -> Self {
+        let mut samples = Self::default();
+        for (name, labels, value) in text.lines().filter_map(parse_line) {
+            samples.add(name, labels, value);
+        }
+        samples
     }
 
-    /// Returns the number of clients' requests for keys and lists since the node started.
-    pub(crate) fn key_requests(&self) -> Option<u64> {
-        let counts = self.0.lines().filter_map(|line| {
-            let (labels, count) = line.strip_prefix(REQUESTS)?.rsplit_once("} ")?;
-            labels
-                .contains("route=\"/kvs")
-                .then(|| count.parse::<u64>().ok())?
-        });
-        (!self.is_empty()).then(|| counts.sum())
+    fn add(&mut self, name: &'a str, labels: BTreeMap<&'a str, String>, value: f64) {
+        let series = Series { labels, value };
+        self.0.entry(name).or_default().push(series);
     }
 
-    /// True if there are no metrics at all, as for a node that did not respond.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns the values of the metric `family` by the address in their `peer` label.
-    pub(crate) fn by_peer<T: FromStr>(&self, family: &str) -> BTreeMap<Address, T> {
-        self.by_address(family, "peer")
+    pub(super) fn series(&self, name: &str) -> impl Iterator<Item = &Series<'a>> {
+        self.0.get(name).into_iter().flatten()
     }
 
-    fn by_address<T: FromStr>(&self, family: &str, label: &str) -> BTreeMap<Address, T> {
-        let samples = self.0.lines().filter_map(|line| {
-            let series = line.strip_prefix(family)?.strip_prefix('{')?;
-            let (labels, value) = series.rsplit_once("} ")?;
-            let address = parse_labels(labels)?.get(label)?.parse().ok()?;
-            Some((address, value.parse().ok()?))
-        });
-        samples.collect()
+    /// Returns the series whose value is not 0.
+    pub(super) fn raised(&self, name: &str) -> impl Iterator<Item = &Series<'a>> {
+        self.series(name).filter(|series| series.value > 0.0)
     }
 
-    /// Returns the value of a metric without labels, if it is a non-negative integer.
-    pub(crate) fn value(&self, family: &str) -> Option<u64> {
-        self.sample(family)
+    /// Returns the value of a metric that has one series, if it is an integer that fits.
+    pub(super) fn integer<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.series(name).next()?.integer()
     }
 
-    /// Returns the value of a metric without labels, if it is an integer.
-    pub(crate) fn signed_value(&self, family: &str) -> Option<i64> {
-        self.sample(family)
+    pub(super) fn flag(&self, name: &str) -> Option<bool> {
+        Some(self.series(name).next()?.value > 0.0)
     }
 
-    /// Finds the series of the metric `family` that have the value 1, and returns the labels of
-    /// each.
-    pub(crate) fn series_equal_to_one(
+    /// Returns the sorted values of `label` in the series whose value is not 0.
+    pub(super) fn labels<T: FromStr + Ord>(&self, name: &str, label: &str) -> Vec<T> {
+        let mut values: Vec<T> = self.raised(name).filter_map(|it| it.label(label)).collect();
+        values.sort();
+        values
+    }
+
+    /// Returns the series by the value of their `label`.
+    pub(super) fn by_label<T: FromStr + Ord>(
         &self,
-        family: &str,
-    ) -> impl Iterator<Item = BTreeMap<&str, String>> {
-        self.0.lines().filter_map(move |line| {
-            let labels = line.strip_prefix(family)?.strip_prefix('{')?;
-            parse_labels(labels.strip_suffix("} 1")?)
-        })
-    }
-
-    /// Returns a label of a metric that has one series, with the value 1.
-    pub(super) fn info(&self, family: &str, label: &str) -> Option<String> {
-        self.series_equal_to_one(family).next()?.remove(label)
-    }
-
-    /// Returns the addresses in the `member` label of the series that are not 0, sorted.
-    pub(super) fn members(&self, family: &str) -> Vec<Address> {
-        let series = self.by_address::<u64>(family, "member").into_iter();
+        name: &str,
+        label: &str,
+    ) -> BTreeMap<T, &Series<'a>> {
+        let series = self.series(name);
         series
-            .filter_map(|(member, value)| (value > 0).then_some(member))
+            .filter_map(|it| Some((it.label(label)?, it)))
             .collect()
     }
+}
 
-    fn sample<T: FromStr>(&self, family: &str) -> Option<T> {
-        let mut lines = self.0.lines();
-        lines.find_map(|line| line.strip_prefix(family)?.strip_prefix(' ')?.parse().ok())
+impl Series<'_> {
+    pub(super) fn label<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.labels.get(name)?.parse().ok()
     }
 
-    /// Returns the value of the series `family{label="value"}`. The series must have no other
-    /// label.
-    pub(crate) fn labelled_value(&self, family: &str, label: &str, value: &str) -> Option<u64> {
-        self.value(&format!("{family}{{{label}=\"{value}\"}}"))
+    pub(super) fn value(&self) -> f64 {
+        self.value
     }
+
+    /// Returns the value if it is an integer that fits. No cast would check either.
+    pub(super) fn integer<T: FromStr>(&self) -> Option<T> {
+        self.value.to_string().parse().ok()
+    }
+}
+
+/// Parses `name{labels} value` or `name value`.
+fn parse_line(line: &str) -> Option<(&str, BTreeMap<&str, String>, f64)> {
+    let (series, value) = line.rsplit_once(' ').filter(|_| !line.starts_with('#'))?;
+    let (name, labels) = series.split_once('{').unwrap_or((series, "}"));
+    let labels = parse_labels(labels.strip_suffix('}')?)?;
+    Some((name, labels, value.parse().ok()?))
 }
 
 /// Parses `a="x",b="y"`, with the escapes of the Prometheus text format.
@@ -130,26 +137,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn condensed_metrics_keep_the_requests_for_keys() {
-        let text = "# HELP a\na_bucket{le=\"1\"} 7\ncauset_keys 0\n\
-                    causet_http_requests_total{route=\"/kvs\",status=\"200\"} 20\n\
-                    causet_http_requests_total{route=\"/kvs\",status=\"503\"} 0\n\
-                    causet_http_requests_total{route=\"/kvs (list)\"} 3\n\
-                    causet_http_requests_total{route=\"forward\"} 400\n";
-        let metrics = Metrics::condensed(text);
-        assert_eq!(metrics.0.lines().count(), 4);
-        assert_eq!(metrics.value("causet_keys"), Some(0));
-        assert_eq!(metrics.key_requests(), Some(23));
-        assert_eq!(Metrics::default().key_requests(), None);
-    }
-
-    #[test]
     fn a_sample_is_found_by_its_whole_name() {
         let text = "# TYPE keys gauge\nkeys_left 1\nkeys 2\nlink{peer=\"a:1\"} 3\n";
-        let metrics = Metrics::new(text.to_owned());
-        assert_eq!(metrics.value("keys"), Some(2));
-        assert_eq!(metrics.value("key"), None);
-        assert_eq!(metrics.labelled_value("link", "peer", "a:1"), Some(3));
-        assert_eq!(metrics.labelled_value("link", "peer", "a"), None);
+        let samples = Samples::of_text(text);
+        assert_eq!(samples.integer("keys"), Some(2));
+        assert_eq!(samples.integer::<u64>("key"), None);
+        let links = samples.by_label::<String>("link", "peer");
+        assert_eq!(links["a:1"].integer(), Some(3));
+        assert!(!links.contains_key("a"));
     }
 }

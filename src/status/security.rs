@@ -39,7 +39,10 @@ pub(super) fn warnings(cluster: &ClusterSnapshot) -> Vec<Finding> {
 }
 
 pub(crate) fn has_encrypted_link(cluster: &ClusterSnapshot) -> bool {
-    let mut links = cluster.replicas.iter().flat_map(|replica| &replica.links);
+    let mut links = cluster
+        .replicas
+        .iter()
+        .flat_map(|replica| &replica.gauges.links);
     links.any(|link| link.is_encrypted == Some(true))
 }
 
@@ -47,11 +50,8 @@ pub(crate) fn has_encrypted_link(cluster: &ClusterSnapshot) -> bool {
 fn mismatched_secrets(cluster: &ClusterSnapshot) -> Option<Finding> {
     let mut pairs = BTreeSet::new();
     for replica in &cluster.replicas {
-        let gauges = replica
-            .metrics
-            .by_peer::<u64>("causet_peer_secret_mismatch");
-        let peers = gauges.into_iter().filter(|(_, value)| *value == 1);
-        pairs.extend(peers.map(|(peer, _)| pair(replica.address, peer)));
+        let peers = replica.gauges.peers_without_common_secret.iter();
+        pairs.extend(peers.map(|peer| pair(replica.address, *peer)));
     }
     let names = pairs
         .iter()
@@ -111,7 +111,7 @@ fn unlisted_addresses(cluster: &ClusterSnapshot) -> Option<Finding> {
 fn mixed_links(cluster: &ClusterSnapshot) -> Option<Finding> {
     let mut plain = BTreeSet::new();
     for replica in &cluster.replicas {
-        let links = replica.links.iter();
+        let links = replica.gauges.links.iter();
         let peers = links
             .filter(|it| it.is_encrypted == Some(false))
             .map(|it| it.peer);
@@ -133,8 +133,7 @@ fn mixed_links(cluster: &ClusterSnapshot) -> Option<Finding> {
 
 /// Returns the seconds until the replica's certificate expires, or 0 if it has expired.
 fn seconds_left(cluster: &ClusterSnapshot, replica: &ReplicaSnapshot) -> Option<u64> {
-    let metrics = &replica.metrics;
-    let expiry_s = metrics.value("causet_certificate_expiry_timestamp_seconds")?;
+    let expiry_s = replica.gauges.certificate_expiry_s?;
     Some(expiry_s.saturating_sub(cluster.now_ms / 1_000))
 }
 
@@ -166,8 +165,8 @@ fn expiring_certificates(cluster: &ClusterSnapshot) -> Option<Finding> {
 
 fn outdated_files(cluster: &ClusterSnapshot, kind: &str) -> Option<Finding> {
     let is_outdated = |replica: &&ReplicaSnapshot| {
-        let metrics = &replica.metrics;
-        metrics.labelled_value("causet_credentials_outdated", "kind", kind) == Some(1)
+        let mut kinds = replica.gauges.outdated_credentials.iter();
+        kinds.any(|it| it == kind)
     };
     let outdated = cluster.replicas.iter().filter(is_outdated);
     let names = names(outdated.map(|replica| replica.address))?;

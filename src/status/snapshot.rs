@@ -2,14 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::digest::Digest;
-use super::digest::Lag;
-use super::links::{Link, LinkState, links};
-use super::metrics::Metrics;
+use super::digest::{Digest, Lag};
+use super::gauges::Gauges;
+use super::links::{Link, LinkState};
 use super::poll::ClusterResponses;
-use super::report::MemberStatus;
-use super::report::Readiness;
-use super::report::{CopyProgress, CredentialFailure, NodeReport};
+use super::report::{CopyProgress, CredentialFailure, MemberStatus, NodeReport, Readiness};
 use crate::core::id::Address;
 use crate::prose::pluralize;
 
@@ -46,12 +43,10 @@ pub(crate) struct ReplicaSnapshot {
     /// How many seconds ago a peer first lost contact with this member. `None` if no peer has lost
     /// contact.
     pub(crate) missing_for_s: Option<u64>,
-    /// The member's own metrics. Empty if it did not respond.
-    pub(crate) metrics: Metrics,
+    /// The member's own figures. Empty if it did not respond.
+    pub(crate) gauges: Gauges,
     /// The member's zone. `None` if it has none, or if neither it nor a peer has reported one.
     pub(crate) zone: Option<String>,
-    /// The member's own links, sorted by peer. Empty if it did not respond.
-    pub(crate) links: Vec<Link>,
     /// How far the member is behind the other replicas, or `None` if it is missing no write.
     pub(crate) lag: Option<Lag>,
     /// The members that serve clients but are missing from this member's view.
@@ -85,20 +80,19 @@ pub(crate) enum ReplicaState {
 }
 
 impl ReplicaSnapshot {
-    /// Stores the member's metrics, and the zone and the links that they describe.
-    pub(crate) fn set_metrics(&mut self, metrics: Metrics) {
-        self.zone = metrics.info("causet_zone", "zone");
-        self.links = links(&metrics);
-        self.metrics = metrics;
+    /// Stores the member's gauges, and the zone that they name.
+    pub(crate) fn set_gauges(&mut self, gauges: Gauges) {
+        self.zone.clone_from(&gauges.zone);
+        self.gauges = gauges;
     }
 
     /// True if the member has reported its zone, or that it has none.
     pub(crate) fn is_zone_known(&self) -> bool {
-        self.zone.is_some() || !self.metrics.is_empty()
+        self.zone.is_some() || !self.gauges.is_empty()
     }
 
     pub(super) fn is_disk_hung(&self) -> bool {
-        self.metrics.value("causet_disk_hung") == Some(1)
+        self.gauges.is_disk_hung
     }
 
     /// True if the member is down, or is away and has not reported its disk as the cause.
@@ -115,11 +109,12 @@ impl ClusterSnapshot {
             .filter(|it| it.state == ReplicaState::Up)
     }
 
-    /// Returns the members at which `gauge` is 1.
-    pub(super) fn flagged(&self, gauge: &'static str) -> impl Iterator<Item = &ReplicaSnapshot> {
-        self.replicas
-            .iter()
-            .filter(move |it| it.metrics.value(gauge) == Some(1))
+    /// Returns the members whose gauges have `flag` set.
+    pub(super) fn flagged(
+        &self,
+        flag: fn(&Gauges) -> bool,
+    ) -> impl Iterator<Item = &ReplicaSnapshot> {
+        self.replicas.iter().filter(move |it| flag(&it.gauges))
     }
 
     /// Returns the description of a cluster that is well.
@@ -142,11 +137,11 @@ impl ClusterSnapshot {
     pub(crate) fn new(responses: &ClusterResponses, now_ms: u64) -> Self {
         let status = &responses.status;
         let selected = status.own_address();
-        let selected_links = responses.report(selected).map(|it| links(&it.metrics));
+        let selected_links = responses.report(selected).map(|it| &it.gauges.links[..]);
         let selected_links = selected_links.unwrap_or_default();
         let members = listed_members(responses).into_values();
         let mut replicas: Vec<_> = members
-            .map(|member| describe(responses, member, &selected_links, now_ms))
+            .map(|member| describe(responses, member, selected_links, now_ms))
             .collect();
         let stalled = responses.stalled_members();
         for replica in &mut replicas {
@@ -154,7 +149,7 @@ impl ClusterSnapshot {
         }
         let stable_age_s = responses
             .report(selected)
-            .and_then(|report| report.metrics.value("causet_stable_age_seconds"));
+            .and_then(|report| report.gauges.stable_age_s);
         let is_unreachable = |it: &ReplicaSnapshot| it.state == ReplicaState::UpButUnreachable;
         let responds =
             |it: &ReplicaSnapshot| matches!(it.state, ReplicaState::Up | ReplicaState::NotReady(_));
@@ -176,7 +171,7 @@ impl ClusterSnapshot {
 /// version 0.2 does not list the latter.
 fn listed_members(responses: &ClusterResponses) -> BTreeMap<Address, &MemberStatus> {
     let selected = responses.report(responses.status.own_address());
-    let lists_away = selected.is_some_and(|it| it.metrics.slots().is_some());
+    let lists_away = selected.is_some_and(|it| it.gauges.slots.is_some());
     let known = responses.reports().flat_map(|it| &it.status.members);
     let away = known.filter(|it| it.away && !lists_away);
     away.chain(&responses.status.members)
@@ -216,9 +211,8 @@ fn describe(
         is_stalled: false,
         shard: member.shard_id.clone(),
         missing_for_s: missing_since_s.map(|since| (now_ms / 1_000).saturating_sub(since)),
-        metrics: Metrics::default(),
+        gauges: Gauges::default(),
         zone: None,
-        links: Vec::new(),
         lag: responses
             .members
             .get(&address)
@@ -231,7 +225,7 @@ fn describe(
         digest: report.and_then(|it| it.digest.clone()),
         denial: responses.denials.get(&address).cloned(),
     };
-    replica.set_metrics(report.map(|it| it.metrics.clone()).unwrap_or_default());
+    replica.set_gauges(report.map(|it| it.gauges.clone()).unwrap_or_default());
     if report.is_none() {
         let mut reports = responses.reports();
         replica.zone = reports.find_map(|it| it.status.member(address)?.zone.clone());
@@ -258,9 +252,8 @@ fn state(
 
 /// Returns the earliest Unix time, in seconds, at which a peer lost contact with `address`.
 fn missing_since_s(responses: &ClusterResponses, address: Address) -> Option<u64> {
-    const FAMILY: &str = "causet_member_missed_timestamp_seconds";
-    let (reports, address) = (responses.reports(), address.to_string());
-    let times = reports.filter_map(|it| it.metrics.labelled_value(FAMILY, "member", &address));
+    let reports = responses.reports();
+    let times = reports.filter_map(|it| it.gauges.missed_since_s.get(&address).copied());
     times.min()
 }
 

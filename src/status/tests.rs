@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::diagnosis::Diagnosis;
 use super::digest::Digest;
+use super::gauges::Gauges;
 use super::json::as_json;
-use super::metrics::Metrics;
 use super::poll::{ReportSource, poll};
 use super::report::{ClusterStatus, MemberStatus, NodeReport, Readiness};
 use super::snapshot::ClusterSnapshot;
@@ -71,14 +71,10 @@ impl Reports {
 
     /// Sets a series of node `n`, which is named without the prefix `causet_`.
     fn set(&mut self, n: usize, series: &str, value: u64) {
-        let (text, start) = (json!(self.node(n).metrics), format!("causet_{series} "));
-        let others = text
-            .as_str()
-            .unwrap()
-            .lines()
-            .filter(|it| !it.starts_with(&start));
+        let (gauges, start) = (&mut self.node(n).gauges, format!("causet_{series} "));
+        let others = gauges.text.lines().filter(|it| !it.starts_with(&start));
         let others = others.collect::<Vec<_>>().join("\n");
-        self.node(n).metrics = Metrics::new(format!("{others}\n{start}{value}"));
+        *gauges = Gauges::of_text(&format!("{others}\n{start}{value}"));
     }
 
     /// Changes what the other nodes say about node `n`.
@@ -112,9 +108,9 @@ struct Scripted<'a> {
 impl ReportSource for Scripted<'_> {
     type Error = Infallible;
 
-    async fn selected(&self) -> Result<(ClusterStatus, Metrics), Infallible> {
+    async fn selected(&self) -> Result<(ClusterStatus, Gauges), Infallible> {
         let report = self.report(address(0), Duration::ZERO).await.unwrap();
-        Ok((report.status, report.metrics))
+        Ok((report.status, report.gauges))
     }
 
     async fn report(&self, member: Address, _: Duration) -> Option<NodeReport> {

@@ -12,8 +12,8 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use crate::core::id::Address;
+use crate::status::gauges::Gauges;
 use crate::status::links::allowance;
-use crate::status::metrics::Metrics;
 use crate::status::poll::{ClusterResponses, MEMBER_TIMEOUT, ReportSource, poll};
 use crate::status::report::{ClusterStatus, CredentialFailure, NodeReport};
 use crate::tools::admin::{AdminClient, AdminError, Endpoint};
@@ -101,25 +101,25 @@ impl DirectSource<'_> {
 impl ReportSource for DirectSource<'_> {
     type Error = AdminError;
 
-    async fn selected(&self) -> Result<(ClusterStatus, Metrics), AdminError> {
+    async fn selected(&self) -> Result<(ClusterStatus, Gauges), AdminError> {
         let (client, node) = (self.client, self.node);
-        let (status, metrics) = tokio::join!(client.status(node), client.metrics(node));
-        Ok((status?, metrics.unwrap_or_default()))
+        let (status, gauges) = tokio::join!(client.status(node), client.gauges(node));
+        Ok((status?, gauges.unwrap_or_default()))
     }
 
     async fn report(&self, member: Address, timeout: Duration) -> Option<NodeReport> {
         let (client, node) = (self.client.with_timeout(timeout), self.endpoint(member));
-        let (status, readiness, digest, metrics) = tokio::join!(
+        let (status, readiness, digest, gauges) = tokio::join!(
             client.status(&node),
             client.readiness(&node),
             client.digest(&node),
-            client.metrics(&node)
+            client.gauges(&node)
         );
         Some(NodeReport {
             status: status.ok()?,
             readiness: readiness.ok()?,
             digest: digest.ok(),
-            metrics: metrics.ok()?,
+            gauges: gauges.ok()?,
         })
     }
 }

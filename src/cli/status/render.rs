@@ -89,7 +89,7 @@ fn table(cluster: &ClusterSnapshot) -> Table {
         };
         let lag = replica.lag.as_ref();
         let behind = lag.map(|lag| format_duration(lag.seconds(cluster.now_ms)));
-        let copied = replica.metrics.unfinished_copy();
+        let copied = replica.gauges.unfinished_copy();
         let copied = copied.map(|(copied, assigned)| format!("{copied}/{assigned}"));
         let mut row = vec![
             (replica.address.to_string(), Tone::Plain),
@@ -98,8 +98,8 @@ fn table(cluster: &ClusterSnapshot) -> Table {
             (behind.unwrap_or_default(), Tone::Bad),
             (copied.unwrap_or_default(), Tone::Bad),
         ];
-        for (_, name, family) in FIGURES {
-            let figure = replica.metrics.value(family);
+        for (_, name, figure) in FIGURES {
+            let figure = figure(&replica.gauges);
             let text = if name.ends_with("bytes") {
                 figure.map(format_bytes)
             } else {
@@ -116,7 +116,10 @@ fn table(cluster: &ClusterSnapshot) -> Table {
             None => "",
         };
         row.push((zone.to_owned(), Tone::Plain));
-        row.push((replica.metrics.version().unwrap_or_default(), Tone::Plain));
+        row.push((
+            replica.gauges.version.clone().unwrap_or_default(),
+            Tone::Plain,
+        ));
         table.row(row);
     }
     table

@@ -9,8 +9,8 @@ use crate::cli::output::Colours;
 use crate::core::id::Address;
 use crate::status::diagnosis::Diagnosis;
 use crate::status::finding::Finding;
+use crate::status::gauges::Gauges;
 use crate::status::json::as_json;
-use crate::status::metrics::Metrics;
 use crate::status::snapshot::{ClusterSnapshot, ReplicaSnapshot, ReplicaState};
 
 fn address(n: usize) -> Address {
@@ -27,9 +27,8 @@ fn cluster(metrics: &[&str]) -> ClusterSnapshot {
             is_stalled: false,
             shard: Some("s0".to_owned()),
             missing_for_s: None,
-            metrics: Metrics::default(),
+            gauges: Gauges::default(),
             zone: None,
-            links: Vec::new(),
             lag: None,
             unseen_peers: Vec::new(),
             diverges_from: None,
@@ -37,7 +36,7 @@ fn cluster(metrics: &[&str]) -> ClusterSnapshot {
             digest: None,
             denial: None,
         };
-        replica.set_metrics(Metrics::new((*text).to_owned()));
+        replica.set_gauges(Gauges::of_text(text));
         replica
     };
     ClusterSnapshot {

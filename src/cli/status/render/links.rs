@@ -19,13 +19,24 @@ pub(super) const WORST_COLUMNS: [&str; 2] = ["MAX-RTT", "MAX-LAG"];
 
 /// Returns the longest round trip and the longest replication lag of a replica's links.
 pub(super) fn worst_cells(replica: &ReplicaSnapshot) -> [(String, Tone); 2] {
-    let lag = replica.links.iter().filter_map(|link| link.lag).max();
-    [longest_round_trip(&replica.links), lag].map(time_cell)
+    let lag = replica
+        .gauges
+        .links
+        .iter()
+        .filter_map(|link| link.lag)
+        .max();
+    [longest_round_trip(&replica.gauges.links), lag].map(time_cell)
 }
 
 /// Returns the share of a replica's working links that are encrypted, such as `2/3`.
 pub(super) fn encryption_cell(replica: &ReplicaSnapshot) -> (String, Tone) {
-    let known = || replica.links.iter().filter_map(|link| link.is_encrypted);
+    let known = || {
+        replica
+            .gauges
+            .links
+            .iter()
+            .filter_map(|link| link.is_encrypted)
+    };
     match (known().filter(|it| *it).count(), known().count()) {
         (_, 0) => (String::new(), Tone::Plain),
         (encrypted, all) if encrypted == all => (format!("{all}/{all}"), Tone::Plain),
@@ -51,7 +62,7 @@ pub(super) fn unsteady_lines(cluster: &ClusterSnapshot) -> String {
         replicas.any(|it| it.address == peer && it.state != ReplicaState::Down)
     };
     for replica in &cluster.replicas {
-        let links = replica.links.iter();
+        let links = replica.gauges.links.iter();
         for link in links.filter(|it| it.state != LinkState::Steady && is_expected(it.peer)) {
             let nodes = groups.entry((link.state, link.peer)).or_default();
             nodes.push(replica.address);
@@ -74,7 +85,7 @@ pub(super) fn unsteady_lines(cluster: &ClusterSnapshot) -> String {
 pub(super) fn table(cluster: &ClusterSnapshot) -> Table {
     let mut table = Table::new(&["FROM", "TO", "LINK", "RTT", "LAG", "ENCRYPTED"]);
     for replica in &cluster.replicas {
-        for link in &replica.links {
+        for link in &replica.gauges.links {
             let tone = match link.state {
                 LinkState::Steady => Tone::Good,
                 LinkState::Broken | LinkState::Settling => Tone::Bad,

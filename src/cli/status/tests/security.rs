@@ -64,7 +64,7 @@ fn a_broken_link_is_neither_encrypted_nor_plain() {
     let mut snapshot = linked(|_, _| true);
     let broken = "causet_link_state{peer=\"10.0.0.2:1\"} 0\n\
                   causet_link_encrypted{peer=\"10.0.0.2:1\"} 0\n";
-    snapshot.replicas[0].set_metrics(Metrics::new(broken.to_owned()));
+    snapshot.replicas[0].set_gauges(Gauges::of_text(broken));
     assert_eq!(Diagnosis::of(&snapshot).warnings, []);
 }
 
