@@ -2,7 +2,7 @@
 
 # Run a local cluster of three replicas
 cluster:
-    cargo run --release
+    cargo run
 
 # Run all tests; those that need a missing tool, such as Docker, are skipped
 test:
