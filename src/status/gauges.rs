@@ -256,10 +256,10 @@ pub(super) mod in_both_forms {
 
 #[cfg(test)]
 mod tests {
+    use prometheus::{IntGauge, Opts, Registry};
     use serde_json::{json, value};
 
     use super::*;
-    use crate::metrics::Metrics;
 
     #[test]
     fn condensed_metrics_keep_the_requests_for_keys() {
@@ -277,10 +277,16 @@ mod tests {
 
     #[test]
     fn a_report_gives_the_same_gauges_in_either_form() {
-        let metrics = Metrics::new();
-        metrics.disk_hung.set(1);
-        metrics.shard_unreachable.with_label_values(&["s1"]).set(1);
-        let gauges = Gauges::of_registry(&metrics.gather());
+        let registry = Registry::new();
+        for options in [
+            Opts::new("causet_disk_hung", "help"),
+            Opts::new("causet_shard_unreachable", "help").const_label("shard", "s1"),
+        ] {
+            let gauge = IntGauge::with_opts(options).unwrap();
+            gauge.set(1);
+            registry.register(Box::new(gauge)).unwrap();
+        }
+        let gauges = Gauges::of_registry(&registry.gather());
         assert!(gauges.is_disk_hung && gauges.unreachable_shards == ["s1"]);
 
         let both = in_both_forms::serialize(&gauges, value::Serializer).unwrap();

@@ -9,11 +9,12 @@ use tokio::time::Instant;
 
 use crate::Error;
 use crate::access_token::TokenSource;
-use crate::connection::{Connection, Failure, FailureKind, RawResponse, Request};
+use crate::connection::{Connection, RawResponse, Request};
 use crate::endpoint::Endpoint;
 use crate::lock::lock;
 use crate::nodes::{Address, NodeSelector};
 use crate::patience::Limits;
+use crate::request_failure::{Failure, FailureKind};
 use crate::tls::TlsConnector;
 
 /// The most idle connections kept per node; further ones are closed.

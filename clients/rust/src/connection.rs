@@ -3,7 +3,6 @@
 //! No background task drives the connection: it makes progress only while the caller awaits a
 //! request or the next part of a response. Cancelling the request drops the connection.
 
-use std::error::Error;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -23,6 +22,7 @@ use crate::Fate;
 use crate::endpoint::{Socket, Stream};
 use crate::metered::Traffic;
 use crate::patience::Limits;
+use crate::request_failure::Failure;
 
 /// A request with its whole body.
 pub type Request = hyper::Request<Full<Bytes>>;
@@ -73,54 +73,6 @@ struct Driver {
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection").finish_non_exhaustive()
-    }
-}
-
-/// A request that got no complete response.
-#[derive(Debug)]
-pub struct Failure {
-    /// If the request was a write, whether it may have taken effect.
-    pub write: Fate,
-    /// The cause, as one line.
-    pub reason: String,
-    /// The class of the cause.
-    pub kind: FailureKind,
-}
-
-/// How a request failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FailureKind {
-    /// The node did not respond before the deadline.
-    Timeout,
-    /// The node refused or broke the connection.
-    Broken,
-    /// A reused idle connection broke. Nodes close idle connections routinely, so the client does
-    /// not record this as a failure of the node.
-    Idle,
-    /// The TLS handshake failed in a way that another attempt would repeat. Nothing was sent.
-    Tls,
-}
-
-impl Failure {
-    pub(crate) fn timeout(write: Fate) -> Self {
-        Self {
-            write,
-            reason: "no answer in time".to_owned(),
-            kind: FailureKind::Timeout,
-        }
-    }
-
-    pub(crate) fn broken(write: Fate, error: &dyn Error) -> Self {
-        let reason = match error.source() {
-            Some(cause) => format!("{error}: {cause}"),
-            None => error.to_string(),
-        };
-        let kind = FailureKind::Broken;
-        Self {
-            write,
-            reason,
-            kind,
-        }
     }
 }
 

@@ -9,10 +9,10 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Fate;
-use crate::connection::{Failure, FailureKind};
 use crate::dialer::Dialer;
 use crate::metered::{Metered, NodeProgress, Traffic};
 use crate::patience::{Limits, Patience};
+use crate::request_failure::{Failure, FailureKind};
 use crate::tls::TlsConnector;
 
 /// The means to connect to one node.

@@ -1,9 +1,9 @@
 //! The failed attempts of one call: they decide which nodes are left, and which error ends the call.
 
 use crate::cluster::Cluster;
-use crate::connection::FailureKind;
 use crate::error::{Error, Fate};
 use crate::request::OperationKind;
+use crate::request_failure::FailureKind;
 use crate::response::{Refusal, Setback};
 
 #[derive(Debug)]

@@ -96,6 +96,7 @@ mod mirror;
 mod nodes;
 mod patience;
 mod request;
+mod request_failure;
 mod response;
 mod route;
 mod session;
@@ -125,7 +126,8 @@ pub use tls::TlsConnector;
 /// The connections that the `causet` command shares; not part of the supported API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::connection::{Connection, Failure, FailureKind, Request};
+    pub use crate::connection::{Connection, Request};
     pub use crate::endpoint::{Endpoint, Socket, Stream};
     pub use crate::patience::Limits;
+    pub use crate::request_failure::{Failure, FailureKind};
 }

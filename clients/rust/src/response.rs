@@ -7,8 +7,9 @@ use hyper::StatusCode;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use crate::connection::{Failure, RawResponse};
+use crate::connection::RawResponse;
 use crate::error::Fate;
+use crate::request_failure::Failure;
 use crate::version::Version;
 
 /// The JSON fields that a response can have. Missing fields get their defaults.

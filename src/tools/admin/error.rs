@@ -7,8 +7,11 @@ use causet_client::internal::{Failure, FailureKind};
 
 use super::denial::Denial;
 use super::endpoint::Endpoint;
-use super::node::STALL_TIMEOUT;
 use super::response::Response;
+
+/// A request fails once its replica has made no progress for this long. The longest wait that a
+/// replica grants by default is 30 s.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// The reason why a request was denied, or got no complete response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -10,11 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::credentials::Credentials;
 use super::endpoint::Endpoint;
-use super::error::RequestError;
-
-/// A request fails once its replica has made no progress for this long. The longest wait that a
-/// replica grants by default is 30 s.
-pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(35);
+use super::error::{RequestError, STALL_TIMEOUT};
 
 /// A connection that has been idle for this long is not reused. A replica would close it later.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
