@@ -56,30 +56,41 @@ macro_rules! families {
         const FAMILIES: &[(&str, &str, &str)] = &[$((stringify!($kind), $name, concat!($($help),+)),)*];
 
         impl Families {
-            fn new(registry: Registry) -> Result<Self, prometheus::Error> {
+            fn new(registry: Registry) -> Self {
                 let depth = Opts::new("causet_mailbox_depth", "Messages waiting in an actor's mailbox.");
-                let families = Self {
+                Self {
                     mailboxes: Mutex::default(),
-                    mailbox_depth: IntGaugeVec::new(depth, &["actor"])?,
+                    mailbox_depth: registered(&registry, IntGaugeVec::new(depth, &["actor"])),
                     directory: OnceLock::new(),
                     directory_reader: Detached::default(),
-                    $($field: families!(@new $kind, $name, concat!($($help),+).trim() $(, $labels)?),)*
+                    $($field: registered(
+                        &registry,
+                        families!(@new $kind, $name, concat!($($help),+).trim() $(, $labels)?),
+                    ),)*
                     registry,
-                };
-                let registry = &families.registry;
-                registry.register(Box::new(families.mailbox_depth.clone()))?;
-                $(registry.register(Box::new(families.$field.clone()))?;)*
-                Ok(families)
+                }
             }
         }
     };
     (@new HistogramVec, $name:literal, $help:expr, $labels:expr) => {
-        HistogramVec::new(HistogramOpts::new($name, $help).buckets(latency_buckets()), $labels)?
+        HistogramVec::new(HistogramOpts::new($name, $help).buckets(latency_buckets()), $labels)
     };
     (@new $kind:ident, $name:literal, $help:expr, $labels:expr) => {
-        $kind::new(Opts::new($name, $help), $labels)?
+        $kind::new(Opts::new($name, $help), $labels)
     };
-    (@new $kind:ident, $name:literal, $help:expr) => { $kind::new($name, $help)? };
+    (@new $kind:ident, $name:literal, $help:expr) => { $kind::new($name, $help) };
+}
+
+/// Creates and registers a family. It returns no error, because each early return of the caller
+/// would drop all earlier families, which makes quadratic code that is slow to compile.
+fn registered<C: Collector + Clone + 'static>(
+    registry: &Registry,
+    family: prometheus::Result<C>,
+) -> C {
+    let family = family.expect("the name and the labels are valid");
+    let result = registry.register(Box::new(family.clone()));
+    result.expect("the names are distinct");
+    family
 }
 
 families! {
@@ -309,7 +320,6 @@ impl Metrics {
     /// Never: the names of the families are valid and distinct, as a test shows.
     pub fn new() -> Self {
         let families = Families::new(Registry::new());
-        let families = families.expect("the names are valid and distinct");
         let version = env!("CARGO_PKG_VERSION");
         families.build.with_label_values(&[version]).set(1);
         families.start_counters();
