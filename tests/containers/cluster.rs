@@ -384,12 +384,7 @@ impl Drop for ContainerCluster {
         }
         let mut containers = self.map(Self::container);
         containers.push(self.verify_container());
-        let mut remove = vec!["rm", "--force", "--volumes"];
-        remove.extend(containers.iter().map(String::as_str));
-        // Some of the containers may never have been created. Docker still removes the others.
-        let _ = docker::try_run(&remove);
-        if let Err(error) = docker::try_run(&["network", "rm", &self.name]) {
-            println!("{error}");
-        }
+        containers.iter().for_each(|it| docker::remove(it));
+        docker::remove_network(&self.name);
     }
 }

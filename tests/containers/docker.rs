@@ -3,10 +3,15 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
+
+use crate::support::waiting::eventually;
 
 /// The label on every Docker object that a test creates. Its value is `HOST/PID`.
 const LABEL: &str = "causet.test.owner";
+
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// True if Docker is installed and its daemon responds.
 pub(super) fn is_available() -> bool {
@@ -90,6 +95,24 @@ pub(crate) fn create_network(name: &str) -> u8 {
         }
     }
     panic!("no free subnet in 10.231.0.0/16");
+}
+
+/// Removes a container, if it exists, with its anonymous volumes.
+///
+/// Containers must leave a network one at a time. Docker 20.10 can miscount the endpoints of those
+/// that leave at once, and then refuses to remove the network until the daemon restarts.
+pub(crate) fn remove(container: &str) {
+    let _ = try_run(&["rm", "--force", "--volumes", container]);
+}
+
+/// Removes a network whose containers have been removed. A failure fails the test.
+pub(crate) fn remove_network(name: &str) {
+    let remove = || try_run(&["network", "rm", name]);
+    if thread::panicking() {
+        let _ = remove();
+    } else {
+        eventually(REMOVAL_TIMEOUT, "the network is removed", remove);
+    }
 }
 
 fn hostname() -> String {

@@ -81,10 +81,10 @@ impl Project {
 impl Drop for Project {
     fn drop(&mut self) {
         for service in NAMES {
-            let _ = docker::try_run(&["rm", "--force", "--volumes", &self.container(service)]);
+            docker::remove(&self.container(service));
         }
         let _ = docker::try_run(&["volume", "rm", &self.name]);
-        let _ = docker::try_run(&["network", "rm", &self.name]);
+        docker::remove_network(&self.name);
     }
 }
 

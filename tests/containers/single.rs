@@ -50,7 +50,7 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        let _ = docker::try_run(&["rm", "--force", "--volumes", &self.0]);
+        docker::remove(&self.0);
     }
 }
 

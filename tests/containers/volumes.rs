@@ -127,10 +127,10 @@ impl Drop for Services {
     fn drop(&mut self) {
         for service in NAMES {
             let name = self.container(service);
-            let _ = docker::try_run(&["rm", "--force", &name]);
+            docker::remove(&name);
             let _ = docker::try_run(&["volume", "rm", &name]);
         }
-        let _ = docker::try_run(&["network", "rm", &self.name]);
+        docker::remove_network(&self.name);
     }
 }
 

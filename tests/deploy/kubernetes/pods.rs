@@ -135,7 +135,7 @@ impl Drop for Pod {
             let log = docker::logs(&self.container);
             eprintln!("--- log of {}\n{log}", self.container);
         }
-        let _ = docker::try_run(&["rm", "--force", &self.container]);
+        docker::remove(&self.container);
     }
 }
 

@@ -215,6 +215,6 @@ impl Drop for StatefulSet {
         for volume in &self.volumes {
             let _ = docker::try_run(&["volume", "rm", volume]);
         }
-        let _ = docker::try_run(&["network", "rm", &self.network]);
+        docker::remove_network(&self.network);
     }
 }
