@@ -7,11 +7,19 @@ use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::sharding::placement::slot_of;
 
 impl Replica {
-    /// Returns the timestamp up to which this replica has applied the writes of `writer`. Considers
-    /// only the slots that this node owns in the writer's shard range. Returns zero if it owns
-    /// none.
+    /// Returns the timestamp up to which this replica has applied all writes of `writer`.
+    ///
+    /// Returns zero if this node owns only a part of the writer's shard range, as in a reshard. The
+    /// writer may have another map, and could not tell which part is meant. It then counts this
+    /// node's copies by heartbeats, which name the slots.
     pub fn applied_upto(&mut self, writer: Writer) -> Timestamp {
         let range_slots = self.slots_of(writer.range);
+        if !range_slots
+            .difference(&self.range_states.slots())
+            .is_empty()
+        {
+            return Timestamp::ZERO;
+        }
         let overlapping = self
             .range_states
             .iter()
@@ -55,6 +63,7 @@ impl Replica {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::sharding::slots::SlotSet;
     use crate::core::testing::{batch, heartbeat, member, replica, write_after, writer};
 
     #[test]
@@ -71,5 +80,14 @@ mod tests {
         assert_eq!(third.applied_upto(writer(1)), Timestamp::from_ms(5));
         origin.receive_heartbeat(heartbeat(&third, 0), 0);
         assert_eq!(count(&origin), (3, 3));
+    }
+
+    #[test]
+    fn a_replica_that_lacks_a_slot_of_the_writers_range_acknowledges_no_write() {
+        let (mut peer, write) = (replica(2, &[1]), write_after(1, 5, &[]));
+        let slot = slot_of(&write.key);
+        (peer.range_states).remove_slots(&SlotSet::between(slot, slot));
+        peer.deliver(batch(0, vec![write]));
+        assert_eq!(peer.applied_upto(writer(1)), Timestamp::ZERO);
     }
 }
