@@ -206,6 +206,24 @@ fn a_buffered_write_that_no_push_will_release_is_repaired() {
 }
 
 #[test]
+fn a_watch_is_reset_at_a_replica_whose_copy_lost_its_source() {
+    let batch = run_watched(64_000_765..64_000_766, |seed| {
+        Plan::from_seed(seed).with_outages()
+    });
+    assert_occur(
+        &batch,
+        &["LastCopy", "ClockJump", "watch resumes with a reset"],
+    );
+}
+
+#[test]
+fn a_write_concern_counts_no_replica_that_lacks_the_slot_under_another_map() {
+    let plan = |seed| Plan::with_reshards(seed).on_disks().with_outages();
+    let batch = run_watched(64_010_417..64_010_418, plan);
+    assert_occur(&batch, &["Reshard", "write concerns answered"]);
+}
+
+#[test]
 fn the_same_plan_gives_the_same_events_twice() {
     let distant = Plan::from_seed(3).at_distance();
     for plan in [

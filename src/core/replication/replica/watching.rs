@@ -102,9 +102,11 @@ impl Replica {
         }
     }
 
+    /// Records the least watermark of the slots: a slot that is not copied yet may start empty.
     pub(super) fn record_ended_run(&mut self, generation: Generation) {
-        let watermarks = self.held_states().map(|it| it.coverage.watermark.highest());
-        let watermark = watermarks.fold(self.stable.highest(), Timestamp::max);
+        let states = self.range_states.iter();
+        let least = states.map(|it| it.coverage.watermark.highest()).min();
+        let watermark = least.unwrap_or_else(|| self.stable.highest());
         let ended = &mut self.watch_history.ended_runs;
         if ended.len() == ENDED_RUNS_MAX {
             ended.pop_front();

@@ -16,7 +16,7 @@ impl Node {
         self.replica.set_cluster(Arc::new(cluster), up, 20);
     }
 
-    fn forget(&mut self, n: u16, by_operator: bool) {
+    pub(super) fn forget(&mut self, n: u16, by_operator: bool) {
         let decision = ForgetDecision {
             by_operator,
             ..forget_decision()

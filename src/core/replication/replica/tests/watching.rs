@@ -1,6 +1,7 @@
 //! Whether a replica continues the history of a watch's cursor.
 
 use super::*;
+use crate::core::replication::replica::bootstrap::SOURCE_PATIENCE_MS;
 use crate::core::sharding::map::ShardMap;
 use crate::core::watch::{Cursor, FeedProgress, ResetReason, SentWrites};
 
@@ -83,6 +84,22 @@ fn a_cursor_survives_a_restart_of_all_replicas_but_not_a_restore_of_older_checkp
             assert_eq!(node.check(&cursor), Ok(expected));
         }
     }
+}
+
+#[test]
+fn a_cursor_is_reset_if_its_witnesses_ended_during_a_copy() {
+    let ([_, mut source], early) = pair();
+    source.put("a", early);
+    source.put("b", early);
+    let (cursor, mut node) = (source.cursor(early), Node::restarted(1, None, early));
+    node.receive_heartbeat(&source, early);
+    node.request_repair(&mut source, PageLimits { bytes: 1 }, early);
+    assert_eq!(node.keys().len(), 1);
+    node.forget(2, true);
+    let now = early + SOURCE_PATIENCE_MS;
+    assert_eq!(node.replica.next_repair(now), None);
+    node.tick(now);
+    assert_eq!(node.check(&cursor), Ok(Some(ResetReason::OtherHistory)));
 }
 
 #[test]
