@@ -384,7 +384,9 @@ impl Drop for ContainerCluster {
         }
         let mut containers = self.map(Self::container);
         containers.push(self.verify_container());
-        containers.iter().for_each(|it| docker::remove(it));
+        for container in &containers {
+            docker::remove(container);
+        }
         docker::remove_network(&self.name);
     }
 }
