@@ -224,6 +224,14 @@ fn a_write_concern_counts_no_replica_that_lacks_the_slot_under_another_map() {
 }
 
 #[test]
+fn the_deletes_of_a_returning_side_displace_none_of_the_majority() {
+    let batch = run_watched(65_000_746..65_000_747, |seed| {
+        Plan::from_seed(seed).with_outages()
+    });
+    assert_occur(&batch, &["writes that returned"]);
+}
+
+#[test]
 fn the_same_plan_gives_the_same_events_twice() {
     let distant = Plan::from_seed(3).at_distance();
     for plan in [

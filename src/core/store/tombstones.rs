@@ -2,8 +2,8 @@
 //!
 //! No member has a write that a tombstone below the GC horizon must suppress, but a node that is
 //! away may have one. The tombstones of DELETEs therefore outlast the horizon while such a write can
-//! still arrive, in up to half of the budget. Those of expired values never do: they are the bulk
-//! that made the cluster forget the node.
+//! still arrive; until the node returns, in up to half of the budget. Those of expired values never
+//! do: they are the bulk that made the cluster forget the node.
 
 use super::ledger::{Ledger, TombstoneQueue};
 use super::{Store, StoreLimits};
@@ -17,7 +17,8 @@ pub enum DeleteRetention {
     Unneeded,
     /// A member is away.
     MemberAway,
-    /// A member may have just returned, and its writes may still be spreading.
+    /// A member may have just returned, and its writes may still be spreading. All DELETEs stay, or
+    /// those that the member brings would displace the ones that its writes must meet.
     AwaitingWatermark,
 }
 
@@ -47,9 +48,8 @@ impl Store {
         let expired = self.collect(|it| &it.expired, upto, 0);
         let kept = match retention {
             DeleteRetention::Unneeded => 0,
-            DeleteRetention::MemberAway | DeleteRetention::AwaitingWatermark => {
-                self.tombstone_budget(limits) / 2
-            }
+            DeleteRetention::MemberAway => self.tombstone_budget(limits) / 2,
+            DeleteRetention::AwaitingWatermark => u64::MAX,
         };
         let deleted = self.collect(|it| &it.deleted, upto, kept);
         Collection {

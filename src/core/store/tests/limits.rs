@@ -39,6 +39,16 @@ fn retained_deletes_get_half_of_the_bytes_of_the_budget() {
 }
 
 #[test]
+fn no_delete_is_dropped_while_the_writes_of_a_returning_member_spread() {
+    let mut store = Store::default();
+    store.apply_all((1..10).map(|key| delete(key, 1, key)).collect());
+    let limits = limits(8 * delete(1, 1, 1).weight());
+    let mut collect = |retention| store.collect_garbage(Timestamp::MAX, retention, limits);
+    assert_eq!(collect(DeleteRetention::AwaitingWatermark).tombstones, 0);
+    assert_eq!(collect(DeleteRetention::Unneeded).tombstones, 9);
+}
+
+#[test]
 fn the_sizes_stay_exact_through_every_kind_of_change() {
     let owned = SlotSet::between(0, SLOTS / 2);
     let changes: [fn(&mut Store); 6] = [
