@@ -124,6 +124,12 @@ families! {
     body_bytes: IntGaugeVec("causet_request_body_bytes", &["from"]);
     /// Attempts to forward a request to an owner of its shard, by outcome.
     forwards: IntCounterVec("causet_forwards_total", &["outcome"]);
+    /// Attempts to forward a request that were sent on a link, and not as a call.
+    link_forwards: IntCounter("causet_link_forwards_total");
+    /// Requests that other nodes have forwarded on their links to this node.
+    link_forwards_received: IntCounter("causet_link_forwards_received_total");
+    /// Requests that were forwarded on the link to a peer and await their responses.
+    link_requests: IntGaugeVec("causet_link_requests", &["peer"]);
     /// Epoch of the active shard map: 0 if the cluster was never sharded, higher after each change.
     map_epoch: IntGauge("causet_shard_map_epoch");
     /// 1 for the shard that this replica owns.
@@ -390,6 +396,7 @@ impl Metrics {
     /// Removes the time series that describe a peer that has left the cluster. Otherwise the number
     /// of series would grow with every peer address ever seen.
     pub fn drop_peer(&self, peer: &str) {
+        drop_series(&self.link_requests, peer);
         drop_series(&self.outbox_writes, peer);
         drop_series(&self.outbox_overflows, peer);
         drop_series(&self.pushes, peer);

@@ -33,7 +33,7 @@ pub use self::open_files::TooFewFiles;
 pub use self::serve::{ServeError, serve};
 use crate::actors::broadcaster::{Broadcaster, BroadcasterParts, LinkEdges, LinkStarter};
 use crate::actors::causality::{Causality, CausalityParts};
-use crate::actors::peer_link::{PeerLink, PeerLinkParts};
+use crate::actors::peer_link::{PeerLink, PeerLinkParts, RequestExecutor};
 use crate::actors::store::{Store, StoreParts};
 use crate::actors::view::{View, ViewParts};
 use crate::config::Settings;
@@ -43,6 +43,7 @@ use crate::core::membership::view::Membership;
 use crate::core::sharding::routing::Topology;
 use crate::core::store::{PageLimits, RecentDeletes, StoreLimits};
 use crate::core::wire::envelope::EnvelopeIdentity;
+use crate::core::wire::link::{FORWARD_WINDOW, VersionRange};
 pub use crate::disk::is_volume_entry;
 use crate::disk::{Disk, RecoveredState};
 use crate::messages::causality::{AwaitCondition, ClusterCondition, Drain};
@@ -52,7 +53,7 @@ use crate::messages::peers::SayGoodbye;
 use crate::messages::shared_value::SharedValue;
 use crate::messages::view::Leave;
 use crate::metrics::Metrics;
-use crate::service::{HandleParts, NodeHandle, Router};
+use crate::service::{HandleParts, NodeHandle, Router, peer};
 use crate::time::{Uptime, WallClock};
 use crate::transport::{LinkStream, PeerTransport};
 
@@ -60,7 +61,7 @@ use crate::transport::{LinkStream, PeerTransport};
 /// notices the closed connection instead.
 const GOODBYE_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A node's network, clock, randomness and disk. The simulator replaces all four.
+/// A node's network, clock, randomness, disk and protocol versions. The simulator replaces all five.
 #[derive(Debug)]
 pub struct Environment {
     /// The transport that carries calls and links to peers.
@@ -71,6 +72,8 @@ pub struct Environment {
     pub seed: u64,
     /// The state read from the data directory. `None` if the node keeps no data on disk.
     pub recovered: Option<RecoveredState>,
+    /// The protocol versions that the node's links offer.
+    pub versions: VersionRange,
 }
 
 /// A running node. It holds the channels that send work to its actors and shut them down.
@@ -109,6 +112,7 @@ impl Node {
         metrics.set_limit("watchers-max", settings.limits.watchers());
         metrics.set_limit("watch-feeds-max", feed_limits(&settings.limits).feeds);
         metrics.set_limit("watch-deletes-max-bytes", RecentDeletes::BYTES_MAX);
+        metrics.set_limit("link-requests-max", FORWARD_WINDOW);
         let uptime = Uptime::starting();
         let mut rng = ChaCha8Rng::seed_from_u64(environment.seed);
         let own = Member::new(settings.address);
@@ -173,6 +177,8 @@ impl Node {
             config: peer_link_config(&settings.replication),
             edges: graph.peer_link_edges(),
             sender: handle.sender(),
+            versions: environment.versions,
+            executor: request_executor(Rc::new(handle.clone())),
             transport: transport.clone(),
             metrics: metrics.clone(),
             uptime,
@@ -298,6 +304,13 @@ async fn request<M: Send + 'static>(edge: &Edge<M>, message: impl FnOnce(Reply<(
     let _ = response.await;
 }
 
+fn request_executor(handle: Rc<NodeHandle>) -> RequestExecutor {
+    RequestExecutor::new(move |from, request| {
+        let handle = handle.clone();
+        async move { peer::handle_link_request(&handle, from, request).await }
+    })
+}
+
 /// Returns a function that starts a `PeerLink` actor. `Broadcaster` calls it for each new peer.
 fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> LinkStarter {
     Rc::new(move |peer, announcement| {
@@ -307,6 +320,7 @@ fn link_starter(parts: PeerLinkParts, depth: MailboxDepth) -> LinkStarter {
             push_write: Edge::new(&link, &depth),
             expedite_pushes: Edge::new(&link, &depth),
             read_large_write: Edge::new(&link, &depth),
+            forward_on_link: Edge::new(&link, &depth),
             fetch_repair: Edge::new(&link, &depth),
             accept_link: Edge::new(&link, &depth),
             probe_peer: Edge::new(&link, &depth),

@@ -4,9 +4,9 @@
 //! a link as a *guest* for as long as it stays connected. A guest can therefore join the cluster,
 //! or learn that it has been forgotten.
 //!
-//! `Broadcaster` passes writes, heartbeats and incoming connections to the right links. It encodes
-//! each heartbeat once for all of them. It does no I/O itself. A request for a peer without a link
-//! fails at once.
+//! `Broadcaster` passes writes, requests, heartbeats and incoming connections to the right links.
+//! It encodes each heartbeat once for all of them. It does no I/O itself. A request for a peer
+//! without a link fails at once.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -24,8 +24,9 @@ use crate::messages::causality::RepairFetched;
 use crate::messages::lifecycle::{DiskStateChanged, Halt};
 use crate::messages::mailbox::{Edge, Mail};
 use crate::messages::peers::{
-    AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, HeartbeatTick, LinkIdle, LinkRole,
-    LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye, SendHeartbeat, SetRole,
+    AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
+    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye,
+    SendHeartbeat, SetRole,
 };
 use crate::metrics::Metrics;
 use crate::time::Uptime;
@@ -45,6 +46,8 @@ pub struct LinkEdges {
     pub expedite_pushes: Edge<ExpeditePushes>,
     /// Returns a large write that the peer is fetching.
     pub read_large_write: Edge<ReadLargeWrite>,
+    /// Sends a client's request to the peer.
+    pub forward_on_link: Edge<ForwardOnLink>,
     /// Sends a repair request to the peer.
     pub fetch_repair: Edge<FetchRepair>,
     /// Hands over a connection that the peer has opened.
@@ -321,6 +324,18 @@ impl Handler<Mail<ReadLargeWrite>> for Broadcaster {
         match self.edges(&read.request.from) {
             Some(link) => link.read_large_write.tell(read),
             None => drop(read.reply.send(None)),
+        }
+    }
+}
+
+impl Handler<Mail<ForwardOnLink>> for Broadcaster {
+    type Result = ();
+
+    fn handle(&mut self, mail: Mail<ForwardOnLink>, _: &mut Context<Self>) {
+        let forward = mail.open();
+        match self.edges(&forward.peer) {
+            Some(link) => link.forward_on_link.tell(forward),
+            None => drop(forward.reply.send(None)),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! `PeerLink`: the actor that owns the link to one peer.
 //!
 //! The link is one persistent connection, which either node may open. It carries heartbeats, new
-//! writes (pushes) and their acknowledgements. Repair pages and large writes travel in calls beside
-//! it, so no bulk data waits in front of a heartbeat.
+//! writes (pushes), their acknowledgements, and small forwarded requests. Repair pages and large
+//! values travel in calls beside it, so no bulk data waits in front of a heartbeat.
 //!
 //! The actor has no periodic timer. It dials, and checks the peer's silence, when it is given a
 //! heartbeat to send. It never retries a push: the peer fetches lost writes by a repair.
@@ -16,6 +16,7 @@ mod calls;
 mod carrier;
 mod connection;
 mod connector;
+mod forwarding;
 mod reporting;
 mod traffic;
 
@@ -30,6 +31,7 @@ use actix::{Actor, ActorContext, ActorFuture, AsyncContext, Context, Handler, Sp
 use self::carrier::Carrier;
 use self::connection::{Connection, Ending};
 use self::connector::{ConnectFailure, Connector};
+pub use self::forwarding::RequestExecutor;
 use self::reporting::Reporter;
 use crate::core::Millis;
 use crate::core::id::Address;
@@ -38,6 +40,7 @@ use crate::core::membership::liveness::Contact;
 use crate::core::replication::link::{Link, LinkRules};
 use crate::core::replication::outbox::OutboxLimits;
 use crate::core::replication::session::{Announcement, LinkSession};
+use crate::core::wire::link::VersionRange;
 use crate::messages::causality::{DeliverBatch, PushAcknowledged, RepairFetched};
 use crate::messages::lifecycle::Halt;
 use crate::messages::mailbox::{Edge, Mail};
@@ -96,6 +99,10 @@ pub struct PeerLinkParts {
     pub transport: Rc<dyn PeerTransport>,
     /// This node's identity, and its record of refused connections.
     pub sender: Rc<dyn Sender>,
+    /// The protocol versions that the link offers.
+    pub versions: VersionRange,
+    /// Executes the requests that the peer forwards.
+    pub executor: RequestExecutor,
     /// The node's metrics.
     pub metrics: Metrics,
     /// The node's monotonic clock.
@@ -126,11 +133,12 @@ pub struct PeerLink {
 impl PeerLink {
     /// Creates the link to `peer`, as a guest. It does nothing until it gets a role or a connection.
     pub fn new(peer: Address, announcement: Announcement, parts: PeerLinkParts) -> Self {
+        let (transport, sender) = (parts.transport.clone(), parts.sender.clone());
         Self {
             peer,
             role: LinkRole::Guest,
             link: Link::new(parts.config.link, parts.uptime.now()),
-            connector: Connector::new(peer, parts.transport.clone(), parts.sender.clone()),
+            connector: Connector::new(peer, transport, sender, parts.versions),
             connection: None,
             announcement,
             call_timeout: tokio::sync::watch::Sender::default(),
@@ -160,7 +168,8 @@ impl PeerLink {
             self.goodbye = None;
         }
         let backlog = connection.map_or(0, |it| it.session.outbox.len());
-        self.reporter.set_backlog(backlog);
+        let requests = connection.map_or(0, |it| it.session.awaited_responses());
+        self.reporter.set_backlog(backlog, requests);
         self.reporter.report_status(self.link.status(self.now()));
     }
 
@@ -209,7 +218,8 @@ impl PeerLink {
         // The other actors must know that the link is up before they get its first heartbeat.
         self.reporter.report_status(self.link.status(now));
         let (peer, limits) = (Member::new(self.peer), self.parts.config.outbox);
-        let mut session = LinkSession::new(peer, limits, established.has_dialled);
+        let mut session =
+            LinkSession::new(peer, established.version, limits, established.has_dialled);
         session.send_heartbeat(&self.announcement, self.parts.uptime.now_us());
         let carrier = Carrier::new(established.stream, established.has_dialled);
         self.connection = Some(Connection::new(session, carrier));

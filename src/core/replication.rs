@@ -6,14 +6,15 @@
 //!
 //! The [`link`] to each peer decides when its connection may be used, by deadlines that follow the
 //! [`round_trip`]. A [`session`] is the protocol on one connection, with an [`outbox`] and an
-//! [`inbox`] of pushes; [`cadence`] spaces its heartbeats (protocol §5). [`persistence`] schedules
-//! checkpoints, and [`pauses`] detects that the process was suspended. A [`survey`] tells an export
-//! which writes it must hold.
+//! [`inbox`] of pushes, and the [`forwards`] in progress; [`cadence`] spaces its heartbeats
+//! (protocol §5). [`persistence`] schedules checkpoints, and [`pauses`] detects that the process was
+//! suspended. A [`survey`] tells an export which writes it must hold.
 //!
 //! A push may be lost, and by default a client's write does not wait for it. Replicas still
 //! converge, because each one fetches its missing writes in a *repair*.
 
 pub mod cadence;
+pub mod forwards;
 pub mod inbox;
 pub mod link;
 pub mod outbox;

@@ -38,7 +38,8 @@ pub use crate::core::store::{RepairPage, RepairPart};
 
 pub use self::forward::{ForwardRequest, ForwardResponse};
 
-/// The version of the peer protocol that this release speaks.
+/// The oldest version of the peer protocol that this release speaks. Calls name this version, because
+/// the later ones differ only in the frames of a link.
 pub const PROTOCOL: u8 = 7;
 
 /// The reason why received bytes were rejected; nothing was applied.

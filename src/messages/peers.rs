@@ -13,7 +13,8 @@ use crate::core::causality::write::Write;
 use crate::core::id::Address;
 use crate::core::membership::liveness::{LinkStatus, LivenessReport};
 use crate::core::replication::session::Announcement;
-use crate::core::wire::{ArrivingWrites, Heartbeat, RepairRequest, WriteRequest};
+use crate::core::wire::link::LinkRequest;
+use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, RepairRequest, WriteRequest};
 use crate::transport::handshake::OfferedLink;
 
 /// `Causality` → `Broadcaster` → `PeerLink`: sends one of this node's writes to the other nodes
@@ -72,6 +73,18 @@ pub struct ReadLargeWrite {
     pub request: WriteRequest,
     /// Receives the write; `None` if the connection that announced it has ended.
     pub reply: Reply<Option<Write>>,
+}
+
+/// Service → `Broadcaster` → one `PeerLink`: sends a client's request to an owner of its key.
+#[derive(Debug)]
+pub struct ForwardOnLink {
+    /// The owner.
+    pub peer: Address,
+    /// The request.
+    pub request: Box<LinkRequest>,
+    /// Receives the owner's response, or `None` if the request has had no effect and must travel as
+    /// a call. It is dropped if the connection ends first; a write's outcome is then unknown.
+    pub reply: Reply<Option<ForwardResponse>>,
 }
 
 /// Node → `Broadcaster` → every `PeerLink`: tells the peers that this node is shutting down, so that

@@ -91,6 +91,7 @@ impl Graph {
             read_repair: self.to_causality(),
             poll_feeds: self.to_store(),
             read_large_write: self.to_broadcaster(),
+            forward_on_link: self.to_broadcaster(),
             read_view: self.to_view(),
             add_member: self.to_view(),
             remove_member: self.to_view(),

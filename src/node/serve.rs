@@ -23,6 +23,7 @@ use crate::config::Settings;
 use crate::core::id::Address;
 use crate::core::id::writer::Member;
 use crate::core::store::ListResult;
+use crate::core::wire::link::VersionRange;
 use crate::disk::{self, DiskError, RecoveredState};
 use crate::http::{self, SharedState};
 use crate::metrics::Metrics;
@@ -206,6 +207,7 @@ fn start_node(
         wall_clock: Arc::new(SystemClock),
         seed: rand::random(),
         recovered,
+        versions: VersionRange::SUPPORTED,
     };
     Node::start(settings, environment)
 }

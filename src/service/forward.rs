@@ -7,9 +7,10 @@
 //!   Otherwise every request would wait for the same dead node.
 //! - Failover comes before waiting: an owner may park a request only after all owners have refused
 //!   it. A link that has just failed still looks steady, so a wait may be in vain.
+//! - A small request without a wait travels on the link, and any other as a call. Both end in an
+//!   `Attempt`, so the rules above apply to both.
 //! - Every time limit grows with the round trip to the owner.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,10 +25,15 @@ use crate::core::sharding::map::ShardMap;
 use crate::core::sharding::routing::{Distance, OwnerChoice, Topology};
 use crate::core::wire;
 use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, Wait};
+use crate::core::wire::link::LinkRequest;
 use crate::transport::{Call, CallError, PeerTransport};
 
 /// How often one request may be routed again because the shard map changed. After that it fails.
 pub(super) const MAP_CHANGES_MAX: u32 = 4;
+
+/// How long one of several near owners is tried first. Concurrent requests then share one link's
+/// system calls, and the load still spreads.
+pub(super) const TURN: Duration = Duration::from_millis(50);
 
 /// How long a forwarded request may still wait for its response after shutdown has begun.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
@@ -109,9 +115,8 @@ enum Attempt {
 pub(super) struct Forwarder {
     handle: NodeHandle,
     transport: Rc<dyn PeerTransport>,
-    /// Selects the owner to try first. It increases with each pass over the owners, which spreads
-    /// requests among them.
-    rotation: Cell<usize>,
+    /// The start of the first owner's turn.
+    started_at: Instant,
 }
 
 impl Forwarder {
@@ -119,7 +124,7 @@ impl Forwarder {
         Self {
             handle,
             transport,
-            rotation: Cell::new(0),
+            started_at: Instant::now(),
         }
     }
 
@@ -179,9 +184,8 @@ impl Forwarder {
     }
 
     fn rotate(&self) -> OwnerChoice {
-        let turn = self.rotation.get();
-        self.rotation.set(turn.wrapping_add(1));
-        OwnerChoice::Rotating(turn)
+        let turn = self.started_at.elapsed().as_millis() / TURN.as_millis();
+        OwnerChoice::Rotating(usize::try_from(turn).unwrap_or_default())
     }
 
     /// Runs [`Forwarder::try_owners`], and aborts it shortly after this node begins to shut down.
@@ -228,10 +232,7 @@ impl Forwarder {
             };
             round.tried.insert(owner);
             let wait = wait();
-            match self
-                .attempt(owner, operation.with_wait(wait), &topology)
-                .await
-            {
+            match self.attempt(owner, (operation, wait), &topology).await {
                 Attempt::Responded(response) if response.is_transient_refusal() => {
                     if response.expects_missing_writes() {
                         round.expecting.insert(owner);
@@ -277,14 +278,51 @@ impl Forwarder {
             .await;
     }
 
-    /// Sends the operation to one owner. Gives up before the timeout if the owner becomes
-    /// unreachable.
+    /// Sends the operation to one owner, which may wait for dependencies as `wait` allows.
     async fn attempt(
+        &self,
+        owner: Address,
+        (operation, wait): (&ForwardedOperation, Wait),
+        topology: &Topology,
+    ) -> Attempt {
+        let (label, attempt) = match self.on_link(owner, (operation, wait), topology).await {
+            Some(response) => classify_response(response),
+            // Boxed so that the large future of a call does not add to the size of every request.
+            None => Box::pin(self.call(owner, operation.with_wait(wait), topology)).await,
+        };
+        let forwards = &self.handle.metrics().forwards;
+        forwards.with_label_values(&[label]).inc();
+        attempt
+    }
+
+    /// Returns `None` if the operation has had no effect and must travel as a call.
+    async fn on_link(
+        &self,
+        owner: Address,
+        (operation, wait): (&ForwardedOperation, Wait),
+        topology: &Topology,
+    ) -> Option<ForwardResponse> {
+        let ForwardedOperation::Kvs(request) = operation else {
+            return None;
+        };
+        let mut request = LinkRequest {
+            map: topology.map.id(),
+            request: request.clone(),
+        };
+        request.request.wait = Some(wait);
+        if !request.fits_in_frame() {
+            return None;
+        }
+        self.handle.forward_on_link(owner, request).await
+    }
+
+    /// Sends the operation as a call. Gives up before the timeout if the owner becomes unreachable.
+    async fn call(
         &self,
         owner: Address,
         operation: ForwardedOperation,
         topology: &Topology,
-    ) -> Attempt {
+    ) -> (&'static str, Attempt) {
         let distance = topology.distance_to(owner);
         let timeout_ms = self.handle.forward_timeout_ms(distance);
         let timeout = Duration::from_millis(timeout_ms.saturating_add(owner_wait_ms(&operation)));
@@ -302,10 +340,7 @@ impl Forwarder {
             result = call => result,
             () = unreachable => Err(CallError::TimedOut(timeout)),
         };
-        let (label, attempt) = self.classify(owner, result);
-        let forwards = &self.handle.metrics().forwards;
-        forwards.with_label_values(&[label]).inc();
-        attempt
+        self.classify(owner, result)
     }
 
     async fn await_unreachable(&self, owner: Address, distance: Distance, is_repeatable: bool) {

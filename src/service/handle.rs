@@ -22,14 +22,17 @@ use crate::core::store::StoreSnapshot;
 use crate::core::watch::{FeedPoll, PollResponse};
 use crate::core::wire::envelope::EnvelopeIdentity;
 use crate::core::wire::forward::{Wait, WriteConcern};
-use crate::core::wire::{RepairRequest, RepairResponse, ServingStatus, WriteRequest};
+use crate::core::wire::link::LinkRequest;
+use crate::core::wire::{
+    ForwardResponse, RepairRequest, RepairResponse, ServingStatus, WriteRequest,
+};
 use crate::messages::causality::{
     AwaitCondition, AwaitCopies, ClientReply, ClientRequest, ClientResponse, ClusterCondition,
     DigestReport, ExportSnapshot, NodeStatus, Operation, ReadCatchUp, ReadDigest,
     ReadMemberProgress, ReadRepair, ReadStatus,
 };
 use crate::messages::mailbox::{Edge, MailboxError, Reply};
-use crate::messages::peers::ReadLargeWrite;
+use crate::messages::peers::{ForwardOnLink, ReadLargeWrite};
 use crate::messages::shared_value::SharedValue;
 use crate::messages::store::PollFeeds;
 use crate::messages::view::{
@@ -63,6 +66,7 @@ pub(crate) struct HandleEdges {
     pub(crate) poll_feeds: Edge<PollFeeds>,
     // To `Broadcaster`.
     pub(crate) read_large_write: Edge<ReadLargeWrite>,
+    pub(crate) forward_on_link: Edge<ForwardOnLink>,
     // To `View`.
     pub(crate) read_view: Edge<ReadView>,
     pub(crate) add_member: Edge<AddMember>,
@@ -262,6 +266,23 @@ impl NodeHandle {
     ) -> Result<Option<Write>, ServiceError> {
         let message = |reply| ReadLargeWrite { request, reply };
         self.ask(&self.parts.edges.read_large_write, message).await
+    }
+
+    /// Sends a request on the link to `peer`, and waits until the peer responds or the connection
+    /// ends. Returns `None` if the request has had no effect and must travel as a call.
+    pub(super) async fn forward_on_link(
+        &self,
+        peer: Address,
+        request: LinkRequest,
+    ) -> Option<ForwardResponse> {
+        let (reply, response) = oneshot::channel();
+        let message = ForwardOnLink {
+            peer,
+            request: Box::new(request),
+            reply,
+        };
+        self.parts.edges.forward_on_link.offer(message).ok()?;
+        response.await.unwrap_or(Some(ForwardResponse::Abandoned))
     }
 
     pub(super) async fn read_repair(

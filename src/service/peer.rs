@@ -4,6 +4,8 @@
 //! Requests for repair pages, large writes, reports and feeds go straight to an actor. A forwarded client
 //! request is executed on this node or refused; it is never forwarded again.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
@@ -14,6 +16,7 @@ use crate::core::id::Address;
 use crate::core::sharding::map::MapId;
 use crate::core::sharding::routing::Topology;
 use crate::core::wire::forward::{ForwardRequest, ForwardResponse, ForwardedOperation, OwnerError};
+use crate::core::wire::link::LinkRequest;
 use crate::core::wire::{self, ServingStatus, WireError};
 use crate::transport::Call;
 
@@ -76,6 +79,29 @@ fn decode<M: DeserializeOwned>(
     payload: &[u8],
 ) -> Result<M, WireError> {
     wire::decode(payload).inspect_err(|_| handle.count_malformed(call))
+}
+
+/// Handles a request that `from` has sent on its link. The sender has no timeout, because only this
+/// node can cancel the request without ending the connection.
+pub async fn handle_link_request(
+    handle: &NodeHandle,
+    from: Address,
+    LinkRequest { map, request }: LinkRequest,
+) -> ForwardResponse {
+    handle.metrics().link_forwards_received.inc();
+    // Without this, the goodbye could overtake the refusal and leave the outcome unknown.
+    if handle.is_stopping() {
+        return ForwardResponse::NotServing;
+    }
+    let timeout_ms = handle.forward_timeout_ms(handle.topology().distance_to(from));
+    let request = ForwardRequest {
+        from,
+        map,
+        operation: ForwardedOperation::Kvs(request),
+    };
+    let timeout = Duration::from_millis(timeout_ms);
+    let response = tokio::time::timeout(timeout, handle_forward(handle, request)).await;
+    response.unwrap_or(ForwardResponse::Abandoned)
 }
 
 /// Executes a client request that another node has forwarded, unless this node must refuse it.

@@ -8,6 +8,7 @@ mod admin;
 mod distance;
 mod forwarding;
 mod inbound;
+mod links;
 mod lists;
 mod local;
 mod short_wait;
@@ -44,6 +45,7 @@ use crate::messages::causality::{
     Operation, ReadStatus,
 };
 use crate::messages::mailbox::{Edge, Mail, MailboxDepth, Reply};
+use crate::messages::peers::ForwardOnLink;
 use crate::messages::shared_value::SharedValue;
 use crate::messages::store::PollFeeds;
 use crate::messages::view::{ChangeMap, MapLearned, MapOutcome, SharedTopology};
@@ -89,6 +91,10 @@ struct Actors {
     copy_waiters: Vec<watch::Sender<usize>>,
     /// The polls of feeds, which get no reply.
     polls: VecDeque<PollFeeds>,
+    /// The results of the next requests on a link. An error ends the connection. Once the queue is
+    /// empty, the links ask for calls.
+    link_results: VecDeque<Result<Option<ForwardResponse>, ()>>,
+    link_receivers: Vec<Address>,
 }
 
 impl Actors {
@@ -163,6 +169,12 @@ fn edges(actors: &Rc<RefCell<Actors>>) -> HandleEdges {
         read_repair: stub(actors, |_, _| {}),
         poll_feeds: stub(actors, |actors, poll| actors.polls.push_back(poll)),
         read_large_write: stub(actors, |_, _| {}),
+        forward_on_link: stub(actors, |actors, message: ForwardOnLink| {
+            actors.link_receivers.push(message.peer);
+            if let Ok(response) = actors.link_results.pop_front().unwrap_or(Ok(None)) {
+                let _ = message.reply.send(response);
+            }
+        }),
         read_view: stub(actors, |_, _| {}),
         add_member: stub(actors, |_, _| {}),
         remove_member: stub(actors, |_, _| {}),
@@ -266,6 +278,8 @@ impl Fixture {
             held_conditions: None,
             copy_waiters: Vec::new(),
             polls: VecDeque::new(),
+            link_results: VecDeque::new(),
+            link_receivers: Vec::new(),
         }));
         let handle = NodeHandle::new(HandleParts {
             edges: edges(&actors),

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use super::clock::SkewedClock;
@@ -14,6 +16,7 @@ use crate::core::causality::range_state::RangeState;
 use crate::core::id::writer::Member;
 use crate::core::id::{Address, Key};
 use crate::core::sharding::map::ShardMap;
+use crate::core::wire::link::VersionRange;
 use crate::messages::causality::DigestReport;
 use crate::node::{Environment, Node};
 use crate::service::{NodeHandle, ServiceError};
@@ -101,12 +104,19 @@ impl Cluster {
         let settings = self.config.settings(&self.addresses, index);
         let wall_ms = self.clocks[index].now_ms();
         let machine = self.config.disks.map(|_| &self.machines[index]);
+        let seed = self.seed.wrapping_mul(1_000).wrapping_add(self.generations);
+        let is_old = self.config.mixed_versions && ChaCha8Rng::seed_from_u64(!seed).random();
         let node = Rc::new(Node::start(
             &settings,
             Environment {
                 transport: self.network.transport(address),
                 wall_clock: Arc::new(self.clocks[index].clone()),
-                seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
+                seed,
+                versions: if is_old {
+                    VersionRange::OLDEST
+                } else {
+                    VersionRange::SUPPORTED
+                },
                 recovered: machine.map(|machine| machine.start_process(wall_ms)),
             },
         ));

@@ -87,6 +87,8 @@ pub struct ClusterConfig {
     pub regions: Option<Regions>,
     /// True if nodes that share no slots exchange heartbeats at the slow rate of large clusters.
     pub slow_heartbeats: bool,
+    /// True if each start of a node picks the old or the new protocol version at random.
+    pub mixed_versions: bool,
     /// The settings for outages.
     pub outages: OutageConfig,
 }

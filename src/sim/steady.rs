@@ -107,6 +107,7 @@ impl Run {
             disks: None,
             regions: None,
             slow_heartbeats: false,
+            mixed_versions: false,
             outages: OutageConfig::default(),
         };
         let cluster = Cluster::new(&config, plan.seed);

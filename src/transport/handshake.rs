@@ -15,7 +15,7 @@ use crate::core::id::Address;
 use crate::core::id::writer::Generation;
 use crate::core::wire::WireError;
 use crate::core::wire::envelope::EnvelopeIdentity;
-use crate::core::wire::link::{CONFIRMATION, CONTINUATION, Hello, HelloError};
+use crate::core::wire::link::{CONFIRMATION, CONTINUATION, Hello, HelloError, VersionRange};
 
 /// The time for each step of a handshake: a round trip of 600 ms and two retransmissions.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,6 +72,7 @@ pub struct OfferedLink {
     /// The node that has dialled.
     pub peer: Address,
     generation: Generation,
+    versions: VersionRange,
     stream: Box<dyn LinkStream>,
 }
 
@@ -82,6 +83,8 @@ pub struct Established {
     pub stream: Box<dyn LinkStream>,
     /// The peer's generation.
     pub generation: Generation,
+    /// The protocol version of the connection.
+    pub version: u8,
     /// The round trip that the handshake took.
     pub round_trip: Duration,
     /// True if this node has dialled. It must then send the confirmation as its first byte.
@@ -108,6 +111,7 @@ pub async fn introduce(
     Ok(Established {
         stream,
         generation: answer.generation,
+        version: hello.common_version(answer.versions)?,
         round_trip: started.elapsed(),
         has_dialled: true,
         is_continuation: false,
@@ -129,6 +133,7 @@ impl OfferedLink {
             Ok(peer) => Ok(Self {
                 peer,
                 generation: hello.generation,
+                versions: hello.versions,
                 stream,
             }),
             Err(error) => {
@@ -156,6 +161,7 @@ impl OfferedLink {
         Ok(Established {
             stream: self.stream,
             generation: self.generation,
+            version: hello.common_version(self.versions)?,
             round_trip: started.elapsed(),
             has_dialled: false,
             is_continuation: confirmation == CONTINUATION,

@@ -16,14 +16,17 @@ use causet::core::wire::{Heartbeat, WriteRequest};
 use causet::messages::causality::RepairFetched;
 use causet::messages::lifecycle::{DiskStateChanged, Halt};
 use causet::messages::peers::{
-    AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, HeartbeatTick, LinkIdle, LinkRole,
-    LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye, SendHeartbeat, SetRole,
+    AcceptLink, AnnounceLiveness, ExpeditePushes, FetchRepair, ForwardOnLink, HeartbeatTick,
+    LinkIdle, LinkRole, LinksChanged, ProbePeer, PushWrite, ReadLargeWrite, SayGoodbye,
+    SendHeartbeat, SetRole,
 };
 use causet::metrics::Metrics;
 use causet::time::Uptime;
 use tokio::sync::mpsc;
 
-use crate::builders::{address, fetch_repair, generation, identity, member, push_write, put};
+use crate::builders::{
+    address, fetch_repair, generation, identity, link_request, member, push_write, put,
+};
 use crate::fake_link::{heartbeat, offer};
 use crate::support::{
     Mailbox, Received, in_virtual_time, pass, probe, probe_of_many, sum_of_messages,
@@ -31,7 +34,7 @@ use crate::support::{
 
 sum_of_messages! {
     ToLink: HeartbeatTick, PushWrite, ExpeditePushes, ReadLargeWrite, FetchRepair, AcceptLink,
-    ProbePeer, SetRole, SayGoodbye, Halt
+    ProbePeer, SetRole, SayGoodbye, ForwardOnLink, Halt
 }
 
 /// Each link that was started: its peer, its first heartbeat, and the messages sent to it.
@@ -136,6 +139,7 @@ fn start_link_probe(peer: Address, first: Announcement, started: &StartedLinks) 
         push_write: link.edge(),
         expedite_pushes: link.edge(),
         read_large_write: link.edge(),
+        forward_on_link: link.edge(),
         fetch_repair: link.edge(),
         accept_link: link.edge(),
         probe_peer: link.edge(),
@@ -328,6 +332,27 @@ fn a_request_for_a_large_write_goes_to_the_link_of_its_sender_or_finds_nothing()
         assert!(matches!(
             broadcaster.take(2)[..],
             [ToLink::ReadLargeWrite(_)]
+        ));
+    });
+}
+
+#[test]
+fn a_forwarded_request_goes_to_the_link_of_its_owner_or_becomes_a_call() {
+    in_virtual_time(async {
+        let broadcaster = Fixture::with_peers(&[2]).await;
+        let forward_to = |owner| {
+            broadcaster.actor.request(|reply| ForwardOnLink {
+                peer: address(owner),
+                request: link_request(0),
+                reply,
+            })
+        };
+        let _pending = forward_to(2);
+        assert_eq!(forward_to(9).await, Ok(None));
+        pass(1).await;
+        assert!(matches!(
+            broadcaster.take(2)[..],
+            [ToLink::ForwardOnLink(_)]
         ));
     });
 }

@@ -4,12 +4,16 @@
 use std::sync::Arc;
 
 use causet::core::causality::buffer::PushedWrite;
+use causet::core::causality::metadata::Metadata;
 use causet::core::causality::watermark::Watermark;
 use causet::core::causality::write::{Content, Value, Version, Write};
 use causet::core::id::timestamp::Timestamp;
 use causet::core::id::writer::{Generation, Member, ShardRange, WriteId, Writer};
 use causet::core::id::{Address, Key};
 use causet::core::membership::cluster::NodeIdentity;
+use causet::core::sharding::map::ShardMap;
+use causet::core::wire::forward::{KvsOperation, KvsRequest, Wait};
+use causet::core::wire::link::LinkRequest;
 use causet::core::wire::{ProgressReport, RepairQuery, RepairRequest, ServingStatus, WriteBatch};
 use causet::messages::peers::{FetchRepair, PushWrite};
 
@@ -151,4 +155,17 @@ pub(crate) fn report(wall_ms: u64) -> Arc<ProgressReport> {
         range_states: Vec::new(),
         ready: true,
     })
+}
+
+/// Returns a forwarded PUT of a string of this length.
+pub(crate) fn link_request(length: usize) -> Box<LinkRequest> {
+    let operation = KvsOperation::Put {
+        key: Key::new("k").unwrap(),
+        value: Value::new(&format!("{:?}", "v".repeat(length))).unwrap(),
+        ttl_ms: None,
+    };
+    let mut request = KvsRequest::new(operation, Metadata::default());
+    request.wait = Some(Wait::NEVER);
+    let map = ShardMap::unsharded().id();
+    Box::new(LinkRequest { map, request })
 }

@@ -1,6 +1,7 @@
 //! Tests the `PeerLink` actor of node 1. The test plays the peer, node 2, frame by frame.
 
 mod connections;
+mod forwarding;
 mod link_state;
 mod pushes;
 mod repairs;
@@ -11,15 +12,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use actix::Actor;
-use causet::actors::peer_link::{PeerLink, PeerLinkConfig, PeerLinkEdges, PeerLinkParts};
+use causet::actors::peer_link::{
+    PeerLink, PeerLinkConfig, PeerLinkEdges, PeerLinkParts, RequestExecutor,
+};
+use causet::core::id::Address;
 use causet::core::membership::cluster::NodeIdentity;
 use causet::core::membership::liveness::Contact;
 use causet::core::replication::link::LinkRules;
 use causet::core::replication::outbox::OutboxLimits;
 use causet::core::wire::envelope::{EnvelopeIdentity, Rejection};
-use causet::core::wire::link::{Acknowledgement, CONFIRMATION, Frame};
-use causet::core::wire::{PushRefusal, PushResponse};
+use causet::core::wire::link::{
+    Acknowledgement, CONFIRMATION, Frame, Hello, LinkRequest, VersionRange,
+};
+use causet::core::wire::{ForwardResponse, PushRefusal, PushResponse};
 use causet::messages::causality::{DeliverBatch, PushAcknowledged, RepairFetched};
+use causet::messages::mailbox::Reply;
 use causet::messages::peers::{
     HeartbeatTick, LinkChanged, LinkIdle, LinkRole, LivenessReported, PushesDelayed, SetRole,
 };
@@ -65,6 +72,9 @@ impl Sender for OwnIdentity {
     }
 }
 
+/// A request of the peer that the link has begun to execute, and the channel for its result.
+type Execution = (Address, LinkRequest, Reply<ForwardResponse>);
+
 struct Fixture {
     actor: Mailbox<PeerLink>,
     transport: Rc<FakeTransport>,
@@ -80,6 +90,7 @@ struct Fixture {
     /// The status changes that `View` and `Causality` have received.
     changes: [Received<LinkChanged>; 2],
     idle: Received<LinkIdle>,
+    executions: Received<Execution>,
     metrics: Metrics,
 }
 
@@ -97,7 +108,16 @@ impl Fixture {
         let (transport, metrics) = (Rc::new(FakeTransport::default()), Metrics::new());
         let own = EnvelopeIdentity::new(None, address(1));
         let sender = Rc::new(OwnIdentity(own, RefCell::default()));
+        let executions = Received::<Execution>::default();
+        let started = executions.clone();
+        let executor = RequestExecutor::new(move |from, request| {
+            let (reply, response) = tokio::sync::oneshot::channel();
+            started.borrow_mut().push((from, request, reply));
+            async { response.await.unwrap_or(ForwardResponse::Abandoned) }
+        });
         let parts = PeerLinkParts {
+            versions: VersionRange::SUPPORTED,
+            executor,
             config: CONFIG,
             edges: PeerLinkEdges {
                 deliver_batch,
@@ -128,6 +148,7 @@ impl Fixture {
             liveness,
             changes: [at_view, at_causality],
             idle,
+            executions,
             metrics,
         }
     }
@@ -163,9 +184,13 @@ impl Fixture {
 
     /// Accepts the latest dial, and completes its handshake as `from`.
     async fn answer_dial(&mut self, from: NodeIdentity) {
+        self.answer_dial_with(hello(from)).await;
+    }
+
+    async fn answer_dial_with(&mut self, hello: Hello) {
         let mut remote = self.transport.accept_dial();
         remote.read_hello().await;
-        remote.send_bytes(&hello(from).encode()).await;
+        remote.send_bytes(&hello.encode()).await;
         assert_eq!(remote.read_byte().await, Some(CONFIRMATION));
         self.remote = Some(remote);
         pass(1).await;

@@ -6,12 +6,13 @@ use causet::config::Settings;
 use causet::core::causality::metadata::Metadata;
 use causet::core::wire::envelope::EnvelopeIdentity;
 use causet::core::wire::forward::KvsMethod;
+use causet::core::wire::link::FORWARD_MAX_BYTES;
 use causet::core::wire::{self, WireError};
 use causet::service::{PeerError, peer};
 use causet::transport::Call;
 
 use crate::keys::{keys_of, settle, with_keys};
-use crate::simulation::{Cluster, run, until};
+use crate::simulation::{Cluster, request_with, run, until};
 
 /// Starts one node for each cluster name, and waits until the nodes have contacted each other.
 async fn named(names: &[Option<&str>]) -> Cluster {
@@ -131,9 +132,10 @@ fn a_forwarded_write_that_reaches_the_wrong_node_moves_on_to_the_next_owner() {
         let wrong = cluster.nodes[5].clone();
         cluster.network.attach(cluster.addresses[1], wrong);
         let before = cluster.forwards(0, "unreachable");
-        let (status, _) = cluster
-            .send_simple(0, KvsMethod::Put, &key, &metadata)
-            .await;
+        // A value of this size travels in a call, whose new connection reaches the wrong node.
+        let value = format!("{:?}", "v".repeat(FORWARD_MAX_BYTES));
+        let put = request_with(KvsMethod::Put, &key, Some(&value), &metadata);
+        let (status, _) = cluster.send(0, put).await;
         assert_eq!(status, 200);
         assert_eq!(cluster.forwards(0, "unreachable"), before + 1);
     });

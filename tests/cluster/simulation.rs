@@ -15,6 +15,7 @@ use causet::core::causality::metadata::Metadata;
 use causet::core::causality::write::Value;
 use causet::core::id::{Address, Key};
 use causet::core::wire::forward::KvsMethod;
+use causet::core::wire::link::VersionRange;
 use causet::http::{self, SharedState};
 use causet::messages::causality::{ClientOutcome, ClientWrite, DigestReport, Operation};
 use causet::node::{Environment, Node};
@@ -140,6 +141,7 @@ impl Cluster {
                 wall_clock: Arc::new(self.clocks[at].clone()),
                 seed: self.seed.wrapping_mul(1_000).wrapping_add(self.generations),
                 recovered: None,
+                versions: VersionRange::SUPPORTED,
             },
         ));
         self.network.attach(address, node.clone());

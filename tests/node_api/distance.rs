@@ -152,9 +152,10 @@ fn each_of_three_zones_owns_both_shards_and_serves_its_own_clients() {
     };
     let forwards_served = || {
         [0, 1, 2].map(|region| {
-            let words = ["causet_http_requests_total", r#"route="forward""#];
-            let nodes = regions.nodes(region);
-            nodes.iter().map(|it| total(it, &words)).sum::<u64>()
+            let calls = ["causet_http_requests_total", r#"route="forward""#];
+            let frames = ["causet_link_forwards_received_total"];
+            let nodes = regions.nodes(region).into_iter();
+            (nodes.map(|it| total(it, &calls) + total(it, &frames))).sum::<u64>()
         })
     };
     for region in 0..3 {

@@ -7,8 +7,8 @@ use causet::core::membership::cluster::{ClusterState, ForgetDecision, RemovalMar
 use causet::core::membership::liveness::LivenessReport;
 use causet::core::sharding::map::ShardMap;
 use causet::core::wire::link::{
-    Acknowledgement, CONFIRMATION, CONTINUATION, ClusterTable, Frame, FrameDecoder, HeartbeatFrame,
-    Hello, VersionRange,
+    Acknowledgement, CONFIRMATION, CONTINUATION, ClusterTable, ForwardFrame, Frame, FrameDecoder,
+    HeartbeatFrame, Hello, VersionRange,
 };
 use causet::core::wire::{
     ArrivingWrites, Digest, DigestScope, Heartbeat, ProgressReport, PushRefusal, PushResponse,
@@ -119,13 +119,20 @@ fn frames() -> Vec<Frame> {
         Frame::Goodbye,
     ];
     let acknowledgements = acknowledgements().map(Frame::Acknowledgement);
-    every_variant(frames.into_iter().chain(acknowledgements)).collect()
+    let of_version_8 = Frame::Forward(ForwardFrame::Response(1, None));
+    let all = frames.into_iter().chain(acknowledgements);
+    let all = every_variant(all.chain([of_version_8.clone()]));
+    all.filter(|frame| *frame != of_version_8).collect()
 }
 
 #[test]
 fn the_handshake_keeps_its_bytes() {
-    let request = Hello::new(&envelope_identity(0), generation(0), address(3));
-    let refusal = request.refusal(&envelope_identity(2));
+    let in_version_7 = |hello| Hello {
+        versions: VersionRange::OLDEST,
+        ..hello
+    };
+    let request = in_version_7(Hello::new(&envelope_identity(0), generation(0), address(3)));
+    let refusal = in_version_7(request.refusal(&envelope_identity(2)));
     let later = Hello {
         versions: VersionRange {
             oldest: 7,

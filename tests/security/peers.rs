@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use causet::core::wire::link::FORWARD_MAX_BYTES;
+
 use crate::support::cluster::Cluster;
 use crate::support::credentials::{Credentials, new_secret};
 use crate::support::files::{path_in, read_files, temp_dir};
@@ -97,10 +99,11 @@ fn links_and_pools_leave_the_first_entry_when_it_changes_and_no_link_breaks() {
             .metrics()
             .value(r#"causet_connections{kind="peer"}"#)
     };
+    let needs_call = format!("{:?}", "v".repeat(FORWARD_MAX_BYTES));
     let (breaks, mut moves) = (total("link_breaks"), 0);
     for list in [[a, "none"], [a, b], [b, a]] {
         for (number, replica) in (0..16).zip(cluster.iter().cycle()) {
-            let written = replica.put(&format!("k{number}"), "1", &Metadata::none());
+            let written = replica.put(&format!("k{number}"), &needs_call, &Metadata::none());
             assert!(written.status < 300, "{written:?}");
         }
         cluster.await_convergence(TIMEOUT);

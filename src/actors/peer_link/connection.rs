@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
 use super::carrier::Carrier;
+use super::forwarding::PendingForwards;
 use crate::core::causality::write::Write;
 use crate::core::id::writer::{WriteId, Writer};
 use crate::core::replication::link::Link;
@@ -51,6 +52,7 @@ pub(super) enum Ending {
 pub(super) struct Connection {
     pub(super) session: LinkSession,
     pub(super) carrier: Carrier,
+    pub(super) forwards: PendingForwards,
     /// The responses to the peer's pushes that are still awaited, oldest first.
     responses: VecDeque<(Writer, oneshot::Receiver<PushResponse>)>,
     fetches: FuturesUnordered<LocalBoxFuture<'static, (WriteId, Option<Write>)>>,
@@ -63,6 +65,7 @@ impl Connection {
         Self {
             session,
             carrier,
+            forwards: PendingForwards::default(),
             responses: VecDeque::new(),
             fetches: FuturesUnordered::new(),
             hold: None,
@@ -123,6 +126,7 @@ impl Connection {
                 .respond(*writer, response.unwrap_or(stopped));
             self.responses.pop_front();
         }
+        self.forwards.poll(&mut self.session, context);
         if self.fetches.is_empty() {
             return false;
         }

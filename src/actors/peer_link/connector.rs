@@ -24,7 +24,7 @@ use crate::core::id::Address;
 use crate::core::id::writer::Generation;
 use crate::core::membership::liveness::Contact;
 use crate::core::wire::envelope::Rejection;
-use crate::core::wire::link::{Hello, HelloError};
+use crate::core::wire::link::{Hello, HelloError, VersionRange};
 use crate::transport::handshake::{
     self, Established, HandshakeError, OfferedLink, STEP_TIMEOUT, SecretMismatch,
 };
@@ -95,6 +95,7 @@ pub(super) struct Connector {
     peer: Address,
     transport: Rc<dyn PeerTransport>,
     sender: Rc<dyn Sender>,
+    versions: VersionRange,
     patient: Option<Attempt>,
     quick: Option<Attempt>,
     outbound: Option<Handshake>,
@@ -109,11 +110,13 @@ impl Connector {
         peer: Address,
         transport: Rc<dyn PeerTransport>,
         sender: Rc<dyn Sender>,
+        versions: VersionRange,
     ) -> Self {
         Self {
             peer,
             transport,
             sender,
+            versions,
             patient: None,
             quick: None,
             outbound: None,
@@ -214,7 +217,10 @@ impl Connector {
     }
 
     fn hello(&self, generation: Generation) -> Hello {
-        Hello::new(self.sender.identity(), generation, self.peer)
+        Hello {
+            versions: self.versions,
+            ..Hello::new(self.sender.identity(), generation, self.peer)
+        }
     }
 }
 

@@ -27,6 +27,7 @@ struct LinkSeries {
     encrypted: IntGauge,
     round_trip: Gauge,
     outbox_writes: IntGauge,
+    requests: IntGauge,
     breaks: IntCounter,
     overflows: IntCounter,
 }
@@ -43,6 +44,7 @@ impl LinkSeries {
             encrypted: metrics.link_encrypted.with_label_values(&[peer]),
             round_trip: metrics.link_round_trip.with_label_values(&[peer]),
             outbox_writes: metrics.outbox_writes.with_label_values(&[peer]),
+            requests: metrics.link_requests.with_label_values(&[peer]),
             breaks: metrics.link_breaks.with_label_values(&[peer]),
             overflows: metrics.outbox_overflows.with_label_values(&[peer]),
         }
@@ -150,9 +152,10 @@ impl Reporter {
         }
     }
 
-    pub(super) fn set_backlog(&self, writes: usize) {
+    pub(super) fn set_backlog(&self, writes: usize, requests: usize) {
         if let Some(series) = &self.series {
             series.outbox_writes.set(as_gauge(writes));
+            series.requests.set(as_gauge(requests));
         }
     }
 

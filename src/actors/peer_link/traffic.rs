@@ -102,6 +102,9 @@ impl PeerLink {
             LinkEffect::Delayed(arriving) => {
                 edges.pushes_delayed.tell(PushesDelayed { peer, arriving });
             }
+            LinkEffect::Forward(frame) => {
+                (connection.forwards).receive(frame, peer, &self.parts.executor);
+            }
             LinkEffect::Goodbye => return Err(Ending::Goodbye),
         }
         Ok(())

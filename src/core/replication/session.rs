@@ -18,18 +18,19 @@ use std::sync::Arc;
 
 use crate::core::id::writer::{Member, WriteId, Writer};
 use crate::core::membership::liveness::LivenessReport;
+use crate::core::replication::forwards::Forwards;
 use crate::core::replication::inbox::{Inbox, Released};
 use crate::core::replication::link::Link;
 use crate::core::replication::outbox::{Outbox, OutboxLimits};
 use crate::core::wire::link::{
-    Acknowledgement, CONFIRMATION, ClusterTable, EncodedHeartbeat, FRAME_MAX_BYTES, Frame,
-    FrameDecoder, HeartbeatFrame, SLOW_STRIDE,
+    Acknowledgement, CONFIRMATION, ClusterTable, EncodedHeartbeat, FRAME_MAX_BYTES, ForwardFrame,
+    Frame, FrameDecoder, HeartbeatFrame, LinkRequest, RequestId, SLOW_STRIDE,
 };
-use crate::core::wire::{ArrivingWrites, Heartbeat, PushRefusal, WireError};
+use crate::core::wire::{ArrivingWrites, ForwardResponse, Heartbeat, PushRefusal, WireError};
 
-/// No push is added while this many bytes wait for the socket. A heartbeat therefore waits behind
-/// little data, and later writes form larger batches.
-const OUTPUT_PUSHES_MAX_BYTES: usize = 64 << 10;
+/// No push, request or value is added while this many bytes wait for the socket. A heartbeat
+/// therefore waits behind little data, and later writes form larger batches.
+const CONGESTED_BYTES: usize = 64 << 10;
 
 /// A peer that keeps sending while this many bytes wait for the socket is faulty.
 const OUTPUT_MAX_BYTES: usize = 16 * FRAME_MAX_BYTES;
@@ -71,6 +72,8 @@ pub enum LinkEffect {
     Acknowledged(Acknowledgement),
     /// The peer's writes that are delayed have changed.
     Delayed(Option<ArrivingWrites>),
+    /// Execute a request and [send its response](LinkSession::send_response), or pass a response on.
+    Forward(ForwardFrame),
     /// The peer is shutting down. Close the connection.
     Goodbye,
 }
@@ -83,6 +86,7 @@ pub struct LinkSession {
     pub outbox: Outbox,
     /// The peer's pushes on their way to the replica.
     pub inbox: Inbox,
+    forwards: Forwards,
     decoder: FrameDecoder,
     output: Vec<u8>,
     effects: VecDeque<LinkEffect>,
@@ -98,13 +102,14 @@ pub struct LinkSession {
 }
 
 impl LinkSession {
-    /// Begins a session with `peer`. If this node has dialled, its first byte confirms the
-    /// handshake.
-    pub fn new(peer: Member, limits: OutboxLimits, has_dialled: bool) -> Self {
+    /// Begins a session with `peer` in the protocol `version`. If this node has dialled, its first
+    /// byte confirms the handshake.
+    pub fn new(peer: Member, version: u8, limits: OutboxLimits, has_dialled: bool) -> Self {
         Self {
             peer,
             outbox: Outbox::new(limits),
             inbox: Inbox::new(limits.bytes),
+            forwards: Forwards::new(version),
             decoder: FrameDecoder::default(),
             output: has_dialled.then_some(CONFIRMATION).into_iter().collect(),
             effects: VecDeque::new(),
@@ -149,7 +154,7 @@ impl LinkSession {
 
     /// Sends as many queued writes as the window and the output allow.
     pub fn send_pushes(&mut self) {
-        while self.output.len() < OUTPUT_PUSHES_MAX_BYTES
+        while !self.is_congested()
             && let Some(frame) = self.outbox.next_frame()
         {
             self.send(&frame);
@@ -163,10 +168,39 @@ impl LinkSession {
         }
     }
 
+    /// Sends a client's request, and returns its ID. Returns `None` if it must travel as a call.
+    pub fn send_request(&mut self, request: Box<LinkRequest>) -> Option<RequestId> {
+        if self.is_congested() || self.has_said_goodbye {
+            return None;
+        }
+        let id = self.forwards.begin(&request)?;
+        self.send(&Frame::Forward(ForwardFrame::Request(id, request)));
+        Some(id)
+    }
+
+    /// Sends the response to the peer's request `id`.
+    pub fn send_response(&mut self, id: RequestId, response: ForwardResponse) {
+        if let Some(frame) = self.forwards.respond(id, response, self.is_congested()) {
+            self.send(&Frame::Forward(frame));
+        }
+    }
+
+    /// Returns the number of this node's requests that await a response.
+    pub fn awaited_responses(&self) -> usize {
+        self.forwards.awaited()
+    }
+
+    fn is_congested(&self) -> bool {
+        self.output.len() >= CONGESTED_BYTES
+    }
+
     /// Tells the peer that this node is shutting down. The session sends nothing afterwards.
     pub fn send_goodbye(&mut self) {
         self.outbox.release();
         self.send_pushes();
+        for frame in self.forwards.abandon_received() {
+            self.send(&Frame::Forward(frame));
+        }
         self.send(&Frame::Goodbye);
         self.has_said_goodbye = true;
     }
@@ -245,7 +279,16 @@ impl LinkSession {
                 let effect = LinkEffect::Acknowledged(acknowledgement);
                 self.effects.push_back(effect);
             }
-            Frame::Goodbye => self.effects.push_back(LinkEffect::Goodbye),
+            Frame::Goodbye => {
+                let refusals = self.forwards.refuse_sent().map(LinkEffect::Forward);
+                self.effects.extend(refusals.chain([LinkEffect::Goodbye]));
+            }
+            // The goodbye has promised that later requests have no effect.
+            Frame::Forward(ForwardFrame::Request(..)) if self.has_said_goodbye => {}
+            Frame::Forward(frame) => {
+                self.forwards.receive(&frame)?;
+                self.effects.push_back(LinkEffect::Forward(frame));
+            }
         }
         Ok(())
     }

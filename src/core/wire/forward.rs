@@ -213,6 +213,15 @@ pub enum ForwardResponse {
 }
 
 impl ForwardResponse {
+    /// Estimates the size of the value and the metadata in the response to a [`KvsRequest`], in
+    /// bytes. A refusal has neither.
+    pub fn weight(&self) -> usize {
+        match self {
+            Self::Kvs(response) => response.weight(),
+            _ => 0,
+        }
+    }
+
     /// True if the owner refused the request, but another owner or a later attempt may succeed.
     pub fn is_transient_refusal(&self) -> bool {
         matches!(self, Self::Failed(error) if error.is_transient())

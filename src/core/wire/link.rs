@@ -7,6 +7,7 @@
 //! A frame is at most [`FRAME_MAX_BYTES`] long. After any error the receiver must close the
 //! connection, because it can no longer find the start of the next frame.
 
+mod forwarding;
 mod heartbeat;
 mod hello;
 
@@ -15,6 +16,9 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+pub use self::forwarding::{
+    FORWARD_MAX_BYTES, FORWARD_WINDOW, FORWARDING_VERSION, ForwardFrame, LinkRequest, RequestId,
+};
 pub use self::heartbeat::{ClusterTable, EncodedHeartbeat};
 pub use self::hello::{Hello, HelloError, LINK_FIRST_BYTE, VersionRange};
 use super::{ArrivingWrites, PushResponse, WireError, WriteBatch, decode_exactly};
@@ -63,6 +67,8 @@ pub enum Frame {
     Acknowledgement(Acknowledgement),
     /// The sender is shutting down. No frame follows.
     Goodbye,
+    /// A client's request or its response. Only from [`FORWARDING_VERSION`] on.
+    Forward(ForwardFrame),
 }
 
 /// The contents of a [`Frame::Heartbeat`].

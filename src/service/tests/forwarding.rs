@@ -6,6 +6,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::core::wire::forward::{InvalidRequest, KvsMethod};
 use crate::service::ServiceError;
+use crate::service::forward::TURN;
 
 fn unreachable() -> CallError {
     CallError::Unreachable("connection refused".to_owned())
@@ -16,15 +17,16 @@ fn reset() -> CallError {
 }
 
 #[actix_rt::test]
-async fn successive_requests_rotate_among_the_reachable_owners() {
+async fn the_reachable_owners_take_turns_by_time() {
     let node = Fixture::new();
     node.actors().set_unreachable(&[4]);
-    for _ in 0..3 {
+    for pause in [Duration::ZERO, TURN / 2, TURN / 2, TURN] {
+        tokio::time::advance(pause).await;
         node.peers_will([Ok(executed(KvsOutcome::Absent))]);
         let response = node.router.kvs(get(REMOTE)).await;
         assert_eq!(response, Ok(kvs_response(KvsOutcome::Absent)));
     }
-    assert_eq!(node.take_receivers(), [2, 6, 2]);
+    assert_eq!(node.take_receivers(), [2, 2, 6, 2]);
     assert!(node.actors().operations.is_empty(), "nothing ran locally");
 }
 
@@ -102,7 +104,7 @@ async fn only_one_owner_may_wait_and_only_after_all_have_refused() {
         result,
         Err(ServiceError::UnmetDependencies { .. })
     ));
-    assert_eq!(node.take_calls(), [(2, 0), (4, 0), (6, 0), (4, 3_000)]);
+    assert_eq!(node.take_calls(), [(2, 0), (4, 0), (6, 0), (2, 3_000)]);
 }
 
 #[actix_rt::test]

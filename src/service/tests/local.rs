@@ -68,7 +68,7 @@ async fn a_starting_owner_forwards_and_reports_starting_if_no_other_owner_serves
         node.router.kvs(get(LOCAL)).await,
         Err(ServiceError::Starting)
     );
-    assert_eq!(node.take_receivers(), [3, 5, 3]);
+    assert_eq!(node.take_receivers(), [3, 3, 5]);
 }
 
 #[actix_rt::test]

@@ -67,6 +67,7 @@ impl PlanBuilder {
             disks: None,
             regions: None,
             slow_heartbeats: false,
+            mixed_versions: false,
             outages: OutageConfig::default(),
         };
         Self::with_cluster(rng, seed, cluster)

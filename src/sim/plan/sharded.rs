@@ -25,6 +25,9 @@ pub(super) fn plan(seed: u64) -> Plan {
         builder.plan.kinds.insert(FaultKind::SlowHeartbeats);
         builder.plan.cluster.slow_heartbeats = true;
     }
+    if ChaCha8Rng::seed_from_u64(seed ^ 0x708).random_bool(0.3) {
+        builder.plan.cluster.mixed_versions = true;
+    }
     builder.plan
 }
 
@@ -73,6 +76,7 @@ fn random_cluster(rng: &mut ChaCha8Rng) -> ClusterConfig {
         disks: None,
         regions: None,
         slow_heartbeats: false,
+        mixed_versions: false,
         outages: OutageConfig::default(),
     }
 }

@@ -125,6 +125,7 @@ pub fn start(settings: &Settings, peers: Rc<ScriptedPeers>) -> Node {
         transport: peers,
         wall_clock: Arc::new(FrozenClock),
         seed: 7,
+        versions: causet::core::wire::link::VersionRange::SUPPORTED,
         recovered: None,
     };
     Node::start(settings, environment)

@@ -1,5 +1,7 @@
 //! The verdict on clusters in which every node is up, but requests fail or data is missing.
 
+use causet::core::wire::link::FORWARD_MAX_BYTES;
+
 use super::await_status;
 use crate::support::{Cluster, Metadata, Replica, TIMEOUT, eventually};
 
@@ -99,6 +101,7 @@ fn a_node_that_has_links_but_cannot_forward_is_named() {
     await_status(&cluster[1], &expected, |it| {
         it["problems"].to_string().contains(&expected)
     });
-    let refused = cluster[0].put("soup", "1", &Metadata::none());
+    // A smaller value would travel on the link.
+    let refused = cluster[0].put("soup", &value_of(FORWARD_MAX_BYTES), &Metadata::none());
     refused.expect_error(503, "Cannot forward request");
 }

@@ -32,7 +32,7 @@ impl End {
             settle_at_most_ms: 0,
         };
         Self {
-            session: LinkSession::new(member(3 - own), LIMITS, false),
+            session: LinkSession::new(member(3 - own), 8, LIMITS, false),
             link: Link::new(rules, 0),
             announcement: announce(&heartbeat),
             heartbeat,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{LossReport, MetadataFields, Wait};
 use crate::core::causality::metadata::{Metadata, read_token};
-use crate::core::causality::write::Value;
+use crate::core::causality::write::{Value, Write};
 use crate::core::id::{Key, ShardId};
 
 /// A client's parsed request for one key. Cheap to clone.
@@ -55,6 +55,29 @@ impl KvsRequest {
     pub fn is_conditional(&self) -> bool {
         self.expected_token.is_some()
     }
+
+    /// True if the request waits neither for dependencies nor for replicas, and has no condition. A
+    /// failed condition returns the current value, which may be of any size.
+    pub fn never_waits(&self) -> bool {
+        self.wait == Some(Wait::NEVER)
+            && !self.write_concern.waits_for_peers()
+            && !self.is_conditional()
+    }
+
+    /// Estimates the request's size on the wire, in bytes.
+    pub fn weight(&self) -> usize {
+        let content = match &self.operation {
+            KvsOperation::Put { value, .. } => value.size(),
+            KvsOperation::Invalid { error, .. } => error.explanation().len(),
+            KvsOperation::Get { .. } | KvsOperation::Delete { .. } => 0,
+        };
+        let key = self.operation.key().map_or(0, |key| key.as_bytes().len());
+        key + content + metadata_weight(&self.metadata)
+    }
+}
+
+fn metadata_weight(metadata: &Metadata) -> usize {
+    Write::DEPENDENCY_WEIGHT * metadata.deps.clock.len()
 }
 
 /// The operation of a [`KvsRequest`].
@@ -144,6 +167,18 @@ pub enum InvalidRequest {
 }
 
 impl InvalidRequest {
+    fn explanation(&self) -> &str {
+        match self {
+            Self::UnreadableBody(text)
+            | Self::UnreadablePutBody(text)
+            | Self::MalformedMetadata(text)
+            | Self::NoValue(text)
+            | Self::MalformedTtl(text)
+            | Self::MalformedCondition(text) => text,
+            Self::KeyTooLong | Self::KeyNotUtf8 => "",
+        }
+    }
+
     /// True if the defect makes the request's metadata unreadable, so its dependencies cannot be
     /// checked.
     pub fn hides_metadata(&self) -> bool {
@@ -193,6 +228,16 @@ pub struct KvsResponse {
     pub replicas: Option<usize>,
     /// The writes that the client depends on but that no replica has any more.
     pub lost: LossReport,
+}
+
+impl KvsResponse {
+    pub(super) fn weight(&self) -> usize {
+        let value = match &self.outcome {
+            KvsOutcome::Found(it) | KvsOutcome::Conflict(Some(it)) => it.value.size(),
+            _ => 0,
+        };
+        value + metadata_weight(&self.metadata)
+    }
 }
 
 /// The effect of a [`KvsRequest`], or the state of the key that it read.

@@ -8,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::forwarding::FORWARDING_VERSION;
 use crate::core::id::Address;
 use crate::core::id::writer::Generation;
 use crate::core::wire::envelope::{EnvelopeIdentity, Rejection};
@@ -33,6 +34,12 @@ pub struct VersionRange {
 impl VersionRange {
     /// The versions of this release.
     pub const SUPPORTED: Self = Self {
+        oldest: PROTOCOL,
+        latest: FORWARDING_VERSION,
+    };
+
+    /// Only the oldest version of this release, as the previous release speaks it.
+    pub const OLDEST: Self = Self {
         oldest: PROTOCOL,
         latest: PROTOCOL,
     };
@@ -170,6 +177,14 @@ impl Hello {
         Ok(())
     }
 
+    /// Returns the version of a link on which this hello and one with `other` were exchanged.
+    ///
+    /// # Errors
+    /// [`HelloError::Incompatible`] if the two have none in common.
+    pub fn common_version(&self, other: VersionRange) -> Result<u8, HelloError> {
+        (self.versions.negotiate(other)).ok_or(HelloError::Incompatible(other))
+    }
+
     /// Checks the identities first: the versions of an unrelated node do not matter.
     fn check(
         &self,
@@ -241,7 +256,8 @@ mod tests {
     #[test]
     fn other_versions_the_own_address_and_other_protocols_are_refused() {
         let (own, mut later) = (identity(None, 2), hello(1, 2));
-        (later.versions.oldest, later.versions.latest) = (PROTOCOL + 1, PROTOCOL + 1);
+        later.versions.latest += 1;
+        later.versions.oldest = later.versions.latest;
         assert_eq!(
             later.check_request(&own),
             Err(HelloError::Incompatible(later.versions))
