@@ -1,8 +1,5 @@
-//! This build in one cluster with an earlier release that shares its peer protocol:
-//!
-//! ```sh
-//! CAUSET_TEST_EARLIER_BINARY=PATH cargo test --test black_box mixed_versions -- --ignored
-//! ```
+//! This build in one cluster with an earlier release that shares its peer protocol.
+//! `scripts/upgrade-check` runs this test.
 
 use std::env;
 use std::ffi::OsStr;

@@ -50,6 +50,7 @@ mod reshard_data;
 mod reshard_requests;
 mod results;
 mod roaming;
+mod rolling_upgrade;
 mod shard_status;
 mod shards;
 mod short_wait;

@@ -3,16 +3,11 @@
 //! The steps are those of `docs/guides/security.md`. Each waits for the sign that an operator would
 //! wait for, and then proves from outside that it has taken effect.
 
-mod load;
-
-use std::array;
 use std::collections::BTreeSet;
 
-use causet_client::Session;
-
-use self::load::{CLIENTS, Load};
 use crate::support::credentials::{ALL_GRANTS, Authority, TOKEN_FILE, new_secret};
 use crate::support::files::replace;
+use crate::support::library_load::{CLIENTS, Load, sessions};
 use crate::support::{
     Cluster, Connection, Credentials, Replica, Request, TIMEOUT, eventually, slots, until,
 };
@@ -57,20 +52,6 @@ struct Operator<'a> {
     load: Load,
     cluster: Cluster,
     credentials: &'a Credentials,
-}
-
-/// Returns one session for each node, which tries that node first. Where the nodes have TLS, the
-/// sessions follow the clients' CA file and token file.
-fn sessions(cluster: &Cluster, credentials: &Credentials) -> [Session; CLIENTS] {
-    array::from_fn(|first| {
-        let urls = (0..NODES).map(|offset| cluster[(first + offset) % NODES].url());
-        let mut builder = Session::builder(urls);
-        if cluster[first].url().starts_with("https:") {
-            builder = builder.ca_file(&credentials.ca_file);
-            builder = builder.token_file(credentials.token_file());
-        }
-        builder.build().unwrap().with_deadline(2 * TIMEOUT)
-    })
 }
 
 fn secret_file(credentials: &Credentials, node: usize) -> String {

@@ -18,6 +18,7 @@ pub(crate) mod files;
 pub(crate) mod full_replica;
 pub(crate) mod gateway;
 pub(crate) mod http;
+pub(crate) mod library_load;
 pub(crate) mod metadata;
 pub(crate) mod metrics;
 pub(crate) mod name_server;

@@ -1,5 +1,6 @@
 //! Clients of the Rust library that read and write without a pause, and fail at the first error.
 
+use std::array;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -9,16 +10,16 @@ use causet_client::{Error, Session, Version};
 use futures::future::try_join_all;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::support::{TIMEOUT, until};
+use super::{Cluster, Credentials, TIMEOUT, until};
 
 /// One client for each node. A client prefers its own node, which forwards half of its requests.
-pub(super) const CLIENTS: usize = 4;
+pub(crate) const CLIENTS: usize = 4;
 
 /// The number of counters of each client. With several, both shards get its conditional writes.
 const COUNTERS: u64 = 4;
 
 /// The clients, which run on a thread of their own until [`Load::finish`] or a drop.
-pub(super) struct Load {
+pub(crate) struct Load {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<Result<Vec<Client>, String>>>,
 }
@@ -41,8 +42,22 @@ struct Client {
     increments: u64,
 }
 
+/// Returns one session for each node, which tries that node first. Where the nodes have TLS, the
+/// sessions follow the clients' CA file and token file.
+pub(crate) fn sessions(cluster: &Cluster, credentials: &Credentials) -> [Session; CLIENTS] {
+    array::from_fn(|first| {
+        let urls = (0..CLIENTS).map(|offset| cluster[(first + offset) % CLIENTS].url());
+        let mut builder = Session::builder(urls);
+        if cluster[first].url().starts_with("https:") {
+            builder = builder.ca_file(&credentials.ca_file);
+            builder = builder.token_file(credentials.token_file());
+        }
+        builder.build().unwrap().with_deadline(2 * TIMEOUT)
+    })
+}
+
 impl Load {
-    pub(super) fn start(sessions: [Session; CLIENTS]) -> Self {
+    pub(crate) fn start(sessions: [Session; CLIENTS]) -> Self {
         let shared = Arc::new(Shared::default());
         let for_clients = shared.clone();
         let thread = thread::spawn(move || {
@@ -57,7 +72,7 @@ impl Load {
     /// Waits until every client has started and finished a round of calls. Panics with the error
     /// and the name of the step if any call so far has failed.
     #[track_caller]
-    pub(super) fn check(&mut self, step: &str) {
+    pub(crate) fn check(&mut self, step: &str) {
         let rounds = || {
             self.shared
                 .rounds
@@ -77,7 +92,7 @@ impl Load {
 
     /// Gives the clients new sessions, to which they carry over their causal metadata.
     #[track_caller]
-    pub(super) fn reconfigure(&mut self, sessions: [Session; CLIENTS]) {
+    pub(crate) fn reconfigure(&mut self, sessions: [Session; CLIENTS]) {
         for (slot, session) in self.shared.next_sessions.iter().zip(sessions) {
             *slot.lock().unwrap() = Some(session);
         }
@@ -85,14 +100,14 @@ impl Load {
     }
 
     #[track_caller]
-    pub(super) fn set_conditional_writes(&mut self, are_on: bool) {
+    pub(crate) fn set_conditional_writes(&mut self, are_on: bool) {
         let skips = &self.shared.skips_conditional_writes;
         skips.store(!are_on, Ordering::SeqCst);
         self.check("a change of the load");
     }
 
     /// Stops the clients, and asserts that each of `readers` sees every acknowledged write.
-    pub(super) fn finish(mut self, readers: &[Session]) {
+    pub(crate) fn finish(mut self, readers: &[Session]) {
         let clients = self.join().unwrap();
         runtime().block_on(async {
             for reader in readers {

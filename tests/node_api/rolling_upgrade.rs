@@ -1,0 +1,98 @@
+//! A sharded cluster goes from an earlier release to this build, back, and forward again, under
+//! `causet verify` and clients of the Rust library. `scripts/upgrade-check` runs these tests.
+
+use std::env;
+use std::ffi::OsStr;
+
+use crate::support::library_load::{CLIENTS, Load, sessions};
+use crate::support::{
+    Cluster, Credentials, Process, Replica, Signal, TIMEOUT, causet, eventually, http, slots,
+};
+
+/// Restarts the nodes in turn with `program`, as the guide to upgrades prescribes.
+fn roll(cluster: &mut Cluster, program: &OsStr, load: &mut Load) {
+    for node in 0..CLIENTS {
+        cluster[node].stop();
+        cluster[node].restart_as(program);
+        http::await_status(cluster[node].endpoint(), "/ready?caught-up", 200);
+        eventually(2 * TIMEOUT, "the status is well", || {
+            let output = cluster[node].cli(&["status"]);
+            (output.code == Some(0)).then_some(()).ok_or(output)
+        });
+        load.check(&format!("node {node} as {}", program.display()));
+    }
+}
+
+fn start_verify(cluster: &Cluster) -> Process {
+    let urls: Vec<_> = cluster.iter().map(Replica::url).collect();
+    let nodes = format!("--nodes={}", urls.join(","));
+    let arguments = ["verify", &nodes, "--seconds=600", "--rate=300"];
+    let verify = Process::spawn(cluster[0].cli_command(&arguments));
+    eventually(TIMEOUT, "the clients of verify have started", || {
+        let output = verify.stdout() + &verify.stderr();
+        let has_started = output.contains("the clients are at work");
+        has_started.then_some(()).ok_or(output)
+    });
+    verify
+}
+
+fn upgrade_downgrade_and_upgrade(on_disk: bool, secured: bool) {
+    slots::HEAVY.take_slot();
+    let earlier = env::var_os("CAUSET_TEST_EARLIER_BINARY").expect("an earlier release");
+    let (current, credentials) = (causet(&[]), Credentials::new());
+    let builders = (0..CLIENTS).map(|node| {
+        let data = credentials.path(&format!("data-{node}"));
+        let mut settings = vec![("shard-count", "2")];
+        settings.extend(on_disk.then_some(("data-dir", data.as_str())));
+        settings.extend(credentials.settings().into_iter().filter(|_| secured));
+        Replica::builder().program(&earlier).settings(&settings)
+    });
+    let mut cluster = Cluster::spawn(builders.collect());
+    cluster.await_ready();
+    cluster.await_links(TIMEOUT);
+    let mut load = Load::start(sessions(&cluster, &credentials));
+    // A conditional write may conflict with its own first attempt at an owner that is stopping.
+    load.set_conditional_writes(false);
+    let mut verify = start_verify(&cluster);
+
+    for program in [current.get_program(), &earlier, current.get_program()] {
+        roll(&mut cluster, program, &mut load);
+    }
+
+    assert_eq!(verify.exit_status(), None, "verify has seen every step");
+    verify.signal(Signal::TERM);
+    print!(
+        "{}",
+        verify.finish_within(6 * TIMEOUT).expect_code(0).stdout
+    );
+    load.finish(&sessions(&cluster, &credentials));
+    for node in cluster.iter() {
+        let metrics = node.metrics();
+        assert!(metrics.sum(&["causet_peer_messages_malformed_total"]) < 1.0);
+    }
+    assert!(cluster[0].metrics().sum(&["causet_link_forwards_total"]) > 0.0);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn in_memory() {
+    upgrade_downgrade_and_upgrade(false, false);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn in_memory_and_secured() {
+    upgrade_downgrade_and_upgrade(false, true);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn on_disk() {
+    upgrade_downgrade_and_upgrade(true, false);
+}
+
+#[test]
+#[ignore = "needs the path of an earlier release in CAUSET_TEST_EARLIER_BINARY"]
+fn on_disk_and_secured() {
+    upgrade_downgrade_and_upgrade(true, true);
+}
